@@ -34,7 +34,7 @@ def fsync(step: Step, writes: int) -> None:
 def restart(step: Step, image: int, commit_index: int) -> None:
     """The server crashes and restarts from its disk. With ``fsync`` that is the durable image or any later one that
     reached the disk, and without it all persistent state. Everything else is lost. The server may know that entries up
-    to ``commit_index`` are committed, if it had applied them (raft.tla: none)."""
+    to ``commit_index`` are committed, if it had applied them or its snapshot holds them (raft.tla: none)."""
     server = step.server
     require(step.features.restarts, "no server crashes in this model")
     require(0 <= image < max(len(server.disk), 1), "the disk has no such image")
@@ -44,8 +44,10 @@ def restart(step: Step, image: int, commit_index: int) -> None:
         kept = Image(server.current_term, server.voted_for, server.log, server.base_index)
     require(kept.base_index <= server.snapshot_index, "entries that the log no longer holds are in a snapshot")
     require(kept.base_index <= commit_index, "entries that the log no longer holds are committed")
+    # After an earlier restart, the snapshot may be ahead of the commit index. It holds only committed entries.
+    known = max(server.commit_index, server.snapshot_index)
     require(
-        commit_index <= max(kept.base_index, min(server.commit_index, len(kept.log))),
+        commit_index <= max(kept.base_index, min(known, len(kept.log))),
         "only committed entries on the disk can have been applied",
     )
     snapshot = server.snapshot

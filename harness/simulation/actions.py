@@ -413,7 +413,8 @@ class Actions(Judge):
         member.run_id += 1
         base = member.disk_base
         if member.applied < base.index:  # the driver rebuilds the state from the newest snapshot that the log fits to
-            fitting = [i for i in member.snapshots if base.index <= i <= len(member.disk_entries)]
+            terms = {entry.index: entry.term for entry in member.disk_entries[base.index :]} | {base.index: base.term}
+            fitting = [i for i, snapshot in member.snapshots.items() if terms.get(i) == snapshot.base.term]
             if not fitting:
                 raise Violation("snapshot_holds_the_prefix", f"node {node_id} begins at {base}, and has no snapshot")
             member.applied = max(fitting)

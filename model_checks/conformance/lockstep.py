@@ -125,7 +125,7 @@ class Lockstep(Counterpart):
                 return
         for number, image in enumerate(disk):
             same = (image.current_term, image.voted_for) == (hard_state.term, hard_state.voted_for)
-            if same and not suffix and len(image.log) < after.base_index:
+            if same and not suffix and image.base_index < after.base_index:
                 self._begin_at_snapshot(node_id, number, after.base_index)
                 return
         raise NotRefined(
@@ -133,9 +133,9 @@ class Lockstep(Counterpart):
         )
 
     def _begin_at_snapshot(self, node_id: NodeId, number: int, index: int) -> None:
-        """The snapshot was complete before the crash, but the log did not begin at it yet: the driver makes up for that
-        before it starts the core. (By then the disk has the snapshot's term: its sender got an answer in that term or a
-        later one.)"""
+        """The snapshot was complete before the crash, but the log did not begin at it yet: it was shorter, or had
+        other entries. The driver makes up for that before it starts the core. (By then the disk has the snapshot's
+        term: its sender got an answer in that term or a later one.)"""
         arrived = self.arrived.get(node_id, [])
         base_index = self.server(node_id).disk[number].base_index
         self.take(node_id, Action("Restart", node_id, (number, base_index)))

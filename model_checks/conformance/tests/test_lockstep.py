@@ -17,9 +17,12 @@ import pytest
 
 from harness.simulation.seeds import first_found, seeds_from
 from harness.simulation.world import Violation, World
+from impl.raft.core import Core
+from impl.raft.observation import hidden_state, observed
 from impl.raft.tests.campaigns import CAMPAIGNS
 from impl.raft.tests.test_state_machine import ClusterMachine
 from impl.raft.tests.test_state_machine import run as run_machine
+from model_checks.conformance.lockstep import NotRefined
 from model_checks.conformance.tests.lockstep_campaign import LOCKSTEP_CAMPAIGNS
 from model_checks.conformance.tests.lockstep_world import LockstepWorld
 from model_checks.gallery import answers, core, planted
@@ -66,10 +69,16 @@ def test_campaigns() -> None:
     assert missing(found, CRASH_BEFORE_REPORT) == set()
 
 
-def test_a_snapshot_is_complete_and_nobody_was_told() -> None:
+def crashed_with_a_snapshot(own_entries=0):
+    """Node 3 has stored a snapshot of node 1 and crashed before its core heard of that. As an earlier leader it has
+    appended ``own_entries``, which nobody else has."""
     world = LockstepWorld(3, election_ticks=3, heartbeat_ticks=1)
-    world.elect(1)
+    world.elect(3 if own_entries else 1)
     world.isolate(3)
+    if own_entries:
+        world.propose(3, own_entries)
+        world.flush(3)
+        world.elect(1)
     world.propose(1, 5)
     world.settle([1, 2])
     world.compact(1)
@@ -81,9 +90,50 @@ def test_a_snapshot_is_complete_and_nobody_was_told() -> None:
             world.flush(3)
     world.store(3, report=False)
     world.crash(3)
+    return world
+
+
+def test_a_snapshot_is_complete_and_nobody_was_told() -> None:
+    world = crashed_with_a_snapshot()
     world.restart(3)
     assert world.lockstep.taken["Store"] == 1
     assert world.lockstep.server(3).snapshot_index == 6
+
+
+def restart_from_the_snapshot(world, *, keeps_log):
+    member = world.members[3]
+    snapshot, hard_state = member.snapshots[max(member.snapshots)].base, member.disk_hard_state
+    assert len(member.disk_entries) > snapshot.index
+    entries, base = (member.disk_entries, member.disk_base) if keeps_log else ([], snapshot)
+    started = Core(member.core.settings, hard_state, entries, snapshot.index, base, snapshot)
+    world.lockstep.restarted(3, hard_state, entries, observed(started), hidden_state(started))
+    return snapshot.index
+
+
+def test_a_longer_log_with_other_entries_gives_way_to_the_snapshot_at_a_start():
+    world = crashed_with_a_snapshot(own_entries=10)
+    index = restart_from_the_snapshot(world, keeps_log=False)
+    assert world.lockstep.server(3).base_index == len(world.lockstep.server(3).log) == index
+
+
+def test_a_snapshot_does_not_commit_other_entries_of_the_log():
+    with pytest.raises(NotRefined, match="does not hold any more"):
+        restart_from_the_snapshot(crashed_with_a_snapshot(own_entries=10), keeps_log=True)
+
+
+def test_a_state_is_rebuilt_from_a_snapshot_that_is_ahead_of_the_commit_index():
+    world = LockstepWorld(3, election_ticks=3, heartbeat_ticks=1)
+    world.elect(1)
+    world.propose(1, 5)
+    world.settle()
+    world.compact(1, keep=2)
+    world.flush(1)
+    commit_indexes = []
+    for applied in (4, 0):  # the state is at the beginning of the log, then before it
+        world.crash(1, applied=applied)
+        world.restart(1)
+        commit_indexes.append(world.lockstep.server(1).commit_index)
+    assert commit_indexes == [4, 6]
 
 
 @pytest.mark.parametrize(("nodes", "seed"), [(1, 106), (2, 101)])
