@@ -20,7 +20,7 @@ OPTIONS: dict[str, Any] = {"snapshot_entries": 2_000, "keep_entries": 200}
 
 
 class DayCluster(DirectCluster):
-    """``members`` are the nodes that are meant to be up; the others are not started yet, or have been removed."""
+    """Nodes that are no ``members`` are not started yet, or have been removed."""
 
     def __init__(self, nodes: dict[int, Node]) -> None:
         super().__init__(nodes)

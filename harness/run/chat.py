@@ -120,7 +120,7 @@ class ChatRun(Run[Cluster]):
                 self.liveness = await workload.wait_for_progress()
                 self.enter("reading every chat to its end")
                 unread = await workload.read_everything()
-                self.liveness = self.liveness or unread or await self._look_at_markers(service)
+                self.liveness = self.liveness or unread or await self._look_at_markers(service, cluster)
             if self.params.sessions:
                 self.enter("closing accounts")
                 await self._close_accounts(service, cluster, int(workload.people[0].user_id))
@@ -248,10 +248,10 @@ class ChatRun(Run[Cluster]):
             with suppress(*REFUSED):
                 await deletions.close_account(f"closed-{number}", service.client(0), paused)
 
-    async def _look_at_markers(self, service: Service) -> str:
-        """Ask each node for all read markers; returns in words why that failed, or an empty string."""
+    async def _look_at_markers(self, service: Service, cluster: Cluster) -> str:
+        """Ask each member for all read markers; returns in words why that failed, or an empty string."""
         try:
-            await self.markers.look_everywhere(service.through)
+            await self.markers.look_everywhere({node: service.through[node] for node in sorted(cluster.members)})
         except (NotDone, RequestInvalid, RequestRejected) as error:
             return f"the read markers could not be looked at: {error}"
         return ""

@@ -21,7 +21,7 @@ ENDING_S = 150.0
 """For a day that is interrupted to stop its nodes and to check what they did."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_cluster_survives_a_short_day(tmp_path: Path) -> None:
     code, record = day(tmp_path, "--seed", "1", "--duration-scale", "0.1")
     assert record["history_verdict"] == "valid", record
@@ -37,7 +37,7 @@ def test_a_cluster_survives_a_short_day(tmp_path: Path) -> None:
     assert record["filled"]["audited"] == record["filled"]["messages"] > 0
     snapshot = next(phase for phase in record["phases"] if phase["name"].startswith("transfer"))
     assert snapshot["facts"]["snapshot_bytes"] > 1_000_000
-    assert (code, record["verdict"]) == (0, "valid")
+    assert (code, record["verdict"]) == (0, "valid"), record["doubts"]
     assert (tmp_path / "latest" / "report.html").stat().st_size > 0
 
 
