@@ -82,6 +82,9 @@ CACHE_KIB: Final = 64 * 1024
 """The size of SQLite's page cache. Random transaction ids spread over the whole index of the first answers, which is
 this large with a million of them: with SQLite's default of 2 MiB, applying such a message takes a quarter longer."""
 
+CACHED_STATEMENTS: Final = 256
+"""Prepared statements that are kept: those of the rules, and 83 of ``impl.chat.known`` for each number of rows."""
+
 CHECKED_BYTES: Final = 32 * 1024 * 1024
 """The size up to which the structure of a file is checked when it is opened: some 0.3 s."""
 
@@ -341,6 +344,7 @@ def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = 
             uri=True,
             timeout=LOCK_TIMEOUT_S,
             check_same_thread=False,
+            cached_statements=CACHED_STATEMENTS,
         )
         # Plugins of sqlite-utils could change what SQL means here, and differ between nodes.
         database = Database(connection, execute_plugins=False)

@@ -3,10 +3,10 @@
 Theory of operation
 -------------------
 An SQL statement costs more than all the Python code that decides about a message. So the entries of one batch share
-statements: one looks up the first answers to all their transactions, and new messages and answers are written together,
-at the end of the batch or before a statement that reads these tables. The members and the length of a chat are kept
-from batch to batch, because nearly every command and query needs them. So are pages of messages: all members of a chat
-read the same newest ones.
+statements: one looks up the first answers to all their transactions. New messages and answers are written together,
+also those of several batches: once there are ``MAX_UNWRITTEN``, and before a query, a commit, or any statement that
+reads these tables. The members and the length of a chat are kept from batch to batch, because nearly every command and
+query needs them. So are pages of messages: all members of a chat read the same newest ones.
 
 *Blobs* are passed to SQLite as ``bytearray``. For ``bytes``, Python's module first looks for an adapter, each time,
 which takes half as long as writing the row.
@@ -51,23 +51,30 @@ LOOK_UP_ANSWERS: Final = tuple(
 """The statement for each number of scopes."""
 
 ROWS_AT_ONCE: Final = 25
-"""Rows that one statement inserts if there are enough: each row then takes a third less time."""
+"""The most rows that one statement inserts: each row then takes a third less time than alone. SQLite prepares one
+statement for each number of them."""
+
+MAX_UNWRITTEN: Final = 100
+"""New answers, with their messages, that wait for later batches: writing them takes a millisecond."""
+
+MAX_UNWRITTEN_BYTES: Final = 32 * 1024
+"""The same in bytes of the entries that they come from, for long messages."""
 
 
 class Insert:
-    """Inserts rows into a table."""
+    """Inserts rows into a table.
+
+    ``OR FAIL``: an error rolls back the whole transaction anyway. Without it SQLite prepares to undo the statement
+    alone, and copies each page that it changes into a temporary file: four system calls for a message."""
 
     def __init__(self, table: str, columns: int) -> None:
         row = f"({', '.join('?' * columns)})"
-        self._one = f"INSERT INTO {table} VALUES {row}"
-        self._many = f"INSERT INTO {table} VALUES {', '.join([row] * ROWS_AT_ONCE)}"
+        self._for = [f"INSERT OR FAIL INTO {table} VALUES {', '.join([row] * n)}" for n in range(ROWS_AT_ONCE + 1)]
 
     def __call__(self, connection: sqlite3.Connection, rows: Sequence[tuple[object, ...]]) -> None:
-        whole = len(rows) - len(rows) % ROWS_AT_ONCE
-        for first in range(0, whole, ROWS_AT_ONCE):
-            connection.execute(self._many, [*chain.from_iterable(rows[first : first + ROWS_AT_ONCE])])
-        if whole < len(rows):
-            connection.executemany(self._one, rows[whole:])
+        for first in range(0, len(rows), ROWS_AT_ONCE):
+            some = rows[first : first + ROWS_AT_ONCE]
+            connection.execute(self._for[len(some)], [*chain.from_iterable(some)])
 
 
 insert_messages: Final = Insert("messages (message_id, chat_id, seq, kind, author, txn_id, text)", 7)
@@ -121,6 +128,8 @@ class Known:
         self._next_answer = 0  # the ``log_index`` of its row
         self._new_messages: list[MessageRow] = []
         self._new_mentions: list[tuple[str, int, int, int]] = []
+        self._unwritten_bytes = 0
+        self._new_scopes: set[bytes] = set()  # those of ``_new_answers``
         self._new_answers: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
 
     # --- members and lengths -----------------------------------------------------------------------------------
@@ -162,6 +171,8 @@ class Known:
         """Look up the first answers in these scopes, expired ones too, for as long as the batch lasts."""
         remaining = iter(scopes)
         while some := tuple(islice(remaining, SCOPES_AT_ONCE)):
+            if not self._new_scopes.isdisjoint(some):
+                self.write()
             self._answers.update(dict.fromkeys(some))
             for scope, *answer in self._connection.execute(LOOK_UP_ANSWERS[len(some)], tuple(map(bytearray, some))):
                 self._answers[scope] = FirstAnswer(*answer)
@@ -169,7 +180,6 @@ class Known:
     def answer(self, scope: bytes) -> FirstAnswer | None:
         """The first answer in this scope, an expired one too."""
         if scope not in self._answers:
-            self.write()
             self.look_up_answers((scope,))
         return self._answers[scope]
 
@@ -186,6 +196,7 @@ class Known:
         self._answers[scope] = answer
         blobs = bytearray(scope), bytearray(answer.body), bytearray(answer.reply)
         self._new_answers.append((self._next_answer, *blobs, answer.time_ms))
+        self._new_scopes.add(scope)
         self._next_answer += 1
 
     def is_new(self, scope: bytes) -> bool:
@@ -200,6 +211,7 @@ class Known:
     def add_new_answer(self, scope: bytes, body: bytes, reply: bytes, time_ms: int) -> None:
         """Add the answer for a scope that ``is_new``."""
         self._new_answers.append((self._next_answer, bytearray(scope), bytearray(body), bytearray(reply), time_ms))
+        self._new_scopes.add(scope)
         self._next_answer += 1
         del self._answers[scope]  # in the rare case that it is asked for in this batch, it is looked up again
 
@@ -213,6 +225,7 @@ class Known:
             (number, bytearray(scope), bytearray(body), bytearray(reply), time_ms)
             for number, scope, body, reply in zip(range(first, self._next_answer), scopes, bodies, replies, strict=True)
         ]
+        self._new_scopes.update(scopes)
         for scope in scopes:
             del self._answers[scope]  # as above
 
@@ -224,14 +237,14 @@ class Known:
 
     def add_message(self, row: MessageRow) -> None:
         """Append a row to ``messages``: its columns in their order."""
-        message_id, chat_id, seq, kind, *_ = row
+        message_id, chat_id, seq, kind, _, _, text = row
         if chat_id in self._lengths:
             self._lengths[chat_id] = seq
         self._new_messages.append(row)
         if self._news.is_wanted:
             self._news.message(row)
-        if "@" in row[-1] and kind in WITH_MENTIONS:
-            self._new_mentions += ((name, message_id, chat_id, seq) for name in names_in(row[-1]))
+        if "@" in text and kind in WITH_MENTIONS:
+            self._new_mentions += ((name, message_id, chat_id, seq) for name in names_in(text))
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
         """As ``add_message``, for one row or more of one chat with a known length."""
@@ -266,8 +279,18 @@ class Known:
         if self._new_answers:
             insert_answers(self._connection, self._new_answers)
             self._new_answers = []
+            self._new_scopes.clear()
+        self._unwritten_bytes = 0
 
-    def end_batch(self) -> None:
-        """Write new rows, and forget the answers that were looked up. Raises ``sqlite3.Error``."""
-        self.write()
+    @property
+    def has_new_rows(self) -> bool:
+        """Whether there is anything to ``write``."""
+        return bool(self._new_messages or self._new_answers)
+
+    def end_batch(self, size_bytes: int) -> None:
+        """Forget the answers that were looked up, and write the new rows if there are many. ``size_bytes`` is
+        the payload of the batch. Raises ``sqlite3.Error``."""
+        self._unwritten_bytes += size_bytes
+        if len(self._new_answers) >= MAX_UNWRITTEN or self._unwritten_bytes >= MAX_UNWRITTEN_BYTES:
+            self.write()
         self._answers = {}

@@ -1,4 +1,4 @@
-"""How many functions of ours a piece of work calls: a cost that no busy machine changes."""
+"""How many functions of ours, and of the system, a piece of work calls: a cost that no busy machine changes."""
 
 from __future__ import annotations
 
@@ -6,6 +6,9 @@ import sys
 from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
+from typing import NamedTuple
+
+import pytest
 
 import impl
 
@@ -29,3 +32,17 @@ def counted_calls(*, state_machine=False):
         yield calls
     finally:
         sys.setprofile(None)
+
+
+needs_counts = pytest.mark.skipif(not Path("/proc/self/io").exists(), reason="this system counts no reads and writes")
+
+
+class SystemCalls(NamedTuple):
+    reads: int
+    writes: int
+
+
+def system_calls(process):
+    """The reads and writes of files and sockets so far, by a process: its id, or a name for it in /proc."""
+    counts = dict(line.split(": ") for line in Path("/proc", str(process), "io").read_text().splitlines())
+    return SystemCalls(int(counts["syscr"]), int(counts["syscw"]))

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from impl.apart.tests.in_thread import served
+from impl.chat import known
 from impl.chat.service import NotDone, OutcomeUnknown
 from impl.tests.chatting import chatting
 
@@ -42,8 +43,9 @@ async def test_a_log_without_room(tmp_path, autojump_clock):
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_database_without_room_beside_a_log_that_has_some(tmp_path, autojump_clock):
+async def test_a_database_without_room_beside_a_log_that_has_some(tmp_path, autojump_clock, monkeypatch):
     """What is applied can be read, what is not is refused."""
+    monkeypatch.setattr(known, "MAX_UNWRITTEN", 1)  # each entry meets the limit by itself
     async with chatting(tmp_path, 1) as chat:
         node = chat.leader
         database = served(node._applying.machine).database.conn
@@ -78,6 +80,24 @@ async def test_a_database_without_room_beside_a_log_that_has_some(tmp_path, auto
         await trio.sleep(2.0)
         await chat.send(node, "room again")
         assert await chat.texts(node) == [*acknowledged, f"{len(acknowledged)} " + "x" * 3000, "room again"]
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_answered_messages_whose_rows_find_no_room_are_neither_lost_nor_left_out(tmp_path, autojump_clock):
+    async with chatting(tmp_path, 1) as chat:
+        node, texts = chat.leader, [f"{number} " + "x" * 3000 for number in range(5)]
+        await chat.texts(node)
+        database = served(node._applying.machine).database.conn
+        database.execute("PRAGMA max_page_count = 1")
+        for text in texts:
+            await chat.send(node, text, timeout_s=0.5)
+        for consistency in ("stale", "linearizable"):
+            with refused_for_want_of_room():
+                await chat.texts(node, 2.0, consistency)
+            await trio.sleep(1.0)
+        database.execute(f"PRAGMA max_page_count = {2**32 - 2}")
+        await trio.sleep(2.0)
+        assert await chat.texts(node) == texts
 
 
 async def test_a_leader_elected_on_a_full_disk_says_that_it_refuses_reads(tmp_path, autojump_clock):
