@@ -9,7 +9,7 @@ the leader needs a fifth less processor time for it; 16 clients get a tenth more
 
 Whenever trio is about to wait for the kernel it calls ``before_io_wait``. The quick loop then waits in its place, and
 resumes tasks as trio does: those whose file has become readable (``Readable``), and those that others have woken
-(``reschedule``). It returns when trio itself has something to do: an event, a deadline, or a task. So trio costs
+(``Waiter``). It returns when trio itself has something to do: an event, a deadline, or a task. So trio costs
 nothing while messages come and go, and nothing waits for longer than it would without this loop.
 
 The tasks are ordinary ones. They may use all of trio at any time, and be cancelled: ``_run_on`` does with them what
@@ -28,9 +28,9 @@ import threading
 import time
 import types
 from collections import deque
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Awaitable, Generator
 from contextlib import suppress
-from typing import Any, TypeAlias
+from typing import Any, Generic, TypeVar
 
 import trio
 from outcome import Error, Value
@@ -42,19 +42,16 @@ READ_TURN_S = 0.02
 """The time for reading data that has arrived before other tasks run: a small part of an election timeout, and enough
 for the short requests of 256 clients."""
 
-STAY_S = 0.005
-"""The longest time, beyond that, for which trio's own tasks wait while messages keep arriving."""
-
 AT_ONCE = 16
 """The greatest number of files that the kernel reports at once. It first reports those that it left out the last
 time."""
 
-Abort: TypeAlias = Callable[[Any], trio.lowlevel.Abort]
+T = TypeVar("T")
 
 _WAIT = object()
 """Yielded by a task that this loop runs, to wait for this loop."""
 
-_wait_for_trio: Callable[[Abort], Awaitable[None]] = trio.lowlevel.wait_task_rescheduled
+_wait_for_trio = trio.lowlevel.wait_task_rescheduled
 
 IS_KNOWN = hasattr(select, "epoll") and trio.__version__.startswith(TRIO_RELEASES)
 """Whether there can be quick loops here."""
@@ -76,8 +73,8 @@ if IS_KNOWN:
 
 
 def install() -> bool:
-    """Install a quick loop in this run of trio, if it is supported. It runs the tasks that use ``Readable`` and
-    ``reschedule``. Returns whether there is one."""
+    """Install a quick loop in this run of trio, if it is supported. It runs the tasks that wait with a ``Waiter``.
+    Returns whether there is one."""
     if IS_KNOWN and _present() is None:
         _run.quick_loop = QuickLoop()
         if isinstance(_run.runner.clock, SystemClock):
@@ -91,95 +88,107 @@ def _present() -> QuickLoop | None:
     return loop
 
 
-def reschedule(task: trio.lowlevel.Task) -> None:
-    """As ``trio.lowlevel.reschedule``, without a value."""
-    loop = getattr(_run, "quick_loop", None)
-    if loop is None:
-        trio.lowlevel.reschedule(task)
-    else:
-        loop.wake(task)
+class Waiter(Generic[T]):
+    """Lets one task at a time wait for a value, which another task brings."""
 
-
-def wait_task_rescheduled(abort: Abort) -> Awaitable[None]:
-    """As ``trio.lowlevel.wait_task_rescheduled``; to be awaited at once."""
-    loop: QuickLoop | None = getattr(_run, "quick_loop", None)
-    return _wait_for_trio(abort) if loop is None or not loop.is_running else loop.wait(abort)
-
-
-class Bell:
-    """Wakes the one task that waits for it, or will wait, once all data that has arrived is read. All calls of ``ring``
-    until then wake it once."""
+    __slots__ = ("task", "value")
 
     def __init__(self) -> None:
-        self._has_rung = False
-        self._waiting: trio.lowlevel.Task | None = None
+        self.task: Any = None
+        """The task that waits, until it is woken."""
+        self.value: T | None = None
 
-    @property
-    def is_awaited(self) -> bool:
-        """Whether the task waits, and has not been woken yet."""
-        return self._waiting is not None
+    @types.coroutine
+    def outcome(self) -> Generator[Any, Any, T]:
+        """Wait for the value, and return it. One that is there already costs no turn of the scheduler."""
+        if self.value is None:
+            loop = getattr(_run, "quick_loop", None)
+            if loop is not None and loop.is_running:
+                self.task = task = _run.task
+                task._abort_func, task.custom_sleep_data = self._abort, _WAIT
+                if (cancellation := (yield _WAIT)) is not None:  # trio has resumed the task
+                    cancellation.unwrap()
+            else:
+                self.task = trio.lowlevel.current_task()
+                yield from _wait_for_trio(self._abort).__await__()
+        assert self.value is not None
+        return self.value
 
-    def ring(self) -> None:
-        self._has_rung = True
-        if self._waiting is not None:
-            task, self._waiting = self._waiting, None
+    def wake(self, value: T, *, last: bool = False) -> None:
+        """Set the value, and resume the task that waits for it soon; ``last``: once all data that has arrived is
+        read."""
+        self.value = value
+        if (task := self.task) is not None:
+            self.task = None
             loop = getattr(_run, "quick_loop", None)
             if loop is None:
                 trio.lowlevel.reschedule(task)
             else:
-                loop.wake_last(task)
-
-    async def wait(self) -> None:
-        if self._has_rung:
-            await trio.lowlevel.checkpoint()
-        else:
-            self._waiting = trio.lowlevel.current_task()
-            await wait_task_rescheduled(self._abort)
-        self._has_rung = False
+                task._abort_func = None
+                (loop.woken_last if last else loop.woken).append(task)
 
     def _abort(self, _: object) -> trio.lowlevel.Abort:
-        self._waiting = None
+        self.task = None  # cancelled: a value must not wake it a second time
         return trio.lowlevel.Abort.SUCCEEDED
 
 
-class Readable:
+class Bell(Waiter[bool]):
+    """Wakes the one task that waits for it, or will wait, once all data that has arrived is read. All calls of ``ring``
+    until then wake it once."""
+
+    __slots__ = ()
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether the task waits, and has not been woken yet."""
+        return self.task is not None
+
+    def ring(self) -> None:
+        if not self.value:
+            self.wake(True, last=True)
+
+    async def wait(self) -> None:
+        if self.value:
+            await trio.lowlevel.checkpoint()
+        else:
+            await self.outcome()
+        self.value = None
+
+
+class Readable(Waiter[bool]):
     """Lets one task at a time wait until a file is readable."""
 
-    __slots__ = ("_loop", "file", "is_reported", "is_watched", "task")
+    __slots__ = ("_loop", "file", "is_watched")
 
     def __init__(self, file: int) -> None:
+        super().__init__()
         self.file = file
-        self.task: trio.lowlevel.Task | None = None  # that waits
-        self.is_watched = self.is_reported = False
-        """Whether the loop's epoll watches the file, and whether it has ended the last wait."""
+        self.is_watched = False
+        """Whether the loop's epoll watches the file."""
         self._loop = _present()
 
-    async def wait(self) -> bool:
-        """Wait until the file is readable. Returns False if ``end_wait`` was called before."""
-        loop = self._loop
-        if loop is None:
-            try:
-                await trio.lowlevel.wait_readable(self.file)
-            except trio.ClosedResourceError:
-                return False
-            return True
+    def wait(self) -> Awaitable[bool]:
+        """Wait until the file is readable; to be awaited at once. Returns False if ``end_wait`` was called before."""
         if not self.is_watched:
-            loop.watch(self)
-        self.task, self.is_reported = _run.task, False
-        await (loop.wait if loop.is_running else _wait_for_trio)(self._abort)
-        return self.is_reported
+            if self._loop is None:
+                return self._wait_in_trio()
+            self._loop.watch(self)
+        self.value = None
+        return self.outcome()
+
+    async def _wait_in_trio(self) -> bool:
+        try:
+            await trio.lowlevel.wait_readable(self.file)
+        except trio.ClosedResourceError:
+            return False
+        return True
 
     def end_wait(self) -> None:
         """Wake the task that waits, if there is one. To be called before the file is closed."""
         if self._loop is None:
             trio.lowlevel.notify_closing(self.file)
-        elif self.task is not None:
-            task, self.task = self.task, None
-            self._loop.wake(task)
-
-    def _abort(self, _: object) -> trio.lowlevel.Abort:
-        self.task = None
-        return trio.lowlevel.Abort.SUCCEEDED
+        else:
+            self.wake(False)
 
 
 class QuickLoop(trio.abc.Instrument):
@@ -195,8 +204,10 @@ class QuickLoop(trio.abc.Instrument):
         self._of_trio = self._runner.io_manager._epoll.fileno()
         self._epoll.register(self._of_trio, select.EPOLLIN)
         self._watched: dict[int, Readable] = {}  # the last one of each file
-        self._woken: deque[Any] = deque()
-        self._woken_last: deque[Any] = deque()
+        self.woken: deque[Any] = deque()
+        """The tasks to be resumed soon."""
+        self.woken_last: deque[Any] = deque()
+        """Those to be resumed once all data that has arrived is read."""
         self.is_running = False
         """Whether the present task is run by this loop, not by trio."""
 
@@ -208,25 +219,6 @@ class QuickLoop(trio.abc.Instrument):
             self._epoll.register(readable.file, select.EPOLLIN)
         self._watched[readable.file] = readable
         readable.is_watched = True
-
-    @types.coroutine
-    def wait(self, abort: Abort) -> Generator[Any, Any, None]:
-        """Wait to be woken; for tasks that this loop runs."""
-        task = self._context.task
-        task._abort_func, task.custom_sleep_data = abort, _WAIT
-        outcome = yield _WAIT
-        if outcome is not None:  # trio has rescheduled the task: it is cancelled
-            outcome.unwrap()
-
-    def wake(self, task: Any) -> None:
-        """Resume a waiting task soon."""
-        task._abort_func = None
-        self._woken.append(task)
-
-    def wake_last(self, task: Any) -> None:
-        """As ``wake``, but once all data that has arrived is read."""
-        task._abort_func = None
-        self._woken_last.append(task)
 
     # --- in place of trio --------------------------------------------------------------------------------------------
 
@@ -240,51 +232,47 @@ class QuickLoop(trio.abc.Instrument):
 
     def _run(self, timeout_s: float) -> bool:
         """Run tasks until trio has to run. Returns whether trio has to look for events now, and not after its wait."""
+        runner, woken, woken_last = self._runner, self.woken, self.woken_last
         ready = self._epoll.poll(0, AT_ONCE)
-        if not (timeout_s or ready or self._woken or self._woken_last):
-            return False
-        runner, clock = self._runner, self._runner.clock
-        has_run, since_s = False, time.perf_counter()
+        has_run = False
         while True:
-            has_run = has_run or bool(ready or self._woken or self._woken_last)
-            is_due = self._read(ready)
-            while self._woken or self._woken_last:
-                self._run_on((self._woken or self._woken_last).popleft())
-            if is_due or not timeout_s or runner.runq or time.perf_counter() > since_s + STAY_S:
+            has_run = has_run or bool(ready or woken or woken_last)
+            is_due = self._read(ready) if ready else False
+            while woken or woken_last:
+                self._run_on((woken or woken_last).popleft())
+            if is_due or not timeout_s or runner.runq:
                 return has_run
-            ready = self._epoll.poll(0, AT_ONCE)
-            if not ready:
-                wait_s = clock.deadline_to_sleep_time(runner.deadlines.next_deadline())
-                if wait_s > 0:
-                    ready = self._epoll.poll(min(wait_s, timeout_s), AT_ONCE)
-                    since_s = time.perf_counter()
-                if not ready:
-                    return has_run or wait_s <= timeout_s
+            wait_s = runner.clock.deadline_to_sleep_time(runner.deadlines.next_deadline())
+            if wait_s <= 0 or not (ready := self._epoll.poll(min(wait_s, timeout_s), AT_ONCE)):
+                return has_run or wait_s <= timeout_s
 
     def _read(self, ready: list[tuple[int, int]]) -> bool:
-        """Resume the tasks whose files are readable, until there are no more. Returns whether trio has to run now."""
-        end_s = time.perf_counter() + READ_TURN_S
+        """Resume the tasks whose files are readable. While other tasks wait for all data to be read, go on until there
+        is no more. Returns whether trio has to run now."""
+        woken, end_s = self.woken, time.perf_counter() + READ_TURN_S
         is_due = False
-        while ready and not is_due:
+        while ready:
             for file, _ in ready:
                 if file == self._of_trio:
                     is_due = True
                     continue
                 readable = self._watched[file]
-                task, readable.task = readable.task, None
-                if task is not None:
-                    task._abort_func, readable.is_reported = None, True
+                if (task := readable.task) is not None:
+                    readable.task = task._abort_func = None
+                    readable.value = True
                     self._run_on(task)
                 else:  # the client has left, or has sent its next request before it has the answer to the last
                     readable.is_watched = False
                     with suppress(OSError):
                         self._epoll.unregister(file)
-            while self._woken:
-                self._run_on(self._woken.popleft())
-            is_due = is_due or time.perf_counter() > end_s
-            if not is_due:
-                ready = self._epoll.poll(0, AT_ONCE)
-        return is_due
+            while woken:
+                self._run_on(woken.popleft())
+            if is_due or time.perf_counter() > end_s:
+                return True
+            if not self.woken_last and not self._runner.runq:
+                break
+            ready = self._epoll.poll(0, AT_ONCE)
+        return False
 
     def _run_on(self, task: Any) -> None:
         """Run a task to its next wait."""
@@ -298,12 +286,14 @@ class QuickLoop(trio.abc.Instrument):
         except BaseException as error:  # it belongs to the task's nursery
             self._runner.task_exited(task, Error(error))
         else:
-            if wants is self._checkpoint:
+            if wants is _WAIT:
+                pass
+            elif wants is self._checkpoint:
                 self._runner.reschedule(task)
                 return
-            if isinstance(wants, self._trap):
+            elif isinstance(wants, self._trap):
                 task._abort_func = wants.abort_func
-            elif wants is not _WAIT:
+            else:
                 self._runner.task_exited(task, Error(TypeError(f"{wants!r} is nothing of trio to wait for")))
                 return
             if task._cancel_status.effectively_cancelled:

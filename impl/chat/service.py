@@ -116,8 +116,12 @@ def refuses_users(service: ChatService, *, is_forwarded: bool) -> bool:
     """Whether the service must not serve users: it would believe everybody, and others than the programs of its machine
     can reach it. ``is_forwarded``: a proxy has forwarded the request. A service that knows this has the optional method
     ``refuses_users``."""
-    own = getattr(service, "refuses_users", None)
-    return own is not None and bool(own(is_forwarded=is_forwarded))
+    return users_refused_by(service)(is_forwarded=is_forwarded)
+
+
+def users_refused_by(service: ChatService) -> Callable[..., bool]:
+    """``refuses_users`` for one service, for a caller that asks with each request."""
+    return getattr(service, "refuses_users", lambda *, is_forwarded: False)
 
 
 def overload(service: ChatService, count: int) -> NotDone | None:

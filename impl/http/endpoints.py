@@ -7,7 +7,7 @@ a command, and turns the reply into a body. A rejection becomes a ``Problem`` he
 application or the quick way, makes the answer of a ``Problem``, and of the ``NotDone`` or ``OutcomeUnknown`` that the
 service raises (``impl.http.refusals``).
 
-A reply of a type that does not answer the command is a bug of the service; ``_expect`` makes it a 500.
+A reply of a type that does not answer the command is a bug of the service; ``expect`` makes it a 500.
 
 Each write counts for its user before anything is done. So the application, the quick way and WebSockets share one
 limit.
@@ -139,7 +139,7 @@ class Endpoints:
         command = commands.OpenDirect(actor, txn_id or self._make_id(), user_id)
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
         created = isinstance(reply, commands.ChatCreated)
-        chat = reply if isinstance(reply, commands.ChatFound) else _expect(command, reply, commands.ChatCreated)
+        chat = reply if isinstance(reply, commands.ChatFound) else expect(command, reply, commands.ChatCreated)
         return bodies.DirectChat(chat_id=str(chat.chat_id), created=created, as_of=chat.as_of)
 
     @operation("PUT", "/v1/chats/{chat}/name", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
@@ -294,9 +294,7 @@ class Endpoints:
         command: commands.Send | commands.SendAbout = commands.Send(actor, chat, txn_id, body.text)
         if body.about is not None:
             command = commands.SendAbout(actor, chat, txn_id, body.kind, body.about, body.text)
-        self._writes.count(actor)  # from here on as ``_write``, in two calls less for each message
-        reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
-        return bodies.sent(reply if type(reply) is commands.Posted else _expect(command, reply, commands.Posted))
+        return bodies.sent(await self._write(command, commands.Posted))
 
     @operation(
         "DELETE",
@@ -331,18 +329,18 @@ class Endpoints:
 
     async def _change(self, command: commands.WriteOnChat) -> commands.Posted | commands.Unchanged:
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
-        return reply if isinstance(reply, commands.Unchanged) else _expect(command, reply, commands.Posted)
+        return reply if isinstance(reply, commands.Unchanged) else expect(command, reply, commands.Posted)
 
     async def _write(self, command: commands.CreateChat | commands.WriteOnChat, expected: type[Expected]) -> Expected:
         self._writes.count(command.actor)
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
-        return _expect(command, reply, expected)
+        return expect(command, reply, expected)
 
     async def _execute(
         self, command: commands.Command, expected: type[Expected], consistency: Consistency = "linearizable"
     ) -> Expected:
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
-        return _expect(command, reply, expected)
+        return expect(command, reply, expected)
 
 
 def _outcome(send: commands.Send, outcome: Outcome) -> bytes:
@@ -350,12 +348,12 @@ def _outcome(send: commands.Send, outcome: Outcome) -> bytes:
     if isinstance(outcome, Exception):
         return refusals.problem_of(outcome).body()
     try:
-        return bodies.sent_of_batch(_expect(send, outcome, commands.Posted))
+        return bodies.sent_of_batch(expect(send, outcome, commands.Posted))
     except Problem as rejection:
         return rejection.body()
 
 
-def _expect(command: commands.Command, reply: commands.Reply, expected: type[Expected]) -> Expected:
+def expect(command: commands.Command, reply: commands.Reply, expected: type[Expected]) -> Expected:
     """The reply, if it is of the expected type. Raises ``Problem`` for a rejection."""
     if isinstance(reply, expected):
         return reply

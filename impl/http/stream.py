@@ -61,16 +61,17 @@ class ClientStream(trio.abc.AsyncResource):
     async def receive(self) -> bytes:
         """Wait for data and return it; empty when the connection has ended."""
         try:
-            if self._readable is None:
+            if self._readable is None or self._file is None:
                 return bytes(await self._inner.receive_some(READ_BYTES))
-            data = None
-            while data is None:
-                if self._file != -1:
-                    await self._readable.wait()
-                data = self._read()
-            return data
+            while self._file != -1:
+                await self._readable.wait()
+                try:
+                    return os.read(self._file, READ_BYTES)
+                except BlockingIOError:
+                    pass  # something else than data has made it readable
         except GONE:
-            return b""
+            pass
+        return b""
 
     async def pause(self) -> bool:
         """Wait for ``wake``. Returns False if the client has left. A stream that cannot notice this waits for ``wake``
@@ -92,9 +93,6 @@ class ClientStream(trio.abc.AsyncResource):
 
     def receive_now(self) -> bytes | None:
         """As ``receive``, without waiting; ``None`` if nothing has arrived, or if only ``receive`` can tell."""
-        return self._read()
-
-    def _read(self) -> bytes | None:
         if self._file is None or self._file == -1:
             return None if self._file is None else b""
         try:

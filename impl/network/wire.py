@@ -14,6 +14,7 @@ Besides the messages of Raft, nodes pass clients' requests to the leader (``Forw
 
 from __future__ import annotations
 
+import struct
 from typing import TypeAlias
 
 import msgspec
@@ -24,7 +25,8 @@ from impl.storage.pins import Pin
 
 WIRE_VERSION = 3
 
-HEADER_BYTES = 8
+_HEADER = struct.Struct(">II")
+HEADER_BYTES = _HEADER.size
 
 MAX_FRAME_BYTES = 8 * 1024 * 1024
 """An append holds at most 512 KiB of payload beyond its first entry, a piece of a snapshot less than that, and a
@@ -101,11 +103,7 @@ def encode(message: WireMessage | Hello) -> bytes:
     body = _encoder.encode(message)
     if len(body) > MAX_FRAME_BYTES:
         raise BadFrame(f"{type(message).__name__} of {len(body)} bytes is over the limit of {MAX_FRAME_BYTES}")
-    return len(body).to_bytes(4, "big") + _checksum(body) + body
-
-
-def _checksum(body: bytes) -> bytes:
-    return crc32c(body).to_bytes(4, "big")
+    return _HEADER.pack(len(body), crc32c(body)) + body
 
 
 class FrameReader:
@@ -116,25 +114,30 @@ class FrameReader:
 
     def feed(self, data: bytes | bytearray) -> list[WireMessage | Hello]:
         """The messages that these bytes complete. Raises ``BadFrame``; the stream is then beyond repair."""
-        self._buffer += data
+        if self._buffer:  # else, as nearly always, the data begins with a frame and is not copied
+            self._buffer += data
+            data = self._buffer
         messages: list[WireMessage | Hello] = []
-        start = 0
-        while len(self._buffer) - start >= HEADER_BYTES:
-            length = int.from_bytes(self._buffer[start : start + 4], "big")
+        start, size = 0, len(data)
+        while size - start >= HEADER_BYTES:
+            length, checksum = _HEADER.unpack_from(data, start)
             if length > MAX_FRAME_BYTES:
-                if self._buffer.startswith(TLS):
+                if data.startswith(TLS):
                     raise BadFrame("the peer speaks TLS, for which this node has no certificate: see peer_certificate")
                 raise BadFrame(f"frame of {length} bytes is over the limit of {MAX_FRAME_BYTES}")
             end = start + HEADER_BYTES + length
-            if len(self._buffer) < end:
+            if size < end:
                 break
-            body = bytes(self._buffer[start + HEADER_BYTES : end])
-            if _checksum(body) != self._buffer[start + 4 : start + 8]:
+            body = bytes(data[start + HEADER_BYTES : end])
+            if crc32c(body) != checksum:
                 raise BadFrame("frame fails its checksum")
             try:
                 messages.append(_decoder.decode(body))
             except (msgspec.DecodeError, RecursionError) as error:  # the latter: nested too deeply
                 raise BadFrame(f"frame is not a message of this version: {error}") from error
             start = end
-        del self._buffer[:start]
+        if data is self._buffer:
+            del self._buffer[:start]
+        elif start < size:
+            self._buffer += data[start:]
         return messages

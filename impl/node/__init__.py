@@ -6,7 +6,6 @@ A write passes through these parts, from the HTTP application to its answer:
 
 ================  ===================================================================================================
 ``node``          puts the parts together; ``Node.execute`` takes the command
-``requests``      brings it to the leader, and again to the next one after a change of leader
 ``writes``        stamps and proposes it at the leader, and answers it when its entry has been applied
 ``before_log``    has it wait for room in the log, and refuses it if that takes too long
 ``driver``        owns the core: its inboxes, time, and the part to which each effect goes
@@ -17,6 +16,7 @@ A write passes through these parts, from the HTTP application to its answer:
 The other parts:
 
 ================  ===================================================================================================
+``requests``      brings a request to the leader, and again to the next one after a change of leader
 ``reads``         read indexes and queries, on any node
 ``membership``    changes of the group and of its leadership, and the addresses of its members
 ``admission``     decides from which peers a node accepts messages

@@ -26,6 +26,7 @@ from typing import Any, Protocol, TypeVar
 import structlog
 import trio
 
+from impl.quick_loop import current_time
 from impl.raft.events import DiskSpace, Event
 from impl.storage.disk import FILE_MODE
 from impl.storage.errors import lacks_room
@@ -110,7 +111,7 @@ class DiskRoom:
     @property
     def may_hang(self) -> bool:
         """Whether the log has waited for the disk for longer than usual."""
-        return trio.current_time() > self.log_writes_since_s + HANGS_AFTER_S
+        return current_time() > self.log_writes_since_s + HANGS_AFTER_S
 
     @property
     def is_full(self) -> bool:

@@ -38,6 +38,8 @@ class Releases:
 
     def check(self, command: Write | Together) -> None:
         """Raises ``NotDone`` for a command that a member does not know."""
+        if type(command) is Send:
+            return  # every release knows it
         if isinstance(command, Together):
             if self._earlier:
                 self.check_schema(max([TOGETHER_SCHEMA, *map(schema_of, command.commands)]))
@@ -45,7 +47,7 @@ class Releases:
         schema = schema_of(command)
         if self._earlier or schema > SCHEMA_VERSION:
             self.check_schema(schema)
-        if self._without_program and type(command) is not Send and isinstance(in_session(command)[1], CustomCommand):
+        if self._without_program and isinstance(in_session(command)[1], CustomCommand):
             self._check_program()
 
     def _check_program(self) -> None:

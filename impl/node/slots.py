@@ -16,11 +16,11 @@ from __future__ import annotations
 
 import heapq
 import math
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self, TypeVar
 
 import trio
 
-from impl.quick_loop import current_time, reschedule, wait_task_rescheduled
+from impl.quick_loop import Waiter, current_time
 from impl.raft.events import Token
 
 MIN_WATCHED = 1024
@@ -43,18 +43,15 @@ CLOSED = TimeIsUp("the request has ended")
 """The outcome in a slot whose request has ended, in place of an answer that nobody needs any more."""
 
 
-class Slot(Generic[T]):
-    """The future of one request. Leaving its context closes it."""
+class Slot(Waiter[T | Exception]):
+    """The future of one request: its ``outcome`` is a value or an exception. Leaving its context closes it."""
 
-    __slots__ = ("_open", "_outcome", "_waiting", "token", "is_open")
+    __slots__ = ("_open", "token")
 
     def __init__(self, token: Token, open_slots: dict[Token, Slot[T]]) -> None:
+        self.task = self.value = None  # as ``Waiter`` does, in one call less for each request
         self.token = token
-        self.is_open = True
-        """Whether no outcome has arrived yet. A property would be called several times for each request."""
         self._open = open_slots
-        self._outcome: T | Exception | None = None
-        self._waiting: trio.lowlevel.Task | None = None
 
     def __enter__(self) -> Self:
         return self
@@ -62,28 +59,20 @@ class Slot(Generic[T]):
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    @property
+    def is_open(self) -> bool:
+        """Whether no outcome has arrived yet."""
+        return self.value is None
+
     def close(self) -> None:
         """The request has ended, whether or not it has an outcome."""
         del self._open[self.token]
-        self._outcome = CLOSED
-        self.is_open = False
+        self.value = CLOSED
 
     def put(self, outcome: T | Exception) -> None:
         """Set the outcome, an exception to be raised or a value to be returned. The first one counts."""
-        if self.is_open:
-            self._outcome = outcome
-            self.is_open = False
-            if self._waiting is not None:
-                reschedule(self._waiting)
-
-    async def outcome(self) -> T | Exception:
-        """Wait for the outcome, and return it, an exception as a value. An outcome that is there already costs no turn
-        of the scheduler."""
-        if self._outcome is None:
-            self._waiting = trio.lowlevel.current_task()
-            await wait_task_rescheduled(self._abort)
-            assert self._outcome is not None
-        return self._outcome
+        if self.value is None:
+            self.wake(outcome)
 
     async def wait(self) -> T:
         """Wait for the outcome, and return it, or raise it if it is an exception."""
@@ -91,10 +80,6 @@ class Slot(Generic[T]):
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
-
-    def _abort(self, _: object) -> trio.lowlevel.Abort:
-        self._waiting = None  # cancelled: an outcome must not wake it a second time
-        return trio.lowlevel.Abort.SUCCEEDED
 
 
 class Deadlines:
@@ -113,7 +98,7 @@ class Deadlines:
             slot.put(TimeIsUp())
             return
         if len(self._watched) >= self._look_for_ended_at:
-            self._watched = [watched for watched in self._watched if watched[2].is_open]
+            self._watched = [watched for watched in self._watched if watched[2].value is None]
             heapq.heapify(self._watched)
             self._look_for_ended_at = 2 * len(self._watched) + MIN_WATCHED
         heapq.heappush(self._watched, (deadline, slot.token, slot))
@@ -159,6 +144,6 @@ class Slots(dict[Token, Slot[T]]):
     def put(self, token: Token, outcome: T | Exception) -> bool:
         """Set an outcome. False if no request with this token waits."""
         slot = self.get(token)
-        if slot is not None:
-            slot.put(outcome)
+        if slot is not None and slot.value is None:
+            slot.wake(outcome)
         return slot is not None

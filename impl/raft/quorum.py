@@ -24,7 +24,7 @@ def has_majority(voters: Collection[NodeId], agreeing: Iterable[NodeId]) -> bool
 
 def majority_index(voters: Collection[NodeId], reached: Mapping[NodeId, int]) -> int:
     """The greatest index that a majority of the voters has reached; a voter that is not in ``reached`` stands at 0."""
-    descending = sorted((reached.get(voter, 0) for voter in voters), reverse=True)
+    descending = sorted([reached.get(voter, 0) for voter in voters], reverse=True)
     return descending[majority(voters) - 1] if descending else 0
 
 

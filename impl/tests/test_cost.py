@@ -95,11 +95,12 @@ async def test_writes_that_come_one_by_one_are_few_batches_for_the_state_machine
         before = batches()
         for turn in range(MESSAGES):
             await chat.leader.execute(Send(chat.user, chat.chat, f"alone {turn}", "x"), timeout_s=3.0)
+        await trio.sleep(1)
         leader, *followers = sorted(
             (after - begun for begun, after in zip(before, batches(), strict=True)), reverse=True
         )
         assert leader == MESSAGES
-        assert 0 < max(followers) <= MESSAGES // 2
+        assert 0 < max(followers) <= MESSAGES // 8
 
 
 async def test_a_message_takes_an_append_to_each_follower_and_its_answer(tmp_path, autojump_clock, monkeypatch):
@@ -116,7 +117,7 @@ async def test_a_message_takes_an_append_to_each_follower_and_its_answer(tmp_pat
         assert len(frames) <= 0.2 * CLIENTS * ROUNDS
 
 
-@pytest.mark.parametrize(("kind", "most_calls"), [("write", 45), ("read", 44)])
+@pytest.mark.parametrize(("kind", "most_calls"), [("write", 36), ("read", 44)])
 async def test_requests_that_come_together_share_what_they_cost(kind, most_calls, tmp_path, autojump_clock):
     """The bounds are a fifth above what is needed."""
     async with chatting(tmp_path, 1, check_invariants=False) as chat:

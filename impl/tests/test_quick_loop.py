@@ -199,7 +199,6 @@ async def test_a_timeout_of_trio_ends_in_time(quick, pipe):
 
 async def test_other_tasks_have_their_turn_between_many_messages_and_nobody_is_left_out(quick, nursery, monkeypatch):
     monkeypatch.setattr(quick_loop, "READ_TURN_S", 0.0)
-    monkeypatch.setattr(quick_loop, "STAY_S", 0.0)
     steps, served = Steps(), {}
 
     async def client(number, ours):

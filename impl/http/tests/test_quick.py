@@ -8,7 +8,7 @@ from impl.chat.commands import Rejected
 from impl.chat.service import NotDone, OutcomeUnknown
 from impl.client.requests import request_of, requests_of_many
 from impl.http.app import create_app
-from impl.http.limits import BODY_MAX_BYTES
+from impl.http.limits import BODY_MAX_BYTES, TEXT_MAX_CHARACTERS
 from impl.http.parts import CONSISTENCIES
 from impl.http.quick import QuickWay
 from impl.http.tests.asgi import call, head_of
@@ -142,6 +142,18 @@ async def test_a_name_that_is_there_twice_is_left_to_the_application(text):
         assert await WAYS.ask("POST", SEND_MANY, [HOST, ANN], body) is None
 
 
+@pytest.mark.parametrize("character", [b"x", "\N{GRINNING FACE}".encode(), rb"\ud83d\ude00"])
+async def test_the_length_of_a_text_is_counted_in_characters_on_both_ways(character):
+    def text_of(length):
+        return b'{"text":"%b"}' % (character * length)
+
+    quick, application = await WAYS.ask("PUT", SEND, [HOST, ANN], text_of(TEXT_MAX_CHARACTERS))
+    assert quick == application
+    assert quick[0] == 201
+    for length in (0, TEXT_MAX_CHARACTERS + 1):
+        assert await WAYS.ask("PUT", SEND, [HOST, ANN], text_of(length)) is None
+
+
 async def test_a_header_that_is_there_twice_and_a_body_that_is_too_large_are_left_to_the_application():
     for header in (HOST, ANN, (b"telegraft-user", b"8")):
         assert await WAYS.ask("PUT", SEND, [HOST, ANN, header], TEXT) is None
@@ -150,7 +162,7 @@ async def test_a_header_that_is_there_twice_and_a_body_that_is_too_large_are_lef
 
 
 OF_CLIENTS = [
-    (request_of(commands.Send(7, 9, "0" * 32, 'a "text"\n\N{GRINNING FACE}')), 18),
+    (request_of(commands.Send(7, 9, "0" * 32, 'a "text"\n\N{GRINNING FACE}')), 13),
     *((request_of(commands.ReadMessages(7, 9, 3, 10), how), 17) for how in CONSISTENCIES),
     (next(requests_of_many([commands.Send(7, 9, "t", "a")] * 2))[1], 28),
 ]

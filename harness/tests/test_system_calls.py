@@ -1,0 +1,40 @@
+"""What a request costs a real node in reads and writes of files and sockets."""
+
+import pytest
+import trio
+
+from harness.cluster.direct import prepare_direct
+from harness.load.generator import Generator
+from harness.load.measure import telegraft
+from harness.load.nodes import counters_of
+from harness.load.results import Step
+from impl.tests.counting import needs_counts, system_calls
+
+CLIENTS = 64
+REQUESTS = 5000
+
+MOST = {"send": (2.5, 4.0), "read": (1.1, 1.1)}
+"""Reads and writes for a request. One of each is for the client. A message that comes alone takes a write of the log,
+and one of each for the log's thread; the rest is its share of the database."""
+
+
+@needs_counts
+@pytest.mark.long
+def test_a_request_takes_few_system_calls(tmp_path):
+    cluster = prepare_direct(tmp_path, nodes=1, name="calls")
+    try:
+        trio.run(cluster.start)
+        system = telegraft(list(cluster.client_urls().values()), [Step(name, CLIENTS) for name in MOST])
+        addresses, process_id = system.look().addresses, cluster.nodes[1].process.pid
+        assert counters_of(addresses[0]).commits, "the node has imported all that it needs"
+        for name, (most_reads, most_writes) in MOST.items():
+            before, answered = system_calls(process_id), 0
+            while answered < REQUESTS:
+                tally = Generator(addresses, system.workloads[name], CLIENTS).run(1.0)
+                assert not tally.errors
+                answered += tally.answered
+            after = system_calls(process_id)
+            assert 1 <= (after.reads - before.reads) / answered <= most_reads, name
+            assert 1 <= (after.writes - before.writes) / answered <= most_writes, name
+    finally:
+        cluster.kill_now()
