@@ -128,6 +128,14 @@ class SendAnywhere(_OneChat):
         return self._requests.send(client % self._nodes, self._next_user(), self._chat, TEXT)
 
 
+class SendThroughFollower(_OneChat):
+    """One message in each request; every client has one of the nodes that do not lead, if there are any."""
+
+    def ask(self, client: int) -> Ask:
+        node = (self.leader + 1 + client % max(self._nodes - 1, 1)) % self._nodes
+        return self._requests.send(node, self._next_user(), self._chat, TEXT)
+
+
 class Batch(_OneChat):
     """Many messages in each request, at the leader."""
 
@@ -236,6 +244,7 @@ WORKLOADS: Mapping[str, Callable[[Group, str], Chatting]] = {
     "send-token": SendWithToken,
     WITH_LOG_INS: SendBesideLogIns,
     "send-anywhere": SendAnywhere,
+    "send-follower": SendThroughFollower,
     "read": Read,
     "mixed": Mixed,
     "batch": Batch,
