@@ -65,6 +65,8 @@ def recorded(
             if constants.features.membership:
                 history = history._replace(deciding=configuration_of(after.log, constants.configuration))
         elif history.committed[index - 1].entry != entry:
+            # A snapshot that was stored and not installed proves nothing about a log with other entries.
+            require(action.name != "Restart" or index <= after.base_index, "the snapshot holds other entries")
             history = history._replace(conflicts=tuple(sorted({*history.conflicts, index})))
     for read in outcome.served:
         served = Served(read.read_index, read.floor)

@@ -117,7 +117,7 @@ def test_a_longer_log_with_other_entries_gives_way_to_the_snapshot_at_a_start():
 
 
 def test_a_snapshot_does_not_commit_other_entries_of_the_log():
-    with pytest.raises(NotRefined, match="does not hold any more"):
+    with pytest.raises(NotRefined, match="not enabled: the snapshot holds other entries"):
         restart_from_the_snapshot(crashed_with_a_snapshot(own_entries=10), keeps_log=True)
 
 
