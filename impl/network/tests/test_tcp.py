@@ -61,7 +61,7 @@ async def test_what_is_sent_together_on_a_quiet_link_costs_one_write_and_no_turn
             messages = [reply(number) for number in range(20)]
             one.network.send_together(messages)
             assert written == [sum(len(encode(message)) for message in messages)]
-            assert not one.network._links.all()[2]._wake.is_set()
+            assert one.network._links.all()[2]._wake.is_awaited
             assert [await two.received.receive() for _ in messages] == messages
 
 
