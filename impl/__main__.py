@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import sys
 
-from impl.starting import EXIT_INTERRUPTED, run_node, run_state_machine
+from impl.starting import EXIT_INTERRUPTED, run_node, run_state_machine, without_garbage_collection
 
 
 def main() -> None:
@@ -30,8 +30,8 @@ def main() -> None:
                 parent.isdecimal() and int(parent) > 0
             ):
                 sys.exit(run_state_machine(data_dir, parent_id=int(parent)))
-        from impl import cli
-
+        with without_garbage_collection():
+            from impl import cli
         cli.main()
     except KeyboardInterrupt:
         sys.exit(EXIT_INTERRUPTED)

@@ -10,25 +10,34 @@ EXIT_INTERRUPTED = 130
 
 
 @contextmanager
+def without_garbage_collection() -> Iterator[None]:
+    """A context for imports. What is imported stays, so there is no garbage to look for, now or at the end of the
+    process: that would take a sixth of the time."""
+    import gc
+
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        if was_enabled:
+            gc.enable()
+
+
+@contextmanager
 def quick_imports() -> Iterator[None]:
     """A context for importing the modules of a node: in it, this takes a quarter less time."""
-    import gc
     import os
 
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # it would look for them in every installed package
-    was_enabled = gc.isenabled()
-    gc.disable()  # what is imported stays: there is no garbage to look for
-    try:
+    with without_garbage_collection():
         if "rich" not in sys.modules:  # structlog would import it for tracebacks on a terminal
             sys.modules["rich"] = None  # type: ignore[assignment]
             import structlog  # noqa: F401
 
             del sys.modules["rich"]
         yield
-    finally:
-        gc.freeze()
-        if was_enabled:
-            gc.enable()
 
 
 def run_node(config: str, *, end_with_parent: bool = False, parent_id: int | None = None) -> int:
