@@ -174,6 +174,13 @@ def test_a_real_node_does_what_every_workload_asks(tmp_path, monkeypatch):
     assert check_history(forgetting(history), 60).verdict == "invalid"
 
 
+@pytest.mark.parametrize(("nodes", "leader", "asked"), [(3, 1, {0, 2}), (5, 4, {0, 1, 2, 3}), (1, 0, {0})])
+def test_sends_through_followers_leave_out_the_leader(nodes, leader, asked):
+    sends = workloads.SendThroughFollower(Group(tuple(range(nodes)), (("x", 1),) * nodes, leader), "run-12345")
+    sends._users, sends._chat = iter(range(1, 9)), 1
+    assert {sends.ask(client).node for client in range(8)} == asked
+
+
 def test_a_batch_that_was_done_in_part_is_not_done():
     batch = workloads.Batch(Group((1,), (("x", 1),), 0), "run-12345")
     outcomes = [b'{"status":201,"seq":1}'] * batch.per_request

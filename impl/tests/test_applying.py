@@ -265,7 +265,7 @@ async def test_entries_that_nobody_waits_for_are_applied_together(autojump_clock
         assert task.machine.statistics().batches == 4
         task.applying.take([Entry(6 + MAX_APPLY_ENTRIES, 1, NO_OP, NORMAL)], at_leisure=True)
         assert await task.applying.query(FindUser("ann"), 0)
-        assert task.machine.applied_index == 6 + MAX_APPLY_ENTRIES, "a stale read shows all that is committed here"
+        assert task.machine.applied_index == 6 + MAX_APPLY_ENTRIES, "a stale read ends the wait for a batch"
         nursery.cancel_scope.cancel()
 
 

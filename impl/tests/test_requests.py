@@ -198,6 +198,15 @@ async def test_a_request_that_cannot_be_carried_out_is_refused(asked, kind, body
     assert place.requests.statistics().open == 0
 
 
+async def test_a_request_that_may_be_in_a_log_is_tried_again_however_many_are_open(leader, autojump_clock):
+    leader.requests.most_open = 0
+    assert (await ended(leader.requests.at_leader(leader.alone, "what", 1.0)))[:2] == (NotDone, "overloaded")
+    assert await leader.requests.at_leader(leader.alone, "what", 1.0, failed=Overtaken()) == "WHAT"
+    too_late = await ended(leader.requests.at_leader(leader.alone, "what", 0.0, failed=Overtaken()))
+    assert too_late[0] is OutcomeUnknown
+    assert leader.requests.statistics().open == 0
+
+
 async def test_a_leader_without_a_connection_is_no_leader(follower, autojump_clock):
     follower.is_connected = False
     outcome = await ended(follower.requests.at_leader(follower.alone, "what", 0.1))
