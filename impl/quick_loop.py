@@ -8,9 +8,10 @@ some 50 us, where this loop takes 9. With it, a client that sends one message af
 the leader needs a fifth less processor time for it; 16 clients get a tenth more answers.
 
 Whenever trio is about to wait for the kernel it calls ``before_io_wait``. The quick loop then waits in its place, and
-resumes tasks as trio does: those whose file has become readable (``Readable``), and those that others have woken
-(``Waiter``). It returns when trio itself has something to do: an event, a deadline, or a task. So trio costs
-nothing while messages come and go, and nothing waits for longer than it would without this loop.
+resumes tasks as trio does: those whose file has become readable (``Readable``), those that others have woken
+(``Waiter``), and one whose time has come (``Alarm``). It returns when trio itself has something to do: an event, a
+deadline, or a task. So trio costs nothing while messages come and go, and nothing waits for longer than it would
+without this loop.
 
 The tasks are ordinary ones. They may use all of trio at any time, and be cancelled: ``_run_on`` does with them what
 ``trio._core._run.unrolled_run`` does. None of this is public, so the loop is used only with the releases of trio for
@@ -23,6 +24,7 @@ data that has arrived is read. So the requests that have arrived meanwhile go to
 
 from __future__ import annotations
 
+import math
 import select
 import threading
 import time
@@ -191,6 +193,40 @@ class Readable(Waiter[bool]):
             self.wake(False)
 
 
+class Alarm(Waiter[bool]):
+    """Lets one task at a time wait for a point in time, which others may move. A deadline of trio costs a turn of its
+    loop, and moving it takes as long as a message does."""
+
+    __slots__ = ("_scope", "at_s")
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.at_s = math.inf
+        """When it rings, in the time of trio."""
+        self._scope: trio.CancelScope | None = None  # while a task waits without a quick loop
+
+    def set(self, at_s: float) -> None:
+        if self._scope is not None and at_s != self.at_s:
+            self._scope.deadline = at_s
+        self.at_s = at_s
+
+    async def wait(self) -> None:
+        """Wait until the time that is set, by then, has come."""
+        loop = _present()
+        if loop is None or loop.alarm is not None or not hasattr(_run, "clock_offset_s"):
+            try:
+                with trio.CancelScope(deadline=self.at_s) as self._scope:
+                    await trio.sleep_forever()
+            finally:
+                self._scope = None
+            return
+        loop.alarm, self.value = self, None
+        try:
+            await self.outcome()
+        finally:
+            loop.alarm = None
+
+
 class QuickLoop(trio.abc.Instrument):
     """The loop of one run of trio."""
 
@@ -208,6 +244,8 @@ class QuickLoop(trio.abc.Instrument):
         """The tasks to be resumed soon."""
         self.woken_last: deque[Any] = deque()
         """Those to be resumed once all data that has arrived is read."""
+        self.alarm: Alarm | None = None
+        """The one for which a task waits in this loop: a process has one node. Others are left to trio."""
         self.is_running = False
         """Whether the present task is run by this loop, not by trio."""
 
@@ -236,6 +274,8 @@ class QuickLoop(trio.abc.Instrument):
         ready = self._epoll.poll(0, AT_ONCE)
         has_run = False
         while True:
+            if (alarm := self.alarm) is not None and alarm.at_s <= current_time():
+                alarm.wake(True, last=True)
             has_run = has_run or bool(ready or woken or woken_last)
             is_due = self._read(ready) if ready else False
             while woken or woken_last:
@@ -243,7 +283,12 @@ class QuickLoop(trio.abc.Instrument):
             if is_due or not timeout_s or runner.runq:
                 return has_run
             wait_s = runner.clock.deadline_to_sleep_time(runner.deadlines.next_deadline())
-            if wait_s <= 0 or not (ready := self._epoll.poll(min(wait_s, timeout_s), AT_ONCE)):
+            if wait_s <= 0:
+                return True
+            trio_s = min(wait_s, timeout_s)
+            alarm_s = math.inf if self.alarm is None else max(self.alarm.at_s - current_time(), 0)
+            ready = self._epoll.poll(min(trio_s, alarm_s), AT_ONCE)
+            if not ready and trio_s < alarm_s:
                 return has_run or wait_s <= timeout_s
 
     def _read(self, ready: list[tuple[int, int]]) -> bool:

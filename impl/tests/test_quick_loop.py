@@ -11,7 +11,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from impl import quick_loop
 from impl.node.slots import Slots, Tokens
-from impl.quick_loop import AT_ONCE, Bell, Readable
+from impl.quick_loop import AT_ONCE, Alarm, Bell, Readable
 
 
 class Steps(trio.abc.Instrument):
@@ -313,6 +313,68 @@ async def test_an_answer_is_not_held_up_by_requests_that_are_read_together(quick
     assert len(seen) == len(pipes) + 2
     assert seen[AT_ONCE] == "answer"
     assert seen[-1] == "batch"
+
+
+@pytest.mark.parametrize("beside", ["nothing", "a task that never waits", "messages without end", "another alarm"])
+async def test_an_alarm_rings_at_the_time_that_was_set_last(beside, either_loop, nursery, pipe):
+    alarm, rung = Alarm(), []
+
+    async def wait(alarm):
+        await alarm.wait()
+        rung.append(trio.current_time())
+        done.set()
+
+    async def spin():
+        while True:
+            await trio.lowlevel.checkpoint()
+
+    async def again():
+        os.write(pipe[1], b".")
+
+    done = trio.Event()
+    if beside == "another alarm":
+        nursery.start_soon(wait, Alarm())
+        await wait_all_tasks_blocked()
+    nursery.start_soon(wait, alarm)
+    await wait_all_tasks_blocked()
+    if beside == "a task that never waits":
+        nursery.start_soon(spin)
+    if beside == "messages without end":
+        nursery.start_soon(Echo(pipe, again).run)
+        await again()
+    now = trio.current_time()
+    alarm.set(now + 0.001)
+    alarm.set(now + 0.03)
+    with trio.fail_after(60):
+        await done.wait()
+    nursery.cancel_scope.cancel()
+    assert len(rung) == 1
+    assert rung[0] >= now + 0.03
+
+
+async def test_trio_runs_no_task_for_an_alarm(quick):
+    alarm, steps = Alarm(), Steps()
+    trio.lowlevel.add_instrument(steps)
+    for _ in range(20):
+        alarm.set(trio.current_time() + 0.001)
+        await alarm.wait()
+    assert steps.tasks == 0
+
+
+async def test_a_wait_for_an_alarm_is_cancelled_and_begun_again(either_loop):
+    alarm = Alarm()
+    with trio.move_on_after(0.001) as scope:
+        await alarm.wait()
+    assert scope.cancelled_caught
+    alarm.set(trio.current_time())
+    await alarm.wait()
+
+
+async def test_an_alarm_goes_by_the_clock_of_a_simulation(quick, autojump_clock):
+    alarm = Alarm()
+    alarm.set(1000)
+    await alarm.wait()
+    assert trio.current_time() == 1000
 
 
 async def test_the_time_is_that_of_trio(either_loop):
