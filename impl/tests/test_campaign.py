@@ -21,6 +21,9 @@ from model_checks.gallery.storage import NEVER_SYNCED
 SEEN = ("send ok", "send info", "send fail", "read ok", "read fail", "power_cut", "power_cut_of_all", "change done")
 """What must happen in every few runs, or they show nothing."""
 
+SENDS = 50
+"""Messages that must succeed in the average run. Single runs have from under ten to some hundred."""
+
 CAUGHT = (
     (BUGS["stale-read"], 0, "not linearizable"),
     (BUGS["early-ack"], 1, "not linearizable|unknown-chat"),  # the chat itself may be what was lost
@@ -37,12 +40,12 @@ MORE = 8
 def run_all(seeds):
     campaigns, seen = [], Counter()
     for seed in range(seeds.start, seeds.stop + MORE):
-        if seed >= seeds.stop and all(seen[event] for event in SEEN):
+        if seed >= seeds.stop and all(seen[event] for event in SEEN) and seen["send ok"] > SENDS * len(campaigns):
             break
         campaigns.append(run(seed))
         seen += campaigns[-1].events
     assert [event for event in SEEN if not seen[event]] == []
-    assert seen["send ok"] > 50 * len(campaigns)
+    assert seen["send ok"] > SENDS * len(campaigns)
     return campaigns
 
 
