@@ -54,13 +54,12 @@ def load_command(
     from contextlib import nullcontext
 
     import msgspec
-    from rich.console import Console
 
     from harness.load.measure import measured, telegraft
     from harness.load.nodes import NoCluster, address_of
     from harness.load.own_nodes import own_nodes
     from harness.load.page import render
-    from harness.load.report import report_of, shown
+    from harness.load.report import report_of, show, shown
     from harness.load.workloads import WITH_LOG_INS, WORKLOADS
     from harness.run.verdict import EXIT_CODES
     from impl.tls.certificates import CertificateUnusable
@@ -97,7 +96,7 @@ def load_command(
     if json:
         sys.stdout.write(msgspec.json.encode(report).decode() + "\n")
     else:
-        Console().print(shown(report), highlight=False)
+        show(shown(report))
     if judgement is not None:
         raise typer.Exit(EXIT_CODES[judgement.verdict])
 
@@ -121,12 +120,11 @@ def compare_command(
     after: Annotated[Path, typer.Argument(metavar="B.json", help="The same, later or elsewhere.")],
 ) -> None:
     """Two reports of `bench load` side by side."""
-    from rich.console import Console
 
-    from harness.load.report import UnusableReport, compared, read_report
+    from harness.load.report import UnusableReport, compared, read_report, show
 
     try:
-        Console().print(compared(read_report(before), read_report(after)), highlight=False)
+        show(compared(read_report(before), read_report(after)))
     except UnusableReport as error:
         typer.echo(f"telegraft: {error}", err=True)
         raise typer.Exit(2) from None
@@ -145,10 +143,10 @@ def peers_command(
 ) -> None:
     """Three nodes of ours beside three of etcd, and of PySyncObj, on this machine: the same loads in turns."""
     import msgspec
-    from rich.console import Console
 
     from harness.load import etcd, peers, pysyncobj
     from harness.load.nodes import NoCluster
+    from harness.load.report import show
 
     steps = steps_of(workload, clients, 0.0, etcd.WORKLOADS)
     check_folder(directory)
@@ -172,7 +170,7 @@ def peers_command(
     if json:
         sys.stdout.write(msgspec.json.encode({"rows": rows}).decode() + "\n")
     else:
-        Console().print(peers.shown(rows), highlight=False)
+        show(peers.shown(rows))
 
 
 def check_folder(directory: Path | None) -> None:

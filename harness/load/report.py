@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import msgspec
-from rich.console import Group
+from rich.console import Console, Group
 from rich.table import Table
 from rich.text import Text
 
@@ -16,6 +16,9 @@ from harness.run.judge import Judgement
 from linearizability.report.text import plural
 
 FORMAT = 1
+
+WIDTH = 200
+"""Characters in a line that is printed to a file: enough for every table."""
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -55,8 +58,18 @@ def table_of(*columns: str) -> Table:
     """An empty table; the workload and remarks, which have no title, stand at the left of their columns."""
     table = Table(box=None, pad_edge=False)
     for column in columns:
-        table.add_column(column, justify="left" if column in ("workload", "") else "right")
+        table.add_column(
+            column, justify="left" if column in ("workload", "") else "right", no_wrap=column == "workload"
+        )
     return table
+
+
+def show(rows: Group) -> None:
+    """Print a table and its remarks. In a file or a pipe, nothing is cut to the width of a terminal."""
+    console = Console(highlight=False)
+    if not console.is_terminal:
+        console.width = max(console.width, WIDTH)
+    console.print(rows)
 
 
 def shown(report: Report) -> Group:
@@ -117,7 +130,11 @@ def compared(before: Report, after: Report) -> Group:
     then = {(row.workload, row.clients, row.rate): row for row in before.rows}
     both = [(then[key], row) for row in after.rows if (key := (row.workload, row.clients, row.rate)) in then]
     if not both:
-        return Group(Text("The two have no load in common."))
+        said = [
+            f"{name}: " + "; ".join(f"{load_words(row)}, {plural(row.clients, 'client')}" for row in report.rows)
+            for name, report in (("A", before), ("B", after))
+        ]
+        return Group(*map(Text, ["The two have no load in common: workload, clients and rate have to agree.", *said]))
     table = table_of(
         "workload",
         "clients",

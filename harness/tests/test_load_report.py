@@ -98,6 +98,18 @@ def test_two_reports_are_compared_where_they_have_the_same_loads(tmp_path):
     assert [row[:5] for row in rows] == [["send", "4", "100", "250", "2.50"]]
 
 
+def test_reports_without_a_common_load_name_theirs_and_no_pipe_cuts_a_name(tmp_path):
+    for name, step in (("a", Step("send-beside-log-ins", 4)), ("b", Step("send", 4, 100))):
+        (tmp_path / name).write_bytes(msgspec.json.encode(report.report_of([], [run(step, 250)])))
+
+    def said(*names):
+        return runner.invoke(bench_app, ["compare", *(str(tmp_path / name) for name in names)], env={"COLUMNS": "80"})
+
+    assert "A: send-beside-log-ins, 4 clients\nB: send at 100/s, 4 clients" in said("a", "b").output
+    assert "A leader µs" in said("a", "a").output
+    assert "…" not in said("a", "a").output
+
+
 @pytest.mark.parametrize(
     ("content", "words"), [("{}", "is not what"), (None, "cannot be read"), ('{"format":99}', "is not what")]
 )
