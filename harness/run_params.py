@@ -12,11 +12,13 @@ from typing import ClassVar, Literal, TypeAlias, get_args
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 FaultFamily: TypeAlias = Literal[
-    "kill", "pause", "partition", "client-link", "disk-full", "disk-slow", "disk-hung", "clock-step"
-]
+    "kill", "pause", "partition", "client-link", "disk-full", "disk-slow", "disk-hung",
+    "clock-step", "partial-partition", "slow-link", "rolling-restart",
+]  # fmt: skip
 
-ON_REQUEST: tuple[FaultFamily, ...] = ("clock-step",)
-"""Fault families for ``--system`` only, and only if ``--faults`` names them: some programs cannot take them."""
+ON_REQUEST: tuple[FaultFamily, ...] = ("clock-step", "partial-partition", "slow-link", "rolling-restart")
+"""Fault families for ``--system`` only, and only if ``--faults`` names them: some programs cannot take steps of their
+clocks, and a short run has room for few faults."""
 
 FAMILY_NAMES: tuple[FaultFamily, ...] = tuple(name for name in get_args(FaultFamily) if name not in ON_REQUEST)
 """The fault families of Telegraft's own nodes; ``all`` means these."""
@@ -37,6 +39,10 @@ MAX_CLIENTS = 64
 FAULT_S = (2.0, 3.5)
 """The shortest and the longest time in which nodes are out of the quorum. An election of Telegraft takes some tenths of
 a second, and one more if the vote splits: two seconds let leadership move."""
+
+LEADER_CHANGE_FROM_S = 20.0
+"""From this duration on the schedule has room to hit the leader of the chat often enough that leadership must have
+moved. Of another system that is asked in every run: only that shows that its faults last long enough."""
 
 
 class RunParams(BaseModel):
@@ -106,7 +112,7 @@ class RunParams(BaseModel):
     @property
     def expects_leader_changes(self) -> bool:
         """Whether faults of the leader must have moved the leadership."""
-        return self.nodes > 1
+        return self.nodes > 1 and self.duration_s >= LEADER_CHANGE_FROM_S
 
     @property
     def is_first_look(self) -> bool:
@@ -121,7 +127,8 @@ class RunParams(BaseModel):
         if self.nodes != defaults.nodes:
             parts += ["--nodes", str(self.nodes)]
         if not self.is_demo:
-            parts += ["--clients", str(self.clients), "--chats", str(self.chats)]
+            parts += ["--clients", str(self.clients)]
+            parts += [] if self.kinds else ["--chats", str(self.chats)]
             parts += ["--rate", f"{self.rate_per_client:g}", "--faults", ",".join(self.faults) or "none"]
         if self.trace:
             parts += ["--trace"]
@@ -157,7 +164,7 @@ class CustomParams(RunParams):
 
 
 SYSTEM_FAULTS: tuple[FaultFamily, ...] = ("kill", "pause", "partition", "client-link")
-"""What can be done to any system. Faults of disks need a node that takes them; for clocks see ``ON_REQUEST``."""
+"""What can be done to any system. Faults of disks need a node that takes them; see also ``ON_REQUEST``."""
 
 
 class SystemParams(RunParams):
@@ -192,12 +199,12 @@ class SystemParams(RunParams):
 
     @property
     def cuts_off_a_follower(self) -> bool:
-        # It takes the place of another fault, which must not be the only one, nor the only kill.
+        # It takes the place of another fault, which must not be the only kill if kills lose writes.
         return self.nodes > 2 and not self.lose_unsynced and self.duration_s >= 2 * self.fault_s[0]
 
     @property
     def expects_leader_changes(self) -> bool:
-        return self.has_leader and super().expects_leader_changes
+        return self.has_leader and self.nodes > 1
 
     @property
     def is_first_look(self) -> bool:

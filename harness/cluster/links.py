@@ -10,7 +10,7 @@ client link, which faults between nodes leave alone.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable
+from collections.abc import Collection, Hashable, Iterable
 
 import trio
 
@@ -60,6 +60,16 @@ class Links:
         """Let nothing through between clients and these nodes in these directions, until ``holder`` heals."""
         for node in nodes:
             self.client[node].close(holder, directions)
+
+    def delay(self, nodes: Collection[int], delay_s: float) -> None:
+        """Let all that goes between one of these nodes and another node take this long; 0: no time."""
+        for pair, link in self.between_nodes():
+            if pair[0] in nodes or pair[1] in nodes:
+                link.delay_s = delay_s
+
+    def between_nodes(self) -> Iterable[tuple[tuple[int, int], Link]]:
+        """The links from node to node, each with the one that dials and the one that is dialled."""
+        return self.peer.items()
 
     def heal(self, holder: Hashable, *, reset: bool) -> None:
         """Undo the cuts of ``holder``; connections on the links it had cut resume, or are reset."""

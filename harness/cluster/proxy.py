@@ -95,6 +95,7 @@ class LinkStatistics:
     forward_bytes: int
     backward_bytes: int
     chunks_held: int  # chunks that had to wait at a closed valve
+    connections_held: int = 0  # those that had to wait for a valve before the target was dialled
 
 
 class Connection:
@@ -123,7 +124,7 @@ class Link:
         self.valves = {direction: Valve() for direction in BOTH}
         self._connections: set[Connection] = set()
         self._listeners: list[trio.SocketListener] = []
-        self._accepted = self._reset = self._refused = self._held = 0
+        self._accepted = self._reset = self._refused = self._held = self._waited = 0
         self._carried_bytes = dict.fromkeys(BOTH, 0)
 
     async def open(self, address: Address = ("127.0.0.1", 0)) -> Address:
@@ -167,6 +168,7 @@ class Link:
             forward_bytes=self._carried_bytes[Direction.FORWARD],
             backward_bytes=self._carried_bytes[Direction.BACKWARD],
             chunks_held=self._held,
+            connections_held=self._waited,
         )
 
     async def carry(self, near: trio.abc.HalfCloseableStream) -> None:
@@ -199,6 +201,7 @@ class Link:
                 await others.wait()
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 return
+        self._waited += not all(valve.is_open for valve in self.valves.values())
         while not all(valve.is_open for valve in self.valves.values()):
             for valve in self.valves.values():
                 await valve.wait_open()

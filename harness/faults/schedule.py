@@ -2,11 +2,11 @@
 
 Theory of operation
 -------------------
-There are four tracks. The first holds the faults that take nodes out of the quorum (kill, pause, partition), in slots
-of some seconds with a pause between them: a cluster that is never whole teaches little, and one that
+There are five tracks. The first holds the faults that take nodes out of the quorum (kills, pauses, partitions), in
+slots of some seconds with a pause between them: a cluster that is never whole teaches little, and one that
 can never finish an election teaches less. The second track holds short cuts of client links, one per window. The third
-holds faults of disks, one per window too, each family in its turn. Steps of clocks have a fourth, which is like the
-second. These run beside the first.
+holds faults of disks, one per window too, each family in its turn. Steps of clocks and slow links each have one that is
+like the second. These run beside the first.
 
 Stratified drawing ensures that a kill, a partition and a pause hit the leader, in slots drawn by lot, before chance
 fills the rest. With 30 seconds there are always enough slots, so every family fires and leadership has to move. In some
@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import itertools
 import random
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -51,6 +52,10 @@ DISK_FAMILIES: tuple[FaultFamily, ...] = ("disk-full", "disk-slow", "disk-hung")
 CLOCK_WINDOW_S = 6.0
 CLOCK_FAULT_S = (1.0, 4.0)
 """Long enough for leases to end too early, and for writes that carry a wrong time."""
+
+SLOW_WINDOW_S = 6.0
+SLOW_FAULT_S = (2.0, 4.0)
+"""Several times the longest delay."""
 
 DOUBLE_SHARE = 0.25
 """The share of randomly filled slots in which a second fault starts."""
@@ -105,6 +110,9 @@ def draw_schedule(params: RunParams) -> Schedule:
     if "clock-step" in params.faults:
         clock_rng = substream(params.seed, "schedule", "clocks")
         placed += faults_per_window("clock-step", clock_rng, params, CLOCK_WINDOW_S, CLOCK_FAULT_S)
+    if "slow-link" in params.faults:
+        slow_rng = substream(params.seed, "schedule", "slow links")
+        placed += faults_per_window("slow-link", slow_rng, params, SLOW_WINDOW_S, SLOW_FAULT_S)
     placed.sort(key=lambda p: (p.slot.start_s, p.family))
     faults = tuple(
         FaultPlan(
@@ -143,7 +151,8 @@ def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, floa
 
 
 def fill_slots(rng: random.Random, slots: list[Slot], removing: list[FaultFamily], nodes: int) -> list[Placed]:
-    """One fault per slot: first those that must hit the leader, in slots drawn by lot, then random ones."""
+    """One fault per slot: first those that must hit the leader, in slots drawn by lot, then one of each other
+    family, then random ones."""
     must = [name for name in LEADER_FAMILIES if name in removing]
     if must[:1] == ["kill"]:
         rest = must[1:]
@@ -152,13 +161,15 @@ def fill_slots(rng: random.Random, slots: list[Slot], removing: list[FaultFamily
     must = must[: len(slots)]
     where = rng.sample(range(len(slots)), len(must))
     fixed = dict(zip(where, must, strict=True))
+    spare = [number for number in range(len(slots)) if number not in fixed]
+    named = dict(zip(spare, (name for name in removing if name not in LEADER_FAMILIES), strict=False))
     placed: list[Placed] = []
     for number, slot in enumerate(slots):
         if number in fixed:
             name = fixed[number]
             placed.append(Placed(slot, name, FAMILIES[name].on_leader()))
             continue
-        name = rng.choice(removing)
+        name = named[number] if number in named else rng.choice(removing)
         placed.append(Placed(slot, name, FAMILIES[name].draw(rng, nodes)))
         others = [other for other in removing if other != name]
         if others and rng.random() < DOUBLE_SHARE:
@@ -170,9 +181,14 @@ def fill_slots(rng: random.Random, slots: list[Slot], removing: list[FaultFamily
 
 
 def cut_off_a_follower(rng: random.Random, placed: list[Placed]) -> None:
-    """Put that in the place of one fault, if possible of one that does not have to hit the leader."""
-    spare = [number for number, fault in enumerate(placed) if fault.draw.aim != "leader"]
-    number = rng.choice(spare or range(len(placed)))
+    """Put that in the place of one fault: if possible of one whose family has another, and that does not aim at the
+    leader. A single fault stays."""
+    if len(placed) == 1:
+        return
+    families = Counter(fault.family for fault in placed)
+    repeated = [number for number, fault in enumerate(placed) if families[fault.family] > 1]
+    spare = [number for number in repeated if placed[number].draw.aim != "leader"]
+    number = rng.choice(spare or repeated or range(len(placed)))
     placed[number] = Placed(placed[number].slot, "partition", Draw("isolate-one", "follower", 1))
 
 

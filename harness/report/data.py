@@ -63,6 +63,7 @@ class System(BaseModel):
     name: str
     version: str = ""
     options: dict[str, str] = Field(default_factory=dict)
+    uncut: list[str] = Field(default_factory=list)  # ports that its adapter lets nodes reach past all partitions
 
     def __str__(self) -> str:
         return " ".join(filter(None, [self.name, self.version, *(f"{name}={v}" for name, v in self.options.items())]))
@@ -90,6 +91,7 @@ class Verdict(BaseModel):
     check_s: float | None = None
     duration_s: float | None = None
     reason: str | None = None
+    lost: str = ""  # acknowledged writes that are gone: their number, then who had acknowledged them
     violation: str | None = Field(default=None, alias="class")
     history_verdict: str | None = None  # on the replies alone
     core: list[int] = Field(default_factory=list)

@@ -69,6 +69,8 @@ def headline(run: RecordedRun) -> str:
         case "invalid" if run.verdict.history_verdict == "valid":
             what = f": {document.class_words(run.verdict.violation)}" if run.verdict.violation else ""
             return f"Violation{what}. The replies alone can be explained."
+        case "invalid" if run.verdict.lost:
+            return f"Violation: {run.verdict.lost.partition(';')[0]}."
         case "invalid":
             return document.violated(run.verdict.violation, len(run.core))
         case _:
@@ -92,6 +94,8 @@ def banner(run: RecordedRun) -> str:
         facts.append(("seed", str(verdict.seed)))
     if verdict.system is not None:
         facts.append(("system", str(verdict.system)))
+        if verdict.system.uncut:
+            facts.append(("ports never cut", ", ".join(verdict.system.uncut)))
     if verdict.bug:
         facts.append(("planted bug", verdict.bug))
     replay = document.copyable("replay", "replay", verdict.replay) if verdict.replay else ""

@@ -345,7 +345,7 @@ class Run(ABC, Generic[C]):
 
     def _note_crash(self, crash: str) -> None:
         self.crashes.append(crash)
-        self._note(crash.splitlines()[0], CRASH_COLOUR)
+        self._note(crash.splitlines()[0].removesuffix("; its log ends:"), CRASH_COLOUR)
 
     def _note(self, text: str, colour: str) -> None:
         self.view.events.append((self.view.now_s, text, colour))

@@ -56,9 +56,12 @@ class SystemClient:
         self.has_sent = True
         connection, ask = self._connection, self._system.ask
         try:
-            return await answer_of(
-                ask, connection, f, key, value, if_late=lambda result: self._system.close(connection)
-            )
+            try:
+                return await answer_of(
+                    ask, connection, f, key, value, if_late=lambda result: self._system.close(connection)
+                )
+            finally:
+                self.node = getattr(connection, "node", self.node)
         except BaseException as error:
             self._sites.append(self._sites.pop(0))
             if isinstance(error, trio.Cancelled) and not iscoroutinefunction(ask):

@@ -10,7 +10,9 @@ them each link has an address of its own, the same port on another host of the l
 
 A door is open as long as somebody listens behind it: a node that is down refuses connections, as it does without doors.
 
-A connection from one node straight to the port of another is a *bypass*, which no partition can cut.
+A connection from one node straight to the port of another is a *bypass*, which no partition can cut. Open connections
+are looked at twice a second. One that lasts for a single request is seen when it hangs at a node that is paused; and if
+all go past the harness, the links show it: they have carried nothing, or held nothing back.
 """
 
 from __future__ import annotations
@@ -32,8 +34,8 @@ CLIENTS = 0
 POLL_S = 0.05
 """The longest time that a door stays open after its node, or shut before it."""
 
-BYPASS_POLL_S = 2.0
-"""Connections between nodes last; looking for them takes some 20 ms."""
+BYPASS_POLL_S = 0.5
+"""Less than a node waits for an answer of one that is paused."""
 
 
 class Doors(Links):
@@ -57,6 +59,20 @@ class Doors(Links):
     @property
     def every(self) -> tuple[Link, ...]:
         return tuple(self._links.values())
+
+    def between_nodes(self) -> Iterable[tuple[tuple[int, int], Link]]:
+        return [((one, other), link) for (one, other, _), link in self._links.items() if one not in (CLIENTS, other)]
+
+    @property
+    def has_held_nodes(self) -> bool:
+        """Whether a cut has kept anything from going from one node to another."""
+        counts = (link.statistics() for _, link in self.between_nodes())
+        return any(count.chunks_held or count.connections_held for count in counts)
+
+    @property
+    def has_carried_clients(self) -> bool:
+        """Whether any client has sent anything through a door."""
+        return any(link.statistics().forward_bytes for (source, *_), link in self._links.items() if source == CLIENTS)
 
     async def open(self) -> None:
         """Bind the addresses of single links, see ``Site.host_of``."""
@@ -127,6 +143,8 @@ class Doors(Links):
             await trio.sleep(BYPASS_POLL_S)
             ends = sockets.all_in(sockets.ESTABLISHED)
             direct = {end.inode: real[end.far_port] for end in ends if end.far_host == HOST and end.far_port in real}
+            if direct.keys() <= sockets.inodes([os.getpid()]):
+                continue  # those of the links; to look at the nodes' processes takes some 20 ms
             for source in self.nodes:
                 for inode in self._held(source).intersection(direct):
                     target, port = direct[inode]

@@ -54,6 +54,7 @@ class SystemNode(AnyNode):
         self._system = system
         self._log_offset = 0
         self._running: list[subprocess.Popen[bytes]] = []
+        self._groups: list[int] = []  # the process groups of these, until they are killed
 
     @property
     def processes(self) -> Sequence[subprocess.Popen[bytes]]:
@@ -98,6 +99,7 @@ class SystemNode(AnyNode):
                     self._signal(signal.SIGKILL)
                     raise NodeFailed(f"node {self.node_id}: {command[0]} cannot be started: {error}") from error
                 self._running.append(started)
+                self._groups.append(started.pid)
         self.state = "up"
 
     async def kill(self) -> None:
@@ -121,6 +123,9 @@ class SystemNode(AnyNode):
         for pid in family_of(running):
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
+        while number == signal.SIGKILL and self._groups:  # also what a process has left behind at its own end
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self._groups.pop(), number)
 
 
 class SystemCluster(AnyCluster[SystemNode]):

@@ -5,13 +5,13 @@ Theory of operation
 The phases are those of every run (``harness.run.run``). A system has to be whole before clients begin, and again after
 the last fault has healed; then clients read everything through each node.
 
-Beside the doubts that every run may leave there is one more: a connection from node to node that did not go through the
-harness. No partition has cut it, so the run has not shown what its faults say.
+Beside the doubts that every run may leave there is one more: connections that did not go through the harness. No fault
+has cut them, so the run has not shown what its faults say.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 from typing import Any
 
@@ -25,8 +25,9 @@ from harness.run.run import Run
 from harness.run.verdict import Findings
 from harness.run.watch import Watch
 from harness.run_params import RunParams, SystemParams
-from harness.systems import catalogue, lost
+from harness.systems import catalogue, contradiction, lost
 from harness.systems.caller import SystemCaller
+from harness.systems.doors import Doors
 from harness.systems.first_look import FirstLook, failures, first_look, never_succeeded
 from harness.systems.mistakes import words
 from harness.systems.node import SystemCluster, prepare
@@ -34,6 +35,7 @@ from harness.systems.system import Site, System
 from harness.systems.threads import answer_of
 from harness.workloads.calls import SetUpFailed
 from harness.workloads.keyed import MIXES, KeyedWorkload
+from linearizability.explanation import DRAWN_MOST
 
 WHOLE_TIMEOUT_S = 60.0
 """For all nodes of a system to work together, from nothing or after the last fault: Java needs half of it on a busy
@@ -43,6 +45,9 @@ ASKING_TIMEOUT_S = 5.0
 """For one question to a system, which may be slow to answer when it is not whole."""
 
 POLL_S = 0.3
+
+TELLING_S = 5.0
+"""While the nodes do not work together, the adapter's last answer is shown this often, if it has changed."""
 
 LEADER_POLL_S = 0.3
 LEADER_TIMEOUT_S = 1.0
@@ -92,6 +97,7 @@ class SystemRun(Run[SystemCluster]):
 
     params: SystemParams
     first_look: FirstLook | None = None  # of a run without faults
+    _of_violation: Mapping[str, Any] = {}  # keys of verdict.json
 
     @cached_property
     def system(self) -> System:
@@ -156,7 +162,8 @@ class SystemRun(Run[SystemCluster]):
         """Wait until all nodes work together. Returns why they do not, in words, or an empty string.
 
         At the start there is no use in waiting if a node has ended by itself, or if the adapter cannot tell yet."""
-        said = ""
+        said = shown = ""
+        began_s = shown_s = trio.current_time()
         with self.machine.move_on_after(WHOLE_TIMEOUT_S):
             while True:
                 answer, error = None, None
@@ -172,37 +179,52 @@ class SystemRun(Run[SystemCluster]):
                 ended = [str(number) for number, node in cluster.nodes.items() if node.crashed]
                 if at_start and ended:
                     return f": node {' and node '.join(ended)} ended by itself"
+                if said != shown and trio.current_time() - shown_s >= TELLING_S:
+                    shown, shown_s = said, trio.current_time()
+                    self._note(f"after {shown_s - began_s:.0f} of at most {WHOLE_TIMEOUT_S:g} s: {said}", "")
                 await trio.sleep(POLL_S)
         return f" within {WHOLE_TIMEOUT_S:g} s. {said}"
 
     def findings(self, judgement: Judgement) -> Findings:
         found = super().findings(judgement)
-        bypasses = self.cluster.links.bypasses if self.cluster is not None else ()
-        past = ", ".join(
-            f"node {source} to node {target} ({port})"
-            for source, target, port in sorted(bypasses)
-            if port not in self.system.uncut
-        )
-        if past:
-            found.problems.append(
-                f"connections did not go through the harness, so no partition has cut them: {past}. Tell each node the "
-                "addresses of others from `advertise`, and its own real ports to nobody"
-            )
+        if self.cluster is not None:
+            found.problems += self._leaks(self.cluster.links, found)
         if in_vain := never_succeeded(found.operations):
             found.problems += failures(self.folder.history, in_vain)
         if self.params.is_first_look and not found.interrupted:
             watch = self.observer if self.params.has_leader and found.operations else None
             leaderless = watch.problem if isinstance(watch, SystemWatch) and not watch.leaders else ""
             self.first_look = first_look(self.params, self.system, found, leaderless, self.folder.root)
-        if judgement.verdict == "invalid" and self.params.model == "set":
-            found.lost = lost.summary(self.folder.history)
+        if judgement.verdict == "invalid":
+            found.lost = lost.summary(self.folder.history) if MIXES[self.params.model].grows else ""
+            lines = contradiction.lines_of(self.folder.history, judgement.core[:DRAWN_MOST])
+            self._of_violation = {"lost": found.lost, "contradiction": lines}
         return found
+
+    def _leaks(self, doors: Doors, found: Findings) -> Iterator[str]:
+        """What has gone past the harness, in words."""
+        advice = "Tell each node the addresses of others from `advertise`, and its own real ports to nobody"
+        past = ", ".join(
+            f"node {source} to node {target} ({port})"
+            for source, target, port in sorted(doors.bypasses)
+            if port not in self.system.uncut
+        )
+        if past:
+            yield f"connections did not go through the harness, so no partition has cut them: {past}. {advice}"
+        elif found.faults.get("partition") and self.params.nodes > 1 and not doors.has_held_nodes:
+            yield f"no partition has held anything back, so the nodes do not talk through the harness. {advice}"
+        if any(tally.ok for tally in found.operations.values()) and not doors.has_carried_clients:
+            yield (
+                "clients did not go through the harness, so no fault of their links meets them. Let `connect` use the "
+                "ports in `advertise`"
+            )
 
     def more_to_tell(self) -> dict[str, Any]:
         system = self.system
         named = {"name": system.name or catalogue.shown(self.params.adapter), "version": system.version()}
         more = {"model": self.params.model, "options": self.params.options, "uncut": list(system.uncut)}
         told: dict[str, Any] = {"system": named | more}
+        told |= self._of_violation
         if self.first_look is not None:
             told["adapter"] = msgspec.to_builtins(self.first_look)
         if self.params.lose_unsynced and self.cluster is not None:

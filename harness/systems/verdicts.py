@@ -3,6 +3,10 @@
     python -m harness.systems.verdicts --rounds 5 --duration 30 etcd zookeeper
 
 A row is printed when its runs are over. Each round has its own seed, from ``--seed`` on. The runs stay in ``--out``.
+
+Verdicts are held against those that the adapter expects (``System.expected``). The exit status is 0 if all are as
+expected, 1 if one is *invalid* that should be *valid* or if a violation is not told briefly, and 3 if runs have shown
+too little: one is *unknown*, a weak setting was not found, or a system that was named is not installed.
 """
 
 from __future__ import annotations
@@ -17,9 +21,12 @@ from typing import Any
 
 from harness.systems import catalogue
 from impl.ending import ending_with_this_process
+from linearizability.explanation import DRAWN_MOST
 
 ROUNDS = 5
 DURATION_S = 30.0
+
+AS_EXPECTED, WRONG, TOO_LITTLE = 0, 1, 3
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -33,12 +40,30 @@ def main(arguments: Sequence[str]) -> int:
     given = parser.parse_args(arguments)
     if unknown := set(given.systems) - set(catalogue.names()):
         parser.error(f"there is no system {min(unknown)}: known are {', '.join(catalogue.names())}")
-    print("| system | option | verdicts | the last that is not valid |\n|---|---|---|---|", flush=True)
+    statuses = set()
+    for name in given.systems:
+        if missing := catalogue.load(name)().missing():
+            print(f"{name}: {missing}", file=sys.stderr)
+            statuses.add(TOO_LITTLE)
+    print("| system | option | expected | verdicts | the last that is not valid |\n|---|---|---|---|---|", flush=True)
     for name, option in cases(given.systems or catalogue.names()):
         seeds = range(given.seed, given.seed + given.rounds)
         records = [one_run(name, option, seed, given.duration, given.out) for seed in seeds]
-        print(row(name, option, records), flush=True)
-    return 0
+        expected = catalogue.load(name).expected.get(option, "")
+        statuses.update(status_of(record, expected) for record in records)
+        print(row(name, option, records, expected), flush=True)
+    return min(statuses - {AS_EXPECTED}, default=AS_EXPECTED)
+
+
+def status_of(record: dict[str, Any], expected: str) -> int:
+    """How one run compares with the verdict that is expected; if that is empty, both *valid* and *invalid* will do."""
+    verdict = record["verdict"]
+    if verdict == "invalid":
+        is_brief = record.get("lost") or 0 < len(record["core"]) <= DRAWN_MOST
+        return AS_EXPECTED if is_brief and expected != "valid" else WRONG
+    if verdict == "valid":
+        return TOO_LITTLE if expected == "invalid" else AS_EXPECTED
+    return TOO_LITTLE if verdict == "unknown" else WRONG
 
 
 def cases(names: Sequence[str]) -> Iterator[tuple[str, str]]:
@@ -67,13 +92,13 @@ def one_run(name: str, option: str, seed: int, duration_s: float, out: Path) -> 
         return {"verdict": "no verdict", "reason": (done.stderr.strip() or "the command said nothing").splitlines()[-1]}
 
 
-def row(name: str, option: str, records: Sequence[dict[str, Any]]) -> str:
+def row(name: str, option: str, records: Sequence[dict[str, Any]], expected: str = "") -> str:
     """A row of the table: the verdicts in the order of the runs, and a reason."""
     version = next((record["system"]["version"] for record in records if "system" in record), "")
     verdicts = ", ".join(record["verdict"] for record in records)
     reasons = [record["reason"].splitlines()[0] for record in records if record["verdict"] != "valid"]
     told = reasons[-1].replace("|", r"\|") if reasons else ""
-    return f"| {f'{name} {version}'.strip()} | {option} | {verdicts} | {told} |"
+    return f"| {f'{name} {version}'.strip()} | {option} | {expected or 'either'} | {verdicts} | {told} |"
 
 
 if __name__ == "__main__":

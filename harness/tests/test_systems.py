@@ -169,7 +169,7 @@ def test_a_new_adapter_has_everything_but_the_answers(tmp_path):
 def test_systems_are_listed_with_what_is_missing(monkeypatch):
     monkeypatch.setattr("harness.systems.adapters.programs.find", lambda *names: "")
     listed = CliRunner().invoke(harness_app, ["run", "--list-systems"]).output
-    assert re.search(r"^etcd: etcd is not there: `python -m pip install", listed, re.MULTILINE)
+    assert re.search(r"^etcd: etcd is not there: `apt install etcd-server`", listed, re.MULTILINE)
     assert "--option serializable" in listed
 
 

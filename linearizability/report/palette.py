@@ -18,13 +18,17 @@ FAMILY_SLOTS = {
 }  # fmt: skip
 """A family keeps its colour from one report to the next."""
 
+SHARED_SLOTS = {"partial-partition": 4, "slow-link": 5, "rolling-restart": 6}
+"""Families of runs that have no faults of disks, and take their colours."""
+
 
 def family_slots(families: Iterable[str]) -> dict[str, int]:
     """Family -> colour slot; families without a fixed one take the free slots, by name."""
     present = sorted(set(families))
     slots = {family: FAMILY_SLOTS[family] for family in present if family in FAMILY_SLOTS}
+    slots |= {family: slot for family, slot in SHARED_SLOTS.items() if family in present and slot not in slots.values()}
     free = [slot for slot in reversed(range(SLOTS)) if slot not in slots.values()] or list(range(SLOTS))
-    for position, family in enumerate(family for family in present if family not in FAMILY_SLOTS):
+    for position, family in enumerate([family for family in present if family not in slots]):
         slots[family] = free[position % len(free)]
     return slots
 

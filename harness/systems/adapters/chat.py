@@ -34,10 +34,11 @@ class Chat(System):
     ports = ("http", "peer")
     models = ("register", "set")
     options: ClassVar[Mapping[str, str]] = {"stale-reads": "reads that any node answers from its own state: stale"}
+    expected: ClassVar[Mapping[str, str]] = {"": "valid", "stale-reads": "invalid"}
 
     def __init__(self, model: str = "", chosen: Mapping[str, str] | None = None) -> None:
         super().__init__(model, chosen)
-        self._consistency: Consistency = "stale" if "stale-reads" in self.chosen else "linearizable"
+        self._consistency: Consistency = "stale" if self.is_on("stale-reads") else "linearizable"
         self._user = 0
         self._chats: dict[str, int] = {}  # by key
 

@@ -1,13 +1,16 @@
 """NATS JetStream: a key-value bucket with a replica on each node, with nats-py as the client.
 
-Writes and reads go through the leader of the bucket's stream. With the option ``direct-reads`` any replica answers
-reads, as key-value clients ask it to by default, and its state may be old.
+No read of JetStream is linearizable by itself: the leader of the bucket's stream answers from its own state, also when
+it has been deposed and does not know it yet. So a read is confirmed here by a write of the same value that expects the
+same revision. The option ``leader-reads`` leaves that out. With ``direct-reads`` any replica answers, as key-value
+clients ask it to by default.
 """
 
 from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from collections.abc import Coroutine, Mapping, Sequence
 from functools import cache
 from typing import Any, ClassVar
@@ -20,12 +23,22 @@ BUCKET = "tested"
 CONNECT_TIMEOUT_S = 0.9
 TIMEOUT_S = 1.8
 
+NO_PEERS, NO_STREAM = 10005, 10059
+"""JetStream's codes of errors: too few nodes are known for the replicas; this node does not know the stream."""
+
+PLACING_S = 50.0
+"""The node that places replicas may learn of another one only with its next report, which comes every 30 s."""
+
 
 class Nats(System):
     name = "nats"
     ports = ("client", "route")
     models = ("cas-register", "register", "kv")
-    options: ClassVar[Mapping[str, str]] = {"direct-reads": "reads that any replica answers: stale"}
+    options: ClassVar[Mapping[str, str]] = {
+        "leader-reads": "reads that the stream's leader answers, without a write to confirm them: stale at times",
+        "direct-reads": "reads that any replica answers: stale",
+    }
+    expected: ClassVar[Mapping[str, str]] = {"": "valid", "direct-reads": "invalid"}
     fault_s = (6.0, 10.0)
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
@@ -86,12 +99,21 @@ cluster {{
 
     def set_up(self, sites: Mapping[int, Site]) -> None:
         from nats.js.api import KeyValueConfig
+        from nats.js.errors import APIError
 
         connection = Connection(sites[min(sites)].bind["client"])
         try:
-            direct = "direct-reads" in self.chosen
+            direct = self.is_on("direct-reads")
             config = KeyValueConfig(bucket=BUCKET, replicas=len(sites), direct=direct)
-            connection.ask(connection.stream.create_key_value(config))
+            end_s = time.monotonic() + PLACING_S
+            while True:
+                try:
+                    connection.ask(connection.stream.create_key_value(config))
+                    return
+                except APIError as error:
+                    if error.err_code != NO_PEERS or time.monotonic() > end_s:
+                        raise
+                time.sleep(0.3)
         finally:
             connection.close()
 
@@ -110,12 +132,14 @@ cluster {{
     def ask(self, connection: Connection, f: str, key: str, value: Any) -> Any:
         from nats.errors import NoRespondersError
 
+        confirms = not (self.is_on("leader-reads") or self.is_on("direct-reads"))
         try:
             if f in ("read", "get"):
-                text, _ = _read(connection, key)
+                text = _exchange(connection, key, {}, confirms=confirms)
                 return text if f == "get" else int(text) if text else None
             if f == "cas":
-                return _compare_and_set(connection, key, *map(str, value))
+                old, new = map(str, value)
+                return _exchange(connection, key, {old: new}, confirms=confirms) == old
             connection.ask(connection.bucket.put(key, str(value).encode()))
         except NoRespondersError as error:  # nobody has subscribed, so nobody got it
             raise NotDone("no responders") from error
@@ -123,7 +147,7 @@ cluster {{
 
     def missing(self) -> str:
         if not programs.find("nats-server", "/usr/sbin"):
-            return "nats-server is not there: `apt install nats-server` (its service need not run)"
+            return "nats-server is not there: `apt install nats-server` (2.10 or newer; its service need not run)"
         try:
             import nats  # noqa: F401
         except ImportError:
@@ -140,23 +164,26 @@ def _read(connection: Connection, key: str) -> tuple[str, int]:
 
     try:
         entry = connection.ask(connection.bucket.get(key))
-    except KeyNotFoundError:
+    except KeyNotFoundError as error:
+        if getattr(error.__context__, "err_code", None) == NO_STREAM:  # the library takes that for a missing key
+            raise
         return "", 0
-    return entry.value.decode(), entry.revision
+    return (entry.value or b"").decode(), entry.revision
 
 
-def _compare_and_set(connection: Connection, key: str, old: str, new: str) -> bool:
+def _exchange(connection: Connection, key: str, changes: Mapping[str, str], *, confirms: bool) -> str:
+    """The text, which is replaced at the same instant if ``changes`` has another for it."""
     from nats.js.errors import KeyWrongLastSequenceError
 
     while True:
         text, revision = _read(connection, key)
-        if text != old:
-            return False
+        if text not in changes and not confirms:
+            return text
         try:
-            connection.ask(connection.bucket.update(key, new.encode(), revision))
-        except KeyWrongLastSequenceError:  # it was changed since: compare again
+            connection.ask(connection.bucket.update(key, changes.get(text, text).encode(), revision))
+        except KeyWrongLastSequenceError:  # it was changed since: look again
             continue
-        return True
+        return text
 
 
 class Connection:

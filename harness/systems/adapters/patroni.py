@@ -103,7 +103,7 @@ class Patroni(PostgreSQL):
         leading = [int(member["name"][1:]) for member in members if member["role"] == "leader"]
         if not leading:
             raise NotDone("no node leads")
-        return Connection(site, leading[0], reads_here="standby-reads" in self.chosen)
+        return Connection(site, leading[0], reads_here=self.is_on("standby-reads"))
 
     def missing(self) -> str:
         if not programs.find("patroni"):

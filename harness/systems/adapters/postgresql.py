@@ -52,6 +52,7 @@ class PostgreSQL(System):
     ports: ClassVar[tuple[str, ...]] = ("sql",)
     models = ("cas-register", "register", "kv", "set")
     options: ClassVar[Mapping[str, str]] = {"standby-reads": "reads that any node answers from what it has: stale"}
+    expected: ClassVar[Mapping[str, str]] = {"": "valid", "standby-reads": "invalid"}
     has_leader = False
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
@@ -98,7 +99,7 @@ class PostgreSQL(System):
         create_tables(sites[PRIMARY])
 
     def connect(self, site: Site) -> Any:
-        return Connection(site, PRIMARY, reads_here="standby-reads" in self.chosen)
+        return Connection(site, PRIMARY, reads_here=self.is_on("standby-reads"))
 
     def close(self, connection: Any) -> None:
         connection.close()
@@ -106,6 +107,7 @@ class PostgreSQL(System):
     def ask(self, connection: Any, f: str, key: str, value: Any) -> Any:
         import psycopg
 
+        connection.node = connection.reads_at if f in ("read", "get") else connection.writes_at
         if f in ("read", "get"):
             if self.model == "set":
                 rows = connection.for_reads.execute("SELECT element FROM elements WHERE key = %s", [key]).fetchall()
@@ -150,7 +152,8 @@ class Connection:
 
     def __init__(self, site: Site, primary: int, *, reads_here: bool) -> None:
         self.primary = _connected(site.sites[primary].advertise["sql"], "read-write")
-        self.node = site.node if reads_here else primary
+        self.writes_at = primary
+        self.node = self.reads_at = site.node if reads_here else primary
         self.for_reads = _connected(site.advertise["sql"]) if self.node != primary else self.primary
 
     def close(self) -> None:

@@ -103,6 +103,7 @@ class RabbitMQ(System):
     options: ClassVar[Mapping[str, str]] = {
         "auto-ack": "messages count as acknowledged when they are sent: lost if the client does not get them"
     }
+    expected: ClassVar[Mapping[str, str]] = {"": "valid", "auto-ack": "invalid"}
     fault_s = (8.0, 12.0)
 
     def __init__(self, model: str = "", chosen: Mapping[str, str] | None = None) -> None:
@@ -228,7 +229,7 @@ class RabbitMQ(System):
 
     def _take(self, channel: Any, queue: str) -> int | None:
         """The value of the next message that nobody has taken yet."""
-        counts_as_acknowledged = "auto-ack" in self.chosen
+        counts_as_acknowledged = self.is_on("auto-ack")
         while message := channel.basic_get(queue, no_ack=counts_as_acknowledged):
             value = int(message.body)
             with self._lock:

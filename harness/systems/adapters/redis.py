@@ -37,10 +37,12 @@ class Redis(System):
         "min-replicas": "a master that hears of no replica refuses writes",
         "everysec": "writes are synced once a second, as by default, and not before they are acknowledged",
     }
+    expected: ClassVar[Mapping[str, str]] = dict.fromkeys(("", *options), "invalid")
     fault_s = (5.0, 8.0)
 
     program = "redis-server"
     package = "redis-server"
+    other_ways = ""
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         server, sentinel = site.directory / "server.conf", site.directory / "sentinel.conf"
@@ -53,13 +55,13 @@ class Redis(System):
                 f"replica-announce-ip {HOST}",
                 f"replica-announce-port {site.advertise['redis']}",
                 "appendonly yes",
-                f"appendfsync {'everysec' if 'everysec' in self.chosen else 'always'}",
+                f"appendfsync {'everysec' if self.is_on('everysec') else 'always'}",
                 "repl-timeout 5",
                 "repl-ping-replica-period 1",
             ]
             if first is not site:
                 lines.append(f"replicaof {HOST} {first.advertise['redis']}")
-            if "min-replicas" in self.chosen:
+            if self.is_on("min-replicas"):
                 lines += ["min-replicas-to-write 1", "min-replicas-max-lag 1"]
             server.write_text("\n".join(lines) + "\n")
             lines = [
@@ -134,7 +136,9 @@ class Redis(System):
 
     def missing(self) -> str:
         if not programs.find(self.program):
-            return f"{self.program} is not there: `apt install {self.package}` (its service need not run)"
+            return (
+                f"{self.program} is not there: `apt install {self.package}` (its service need not run){self.other_ways}"
+            )
         try:
             import redis  # noqa: F401
         except ImportError:
@@ -149,6 +153,7 @@ class Valkey(Redis):
     name = "valkey"
     program = "valkey-server"
     package = "valkey-server"
+    other_ways = ", or the package valkey-server of conda-forge"
 
 
 def _opened(port: int, timeout_s: float) -> Any:

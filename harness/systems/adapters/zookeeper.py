@@ -34,6 +34,7 @@ class ZooKeeper(System):
     ports = ("client", "quorum", "election")
     models = ("cas-register", "register", "kv")
     options: ClassVar[Mapping[str, str]] = {"plain-reads": "reads without a sync before them: stale"}
+    expected: ClassVar[Mapping[str, str]] = {"": "valid", "plain-reads": "invalid"}
     fault_s = (4.0, 7.0)
     uncut = ("election",)  # nodes tell each other where they listen; only votes go there, and all data to "quorum"
 
@@ -96,7 +97,7 @@ class ZooKeeper(System):
         """The text and its version; None if there is none."""
         from kazoo.exceptions import NoNodeError
 
-        if "plain-reads" not in self.chosen:
+        if not self.is_on("plain-reads"):
             connection.sync_async(path).get(timeout=TIMEOUT_S)
         try:
             text, state = connection.get_async(path).get(timeout=TIMEOUT_S)

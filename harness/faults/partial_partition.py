@@ -1,0 +1,53 @@
+"""Cuts that leave a way around them: some nodes do not reach each other, and both reach a third.
+
+Nodes then disagree on who is up. *one-link* cuts a single link. *bridge* cuts two halves off from each other, and
+leaves one node that reaches both. In a *ring* every node reaches a majority, and no two reach the same one. Of three
+nodes each of these is one cut link.
+"""
+
+from __future__ import annotations
+
+import random
+from itertools import combinations, product
+
+from harness.faults.family import LinkFamily
+from harness.faults.partition import LEADER_SHARE, RESET_SHARE
+from harness.faults.plan import Aim, Draw, FaultPlan, Target, words
+
+RING_FROM = 5
+"""With fewer nodes a ring leaves nobody out, or is a pair of single links."""
+
+
+class PartialPartition(LinkFamily):
+    name = "partial-partition"
+
+    def draw(self, rng: random.Random, nodes: int) -> Draw:
+        kind = rng.choice(("one-link", "bridge", "ring") if nodes >= RING_FROM else ("one-link", "bridge"))
+        count = {"one-link": 2, "bridge": max(2, nodes - 1), "ring": nodes}[kind]
+        aim: Aim = "leader" if rng.random() < LEADER_SHARE else "anyone"
+        return Draw(kind, aim, min(count, nodes), reset=rng.random() < RESET_SHARE)
+
+    def on_leader(self) -> Draw:
+        return Draw("one-link", "leader", 2)
+
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        if plan.kind == "ring":
+            return f"{words(hit, target)} form a ring: each reaches only those next to it"
+        one, other = _halves(hit)
+        return f"{words(one, target)} cut off from {words(other, target) if other else 'nobody'} alone"
+
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        pairs = _far_apart(hit) if plan.kind == "ring" else list(product(*_halves(hit)))
+        target.cluster.links.cut(self.holder(plan), [*pairs, *((j, i) for i, j in pairs)])
+
+
+def _halves(hit: tuple[int, ...]) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    middle = max(1, len(hit) // 2)
+    return hit[:middle], hit[middle:]
+
+
+def _far_apart(ring: tuple[int, ...]) -> list[tuple[int, int]]:
+    """The pairs that are too far from each other. With those near it on both sides, a node is a majority."""
+    size = len(ring)
+    reach = (size // 2 + 1) // 2
+    return [(ring[i], ring[j]) for i, j in combinations(range(size), 2) if min(j - i, size - j + i) > reach]

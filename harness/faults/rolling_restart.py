@@ -1,0 +1,45 @@
+"""All nodes are killed and started again, one after the other, as in an upgrade that does not wait for them.
+
+Each has an equal share of the fault's time, and is down for the first third of it. No more than one is down at a time,
+but the one before may not have caught up yet.
+"""
+
+from __future__ import annotations
+
+import random
+
+import trio
+
+from harness.faults.family import Family
+from harness.faults.plan import Draw, FaultPlan, Target, words
+
+DOWN_SHARE = 1 / 3
+
+
+class RollingRestart(Family):
+    name = "rolling-restart"
+
+    def draw(self, rng: random.Random, nodes: int) -> Draw:
+        return Draw("all", rng.choice(("leader", "follower")), nodes)  # the leader first, or last
+
+    def on_leader(self) -> Draw:
+        return Draw("one", "leader", 1)
+
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        return f"kill -9 and restart of {words(hit, target)}, one after the other"
+
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        turn_s = plan.duration_ms / 1000 / len(hit)
+        for number in hit:
+            node = target.cluster.nodes[number]
+            if node.state == "up":  # otherwise another fault has it
+                try:
+                    await node.kill()
+                    await trio.sleep(turn_s * DOWN_SHARE)
+                finally:
+                    with trio.CancelScope(shield=True):
+                        await node.start()
+            await trio.sleep(turn_s * (1 - DOWN_SHARE))
+
+    async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        """Each node is back at the end of its turn."""

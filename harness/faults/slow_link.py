@@ -1,0 +1,31 @@
+"""Slow links: whatever some nodes send to the others, and get from them, comes late. Nothing is lost.
+
+Replicas fall behind while nobody is down, and heartbeats come just before or after their time is up.
+"""
+
+from __future__ import annotations
+
+from harness.faults.family import NodeFamily
+from harness.faults.plan import FaultPlan, Target, words
+
+DELAYS_MS = (200, 40, 800)
+"""Between continents, within one, and about an election timeout. The plan's place in the schedule decides which."""
+
+
+class SlowLink(NodeFamily):
+    name = "slow-link"
+    removes_nodes = False
+    kinds = ("one", "minority", "all")
+    leader_share = 0.6
+
+    def delay_ms(self, plan: FaultPlan) -> int:
+        return DELAYS_MS[plan.index % len(DELAYS_MS)]
+
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        return f"the links of {words(hit, target)} to other nodes take {self.delay_ms(plan)} ms"
+
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        target.cluster.links.delay(hit, self.delay_ms(plan) / 1000)
+
+    async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        target.cluster.links.delay(hit, 0.0)
