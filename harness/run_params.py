@@ -199,8 +199,7 @@ class SystemParams(RunParams):
 
     @property
     def cuts_off_a_follower(self) -> bool:
-        # It takes the place of another fault, which must not be the only kill if kills lose writes.
-        return self.nodes > 2 and not self.lose_unsynced and self.duration_s >= 2 * self.fault_s[0]
+        return self.nodes > 2 and not self.lose_unsynced  # that needs the room for kills
 
     @property
     def expects_leader_changes(self) -> bool:

@@ -18,7 +18,6 @@ from __future__ import annotations
 
 import itertools
 import random
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -99,11 +98,11 @@ def draw_schedule(params: RunParams) -> Schedule:
     removing = [name for name in params.faults if FAMILIES[name].removes_nodes]
     placed: list[Placed] = []
     if removing:
-        placed += fill_slots(
-            slot_rng, draw_slots(slot_rng, params.duration_s, params.quorum_fault_s), removing, params.nodes
-        )
-        if params.cuts_off_a_follower and "partition" in removing:
-            cut_off_a_follower(substream(params.seed, "schedule", "follower"), placed)
+        slots = draw_slots(slot_rng, params.duration_s, params.quorum_fault_s)
+        if params.cuts_off_a_follower and "partition" in removing and len(slots) > 1:
+            # First, while every node has clients: after another fault some take long to get theirs back.
+            placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
+        placed += fill_slots(slot_rng, slots, removing, params.nodes)
     if "client-link" in params.faults:
         placed += faults_per_window("client-link", client_rng, params, CLIENT_WINDOW_S, CLIENT_FAULT_S)
     placed += disk_faults(substream(params.seed, "schedule", "disks"), params)
@@ -178,18 +177,6 @@ def fill_slots(rng: random.Random, slots: list[Slot], removing: list[FaultFamily
             inner = Slot(slot.start_s + inside, (slot.duration_s - inside) * rng.uniform(0.4, 1.0))
             placed.append(Placed(inner, second, FAMILIES[second].draw(rng, nodes)))
     return placed
-
-
-def cut_off_a_follower(rng: random.Random, placed: list[Placed]) -> None:
-    """Put that in the place of one fault: if possible of one whose family has another, and that does not aim at the
-    leader. A single fault stays."""
-    if len(placed) == 1:
-        return
-    families = Counter(fault.family for fault in placed)
-    repeated = [number for number, fault in enumerate(placed) if families[fault.family] > 1]
-    spare = [number for number in repeated if placed[number].draw.aim != "leader"]
-    number = rng.choice(spare or repeated or range(len(placed)))
-    placed[number] = Placed(placed[number].slot, "partition", Draw("isolate-one", "follower", 1))
 
 
 def faults_per_window(

@@ -131,6 +131,12 @@ def test_the_leader_is_hit_however_few_faults_there_is_room_for(fault_s, duratio
         assert any(fault.aim == "leader" and fault.family != "client-link" for fault in faults)
 
 
+def test_a_follower_is_cut_off_before_anything_else_happens_to_nodes():
+    for seed in range(20):
+        first, second, *_ = (f for f in draw_schedule(params(seed=seed)).faults if f.family != "client-link")
+        assert (first.family, first.aim, first.end_ms < second.start_ms) == ("partition", "follower", True)
+
+
 def test_a_leader_has_to_change_in_a_short_run_too():
     rows = sanity_rows(params(duration_s=4.0, has_leader=True), findings(leader_changes=0))
     assert [row.ok for row in rows if row.name == "leader changes"] == [False]

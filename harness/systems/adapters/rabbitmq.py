@@ -13,6 +13,9 @@ confirmed message that nobody has got is lost.
 
 Erlang's nodes ask a daemon for each other's ports, epmd, which would tell them the real ones. So each node has a small
 module that tells it the ports at which the harness listens. No daemon is needed.
+
+After a partition, nodes whose tables differ restart by themselves (``autoheal``). With ``pause_minority`` they may stay
+apart for good after one of them was paused.
 """
 
 from __future__ import annotations
@@ -67,7 +70,7 @@ CONFIGURATION = """
 listeners.tcp.1 = {host}:{client}
 management.tcp.ip = {host}
 management.tcp.port = {status}
-cluster_partition_handling = pause_minority
+cluster_partition_handling = autoheal
 cluster_formation.discovery_retry_limit = 200
 {nodes}
 collect_statistics_interval = 1000
