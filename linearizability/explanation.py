@@ -10,7 +10,8 @@ There are two kinds of reasons, and the first one that is found with at most ``D
    next reply is impossible (``search.before``). The operations are that one and the calls that made the state. They
    contradict each other only together with everything that others were told.
 
-The second kind is what is left of a lock that two clients hold: any release by others would excuse it.
+The second kind is what is left of a lock that two clients hold: any release by others would excuse it. Where the
+states before are too hard to find, the model's monitor may give the reason (``monitors``).
 
 The order that explains all earlier replies is part of every result, so that it can be stepped through, if it was found.
 
@@ -19,7 +20,7 @@ The work is bounded by that of the check: see ``_spend``.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -31,6 +32,7 @@ from linearizability.model import WHOLE, Model
 from linearizability.search.before import Before, state_before
 from linearizability.search.core import Core, irreducible_core, is_contradiction, quick_core
 from linearizability.search.steps import UnhashableState
+from linearizability.words import shortened
 
 DRAWN_MOST = 4
 """The most operations of a reason: nobody takes in more at once."""
@@ -44,9 +46,6 @@ NAMED_MOST = 8
 
 STATES_NAMED = 3
 """The most states that a sentence names."""
-
-WORDS_MOST = 160
-"""Longer descriptions of states and operations are cut in the middle: the ends of queues, logs and texts tell most."""
 
 UNDER_WAY_NAMED = 3
 """The most calls under way that a sentence names."""
@@ -87,7 +86,9 @@ class Violation:
     ``offending``     an operation up to whose return it is invalid, if that is known.
     ``contradiction`` that of the fast check, if it gave one.
     ``configurations`` the number that the search visited; 0 after a fast check.
-    ``is_whole``      whether a fast check of the whole history decided: the model cannot be asked about less.
+    ``is_whole``      whether a fast check of the whole history decided, so that the model cannot be asked about less;
+                      or a monitor, after the search has proved too hard.
+    ``monitored``     asks the model's monitor. May raise ``Exhausted``.
     """
 
     operations: Sequence[Operation]
@@ -96,6 +97,7 @@ class Violation:
     contradiction: Contradiction | None
     configurations: int
     is_whole: bool
+    monitored: Callable[[], Contradiction | None] = lambda: None
 
 
 def explained(model: Model[Any], bad: Violation, limits: Limits, *, explain: bool) -> Finding:
@@ -126,6 +128,8 @@ def _explained(model: Model[Any], bad: Violation, general: str, limits: Limits) 
     with suppress(Exhausted):
         if not bad.is_whole and not (is_enough and len(bad.operations) > FOLLOWED_MOST):
             before = state_before(model, bad.operations, bad.offending, limits, spend, only_all=is_enough)
+        if not is_enough and before is None and (seen := bad.monitored()) is not None:
+            return Finding(placed(seen.words, bad.where), seen.operations, seen.is_minimal, seen.anomaly)
         if not is_enough:
             found = _core(model, bad, before, limits)
     if known is not None and is_enough:
@@ -167,7 +171,7 @@ def _core(model: Model[Any], bad: Violation, before: Before | None, limits: Limi
         return None
     # The reply was possible before ``since``, and all returns before it are explained: neither suffices alone.
     for guess in {op.index: op for op in (*before.behind[-1:], before.since)}.values():
-        if is_contradiction(model, operations, (guess, offending), limits):
+        if is_contradiction(model, operations, (guess, offending), limits, None if is_read else bad.configurations):
             return Core(tuple(sorted((guess, offending), key=by_call)), True, False)
     return None
 
@@ -187,14 +191,19 @@ def place(model: Model[Any], label: Any) -> str:
     return "" if label == WHOLE else f" in {model.describe_partition(label)}"
 
 
+def placed(words: str, where: str) -> str:
+    """The sentence of a monitor, which does not know its partition."""
+    return f"{where.strip()}: {words}" if where else words
+
+
 def _named(model: Model[Any], op: Operation) -> str:
-    return f"operation {op.index} of process {op.process}: {_shortened(model.describe_operation(op))}"
+    return f"operation {op.index} of process {op.process}: {shortened(model.describe_operation(op))}"
 
 
 def _told(model: Model[Any], op: Operation, where: str) -> str:
     return (
         f"no order of the operations explains what operation {op.index} of process {op.process} was told{where}: "
-        f"{_shortened(model.describe_operation(op))}"
+        f"{shortened(model.describe_operation(op))}"
     )
 
 
@@ -249,12 +258,4 @@ def _under_way(model: Model[Any], before: Before, operations: Sequence[Operation
 
 def described(model: Model[Any], state: Any) -> str:
     """A state in words, on one line and shortened."""
-    return _shortened(model.describe_state(state))
-
-
-def _shortened(words: str) -> str:
-    words = " ".join(words.split())
-    if len(words) <= WORDS_MOST:
-        return words
-    half = WORDS_MOST // 2
-    return f"{words[:half]} ... {words[-half:]}"
+    return shortened(model.describe_state(state))

@@ -18,7 +18,7 @@ The tests compare every fast check with the general search and with brute force.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -86,3 +86,20 @@ class Online(Protocol):
     def ended(self, operation: Operation) -> None:
         """A call ends: ok, fail or unknown. Calls and ends come in the order of their instants; those of one instant
         are concurrent."""
+
+
+class Monitor(Protocol):
+    """Holds one partition against conditions that every linearizable history keeps (``monitors``). It has no false
+    alarms, and may miss violations.
+
+    Operations come as the model projects them, calls and ends in the order of their instants, calls first.
+    """
+
+    def called(self, operation: Operation) -> None:
+        """A call starts. It may come as pending, or as it will end."""
+
+    def ended(self, operation: Operation) -> None:
+        """A call ends. Of one that failed only the index is looked at. One without a return may still take effect."""
+
+    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
+        """A violation in what was told so far, if one is found. ``tick`` is as for a fast check."""

@@ -73,19 +73,48 @@ def follow(
         return recorded, watch.verdict(recorded), end
 
 
+class _Ended(BaseException):
+    """Ends a search, through all that catches the errors of a model. Its cause is an error of the reading, if any."""
+
+    def __init__(self, end: End | None) -> None:
+        self.end = end
+
+
 def _until_the_end(tail: Tail, watch: Watch, sleep: Callable[[float], None]) -> End:
+    def read_on() -> None:
+        try:
+            tail.grow()
+            end = _read(tail, watch)
+        except Exception as error:
+            raise _Ended(None) from error
+        if end is not None:
+            raise _Ended(end)
+
+    watch.read_on = read_on
     while True:
         has_grown = tail.grow()
-        for line, operations in tail.lines():
-            watch.tell(tail.source, line, operations)
-            if watch.contradiction is not None:
+        if (end := _read(tail, watch)) is not None:
+            return end
+        try:
+            if watch.is_due() and watch.is_violated(tail.history):
                 return End.VIOLATION
-        if tail.is_over:
-            return End.MARK
-        if watch.is_due() and watch.is_violated(tail.history):
-            return End.VIOLATION
+        except _Ended as ended:
+            if ended.end is None:
+                raise ended.__cause__ or ended from None
+            return ended.end
         if not has_grown:
             sleep(POLL_S)
+
+
+def _read(tail: Tail, watch: Watch) -> End | None:
+    """Tell the new lines. Returns what ends the following, if anything does."""
+    for line, operations in tail.lines():
+        watch.tell(tail.source, line, operations)
+        if watch.contradiction is not None:
+            return End.VIOLATION
+    if tail.is_over:
+        return End.MARK
+    return End.VIOLATION if watch.is_refuted() else None
 
 
 def _read_again(path: Path, format: str | None, size_bytes: int) -> History | None:

@@ -20,7 +20,7 @@ Where the order of many values in a queue is undecided, for example, too many or
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -62,6 +62,9 @@ TRIED, TRIED_PER_CALL = 10_000, 20
 THOROUGH = 200_000
 """Units for all orders, if none was found soon."""
 
+STORY = 8_000
+"""Units for each of four attempts to tell the states before a violation: the verdict waits for them."""
+
 UNLIMITED = 1 << 62
 
 PER_STEP = 5
@@ -70,11 +73,12 @@ unknown operation is of use."""
 
 
 class Allowance(Limits):
-    """Bounds the work by units that are given out."""
+    """Bounds the work by units that are given out, and calls ``meanwhile`` between them."""
 
-    def __init__(self) -> None:
+    def __init__(self, meanwhile: Callable[[], object] = lambda: None) -> None:
         super().__init__(lambda: 0.0, None, max_bytes=None)
         self.left = AT_ONCE
+        self._meanwhile = meanwhile
 
     def claim(self) -> None:
         """Account for one unit. Raises ``Exhausted``."""
@@ -85,6 +89,7 @@ class Allowance(Limits):
         self._spend(PER_STEP)
 
     def _spend(self, units: int) -> None:
+        self._meanwhile()
         self.left -= units
         if self.left < 0:
             raise Exhausted("too many orders explain the history")
@@ -102,9 +107,12 @@ class Story(NamedTuple):
 
 class Growing:
     """Takes the calls and the ends of one partition, in the order of their instants, calls first. ``beginning`` are the
-    operations that lead to an initial value."""
+    operations that lead to an initial value. ``meanwhile`` is called all the time while orders are looked for."""
 
-    def __init__(self, model: Model[Any], beginning: Sequence[Operation] = ()) -> None:
+    def __init__(
+        self, model: Model[Any], beginning: Sequence[Operation] = (), meanwhile: Callable[[], object] = lambda: None
+    ) -> None:
+        self._meanwhile = meanwhile
         self.count = 0  # operations that were called
         self._model = model
         self._beginning = beginning
@@ -214,7 +222,7 @@ class Growing:
         if kept is not None:
             return start, kept.copy(is_lazy=is_lazy)
         if self._limits is NOT_USED:
-            self._limits = Allowance()
+            self._limits = Allowance(self._meanwhile)
         try:
             frontier = Frontier(self._model, self._limits, is_lazy=is_lazy)
         except UnhashableState:
@@ -257,7 +265,7 @@ class Growing:
         """What led to the violation that ``is_violated`` found."""
         for checkpoint in (self._checkpoints[0], self._checkpoints[-1]):
             for is_lazy in (False, True):  # all states, if they are not too many
-                self._limits.left = AT_ONCE
+                self._limits.left = STORY
                 with suppress(Exhausted):
                     found = self._story(checkpoint, is_lazy)
                     if found is not None:

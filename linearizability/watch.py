@@ -19,26 +19,32 @@ those with ``about``. The history of a model that has none of them is checked ag
 
 Checks have pauses. A pause is at least as long as the check before it, so that checks take at most half of the time.
 
+With many clients or lost answers a search can take longer than anybody waits. So the model's monitors (``monitors``)
+get every call and every end, too, and the history is read on for them while a search is under way. What is read
+meanwhile waits for the partitions until that search has ended.
+
 Only settled operations are checked. Open calls count as pending, and so do calls that returned at the last instant
 read: the next line may hold a call at the same instant, and intervals are closed.
 """
 
 from __future__ import annotations
 
+import math
+import time
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 from linearizability.checker import check, name_of
 from linearizability.continued import Continued
 from linearizability.excerpt import Excerpt
-from linearizability.explanation import Violation, of_state, place
+from linearizability.explanation import Violation, of_state, place, placed
 from linearizability.fast import Contradiction
 from linearizability.growing import Growing
 from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome
-from linearizability.limits import MAX_CONFIGURATIONS
-from linearizability.model import WHOLE, Model, beginning_of
+from linearizability.model import WHOLE, Model
+from linearizability.monitors import METHOD
+from linearizability.monitors.following import Monitors, beginning_in
 from linearizability.verdict import PartitionResult, Result, Verdict
 from linearizability.wrapped import Held
 
@@ -46,22 +52,32 @@ PAUSE_S = 0.4
 """The least number of seconds between two checks of a history that grows. A violation is known within a second as long
 as a check takes less than 0.3 s: one that has just begun may miss it, and the next one comes after the pause."""
 
-SHORT = 5_000
-"""A history with a violation is checked whole once more if it is as short as this, which takes a fraction of a second:
+LOOK_S = 0.1
+"""The least number of seconds between two questions to the monitors, and between two readings during a search."""
+
+SHORT = 500
+"""A history with a violation is checked whole once more if it is as short as this, which takes a tenth of a second:
 then the reason is the one that a check without following gives."""
 
-RETOLD_MOST = 20_000
-"""Configurations that the check of a short history may visit for that reason: about a second."""
+RETOLD_MOST = 3_000
+"""Configurations that the check of a short history may visit for that reason."""
+
+SEARCHED_MOST, SEARCHED_MOST_PER_OPERATION = 100_000, 5
+"""Configurations that a check may visit while a history grows, and more for each operation. To free more of them takes
+a good part of a second."""
 
 
 class Watch:
     """Takes the operations of a growing history as they begin and end.
 
-    ``contradiction`` is that of the model's online form; None until it finds one.
+    ``contradiction`` is that of the model's online form, or of a monitor; None until they find one.
+    ``read_on`` is called now and then during a search, and may ``tell`` more. To end the search it raises something
+    that is no ``Exception``.
     """
 
     def __init__(self, model: Model[Any], deadline_s: float | None, clock: Callable[[], float], initial: Any) -> None:
         self.contradiction: Contradiction | None = None
+        self.read_on: Callable[[], None] = lambda: None
         self._model = model
         self._deadline_s = deadline_s
         self._clock = clock
@@ -71,6 +87,11 @@ class Watch:
         self._returned_now: list[Operation] = []
         self._is_news = False
         self._next_s = clock() + PAUSE_S
+
+        self._monitors = Monitors(model, initial)
+        self._next_look_s = self._next_reading_s = -math.inf
+        self._is_searching = False
+        self._waiting: list[Operation] = []  # calls and ends that were read during a search
 
         self._is_split = True  # by ``Model.projections``
         self._is_joined = False  # all partitions have become one
@@ -114,7 +135,21 @@ class Watch:
         self._returned_now.clear()
 
     def _take(self, op: Operation) -> None:
-        """Tell the partitions of an operation that it is called, or that it has ended."""
+        """An operation is called, or has ended."""
+        self._monitors.tell(op)
+        if self._is_searching:
+            self._waiting.append(op)
+        else:
+            self._hand_on(op)
+
+    def _catch_up(self) -> None:
+        """Hand on what has waited. No partition may be in the middle of a search."""
+        waiting, self._waiting = self._waiting, []
+        for op in waiting:
+            self._hand_on(op)
+
+    def _hand_on(self, op: Operation) -> None:
+        """Tell the partitions of an operation."""
         labels = self._labels.pop(op.index, ())
         if op.outcome is Outcome.FAIL:  # the model is not asked about it
             projected = dict.fromkeys((WHOLE,) if WHOLE in self._parts else labels, op)
@@ -125,7 +160,9 @@ class Watch:
         for label, own in projected.items():
             self._changed[label] = None
             if label not in self._parts:
-                self._parts[label] = Growing(self._model, self._beginning(label, op))
+                self._parts[label] = Growing(
+                    self._model, beginning_in(self._model, self._initial, label, op), self._meanwhile
+                )
             part = self._parts[label]
             if part is not None:
                 part.tell(op if isinstance(part, Excerpt) else own)
@@ -144,12 +181,26 @@ class Watch:
             self._parts = {WHOLE: None}
         return {WHOLE: next(iter(found.values()))} if self._is_joined else dict(found)
 
-    def _beginning(self, label: Hashable, first: Operation) -> list[Operation]:
-        """The operations that lead to the initial value of a partition, of which this is the first operation."""
-        added = [self._model.projections(op) or {} for op in beginning_of(self._model, self._initial, [first])]
-        return [projected[label] for projected in added if label in projected]
-
     # --- the checks ------------------------------------------------------------------------------------------------
+
+    def is_refuted(self) -> bool:
+        """Whether there is a ``contradiction``. The monitors are asked if it is time for that."""
+        began_s = self._clock()
+        if self.contradiction is None and began_s >= self._next_look_s:
+            alarm = self._monitors.alarm()
+            if alarm is not None:
+                words = placed(alarm.contradiction.words, place(self._model, alarm.label))
+                self.contradiction, self._where = replace(alarm.contradiction, words=words), alarm.label
+            ended_s = self._clock()
+            self._next_look_s = ended_s + max(LOOK_S, ended_s - began_s)
+        return self.contradiction is not None
+
+    def _meanwhile(self) -> float:
+        """Read on if a search has gone on for a while. Returns the time, as the clock of a check."""
+        if self._is_searching and self._clock() >= self._next_reading_s:
+            self.read_on()
+            self._next_reading_s = self._clock() + LOOK_S
+        return time.monotonic()
 
     def is_due(self) -> bool:
         """Whether it is time to check, and something is new."""
@@ -159,7 +210,13 @@ class Watch:
         """Check the settled operations; returns whether they are invalid. ``recorded`` gives the history so far."""
         began_s = self._clock()
         changed, self._changed, self._is_news = self._changed, {}, False
-        found = any(self._is_partition_violated(label, recorded) for label in changed)
+        self._is_searching, self._next_reading_s = True, began_s + LOOK_S
+        try:
+            found = any(self._is_partition_violated(label, recorded) for label in changed)
+        finally:
+            self._is_searching = False
+        if not found:
+            self._catch_up()
         ended_s = self._clock()
         self._next_s = ended_s + max(PAUSE_S, ended_s - began_s)
         return found
@@ -174,6 +231,10 @@ class Watch:
             except Exception:  # too many orders, or the model fails, which the check tells better
                 part = None
         if part is None:
+            self._parts[label] = None
+            self._catch_up()  # what is recorded has all of it
+            if label not in self._parts:
+                return False
             part = self._parts[label] = self._made(label, recorded())
         if isinstance(part, Excerpt):
             verdict = self._check(part.operations(), explain=False).verdict
@@ -182,7 +243,8 @@ class Watch:
                 part.checked()
         elif isinstance(part, Continued):
             is_violated = part.is_violated()
-        self._where, self._violated = label, part
+        if is_violated:
+            self._where, self._violated = label, part
         return is_violated
 
     def _made(self, label: Hashable, recorded: History | None) -> Excerpt | Continued:
@@ -197,22 +259,22 @@ class Watch:
                 if op.index in own:
                     excerpt.tell(op)
             return excerpt
-        continued = Continued(self._model, label, partial(check, deadline_s=self._deadline_s))
-        for op in (*(self._beginning(label, operations[0]) if operations else ()), *own.values()):
+        continued = Continued(self._model, label, self._bounded)
+        for op in (
+            *(beginning_in(self._model, self._initial, label, operations[0]) if operations else ()),
+            *own.values(),
+        ):
             continued.tell(op)
         return continued
 
-    def _check(
-        self, operations: Sequence[Operation], *, explain: bool = True, max_configurations: int = MAX_CONFIGURATIONS
-    ) -> Result:
-        return check(
-            self._model,
-            operations,
-            deadline_s=self._deadline_s,
-            max_configurations=max_configurations,
-            explain=explain,
-            initial=self._initial,
-        )
+    def _bounded(self, model: Model[Any], operations: Sequence[Operation], **options: Any) -> Result:
+        """A ``check`` within the bounds for a history that grows, during which it is read on."""
+        options.setdefault("max_configurations", SEARCHED_MOST + SEARCHED_MOST_PER_OPERATION * len(operations))
+        deadline_s = math.inf if self._deadline_s is None else self._deadline_s  # without one no clock is read
+        return check(model, operations, deadline_s=deadline_s, clock=self._meanwhile, **options)
+
+    def _check(self, operations: Sequence[Operation], **options: Any) -> Result:
+        return self._bounded(self._model, operations, initial=self._initial, **options)
 
     def _settled(self, recorded: History) -> list[Operation]:
         """The operations, with those that returned at the last instant read still pending."""
@@ -229,23 +291,34 @@ class Watch:
         """The verdict, with its reason, on a history that is known to be invalid."""
         settled = self._settled(recorded)
         count = len(settled)
+        if count > SHORT and self.contradiction is not None and self._online is None:
+            return self._as_found(count, 0.0)
         if count > SHORT and isinstance(self._violated, Growing):
             return self._story(self._violated, count)
         if count > SHORT and isinstance(self._violated, Continued) and self._violated.result is not None:
             return replace(self._violated.result, operations=count)
         if count > SHORT and isinstance(self._violated, Excerpt):
             settled = self._violated.operations()
-        found = self._check(settled, max_configurations=RETOLD_MOST)
+        is_found_again = isinstance(self._violated, Excerpt)
+        found = self._check(settled) if is_found_again else self._check(settled, max_configurations=RETOLD_MOST)
         if found.verdict is Verdict.INVALID:
             return replace(found, operations=count)
         if isinstance(self._violated, Growing):
             return self._story(self._violated, count)
+        if isinstance(self._violated, Continued) and self._violated.result is not None:
+            return replace(self._violated.result, operations=count)
+        return self._as_found(count, found.seconds)
+
+    def _as_found(self, count: int, seconds: float) -> Result:
+        """The verdict with the ``contradiction`` as its reason."""
         known = self.contradiction
+        part = PartitionResult(self._where, Verdict.INVALID, count, 0, 0, 0, method=METHOD)
         return Result(
             Verdict.INVALID,
             name_of(self._model),
             count,
-            found.seconds,
+            seconds,
+            partitions=(part,) if self._online is None else (),
             core=known.operations if known is not None else (),
             core_is_minimal=known is not None and known.is_minimal,
             anomaly=known.anomaly if known is not None else None,

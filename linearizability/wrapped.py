@@ -15,10 +15,11 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from typing import Any
 
-from linearizability.fast import FastResult, Online
+from linearizability.fast import FastResult, Monitor, Online
 from linearizability.history import Operation
 from linearizability.log.claims import Claims
 from linearizability.model import Model
+from linearizability.monitors import monitor_of
 from linearizability.search.answers import require_states
 from linearizability.values import ByContent
 
@@ -62,6 +63,9 @@ class Wrapped(Model[Any]):
 
     def online(self) -> Online | None:
         return self.model.online()
+
+    def monitor(self) -> Monitor | None:
+        return monitor_of(self.model)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         return self.model.logs(operations)

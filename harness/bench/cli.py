@@ -31,6 +31,9 @@ class CheckPart(enum.StrEnum):
 
     RECORDED = "recorded"
     GROWTH = "growth"
+    REASONS = "reasons"
+    FOLLOW = "follow"
+    POLYLIN = "polylin"
 
 
 bench_app = typer.Typer(
@@ -150,24 +153,34 @@ def check_command(
     porcupine: Annotated[Path | None, typer.Option("--porcupine", help="A checkout of Porcupine.")] = None,
     rounds: Annotated[int, typer.Option("--rounds", min=1, max=MAX_TRIALS, help="Of each; medians are compared.")] = 5,
     only: Annotated[
-        CheckPart | None, typer.Option("--only", help="One part: recorded histories, or growth with the length.")
+        CheckPart | None,
+        typer.Option(
+            "--only",
+            help="One part: recorded histories, growth with the length, the cost of reasons, how soon --follow ends, "
+            "collections beside PolyLin.",
+        ),
     ] = None,
     plot: Annotated[Path | None, typer.Option("--plot", help="Draw the growth into this SVG file.")] = None,
+    polylin: Annotated[Path | None, typer.Option("--polylin", help="The program of PolyLin, built.")] = None,
 ) -> None:
-    """The checker on recorded histories, beside Porcupine if a checkout is given, and how it grows: one row for each
-    history."""
-    from harness.bench import check_bench, growth, growth_plot
+    """The checker on recorded histories, beside Porcupine if a checkout is given; how it grows; what a reason costs;
+    and how soon it stops when it follows a history."""
+    from harness.bench import check_bench, following, growth, growth_plot, reasons
+    from harness.bench import polylin as beside_polylin
     from harness.bench.porcupine import MISSING, PorcupineFailed
     from linearizability import HistoryError
 
     if porcupine is not None and not porcupine.is_dir():
         raise typer.BadParameter(f"{porcupine} is not a folder.\n{MISSING}", param_hint="--porcupine")
-    if plot is not None and only is CheckPart.RECORDED:
-        raise typer.BadParameter("there is no growth to draw: leave out --only recorded", param_hint="--plot")
+    parts = set(CheckPart) if only is None else {only}
+    if plot is not None and CheckPart.GROWTH not in parts:
+        raise typer.BadParameter(f"there is no growth to draw: leave out --only {only}", param_hint="--plot")
+    if only is CheckPart.POLYLIN if polylin is None else not polylin.is_file():
+        raise typer.BadParameter(f"there is no such program.\n{beside_polylin.MISSING}", param_hint="--polylin")
     if plot is not None and not plot.resolve().parent.is_dir():
         raise typer.BadParameter(f"{plot.parent} is not a folder: name a file in one that is", param_hint="--plot")
     chosen: list[check_bench.Corpus] = []
-    if only is not CheckPart.GROWTH:
+    if CheckPart.RECORDED in parts:
         if porcupine is None:
             told(MISSING)
         try:
@@ -180,18 +193,26 @@ def check_command(
             raise typer.Exit(2) from None
     rows: list[check_bench.Row] = []
     grown: list[growth.Row] = []
+    further: list[Figure] = []
+    few = 1 if quick else min(rounds, growth.ROUNDS)
     try:
         if chosen:
             rows = check_bench.measured(chosen, porcupine, rounds=1 if quick else rounds, told=told)
-        if only is not CheckPart.RECORDED:
+        if CheckPart.GROWTH in parts:
             cases = growth.QUICK if quick else growth.CASES
-            grown = growth.measured(cases, rounds=1 if quick else min(rounds, growth.ROUNDS), told=told)
+            grown = growth.measured(cases, rounds=few, told=told)
+        if CheckPart.REASONS in parts:
+            further += reasons.measured(quick=quick, rounds=1 if quick else rounds, told=told)
+        if CheckPart.FOLLOW in parts:
+            further += following.measured(quick=quick, rounds=few, told=told)
+        if CheckPart.POLYLIN in parts and polylin is not None:
+            further += beside_polylin.measured(polylin, quick=quick, rounds=few, told=told)
         if plot is not None:
             plot.write_text(growth_plot.drawn(grown), encoding="utf-8")
     except (PorcupineFailed, check_bench.Disagreement, growth.MeasurementFailed, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
         raise typer.Exit(1) from None
-    figures = [*check_bench.figures_of(rows), *growth.figures_of(grown)]
+    figures = [*check_bench.figures_of(rows), *growth.figures_of(grown), *further]
     more = {
         "rows": [row.record() for row in rows],
         "growth": [row.record() for row in grown],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
@@ -67,8 +68,12 @@ def decided(
     returns = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (end(op), op.index))
     good, bad = 0, len(returns)  # the first ``good`` returns have an order, the first ``bad`` have none
     past, is_earliest = operations, True
+    last = max((end(op) for op in found.suspects if op.outcome is Outcome.OK), default=-NEVER)
+    likely = bisect_right(returns, last, key=end)  # mostly the last return of the suspects is the one
+    guesses = [likely - 1, likely]
     while bad - good > 1:
-        middle = (good + bad) // 2
+        guesses = [guess for guess in guesses if good < guess < bad]
+        middle = guesses.pop() if guesses else (good + bad) // 2
         prefix = until(operations, end(returns[middle - 1]))
         less = decide(prefix)
         if isinstance(less, Refused):

@@ -11,13 +11,16 @@ hold 0. Names of accounts are compared as text, since JSON has no other keys.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.register import request
 from linearizability.models.replies import DONE, is_done, refuse_unknown
+from linearizability.monitors.totals import Effect, Totals
 
 KNOWN = ("transfer", "deposit", "withdraw", "read")
 
@@ -63,6 +66,9 @@ class Bank(Model[Balances]):
     def only_reads(self, input: Any, output: Any) -> bool:
         return input[0] == "read" or output is False
 
+    def monitor(self) -> Monitor:
+        return Totals(_effect, _looked_at, self.describe_operation, _named)
+
     def describe_operation(self, operation: Operation) -> str:
         f, value = operation.input
         if f == "read":
@@ -71,6 +77,31 @@ class Bank(Model[Balances]):
         way = " to ".join(account for account in (source, target) if account is not None)
         refused = ", refused" if operation.output is False else ""
         return f"{f} {amount}: {way}{refused}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
+
+
+def _effect(op: Operation) -> Effect:
+    """On the balance of each account, and on their sum, whose name is None."""
+    f, value = op.input
+    is_told = op.output is not UNKNOWN
+    if f == "read":
+        balances = [*op.output, (None, sum(balance for _, balance in op.output))] if is_told else []
+        return Effect(found={name: (balance, balance) for name, balance in balances}, is_complete=is_told)
+    source, target, amount = value
+    if op.output is False:
+        return Effect(found={source: (0, amount - 1)})
+    if source is None:
+        return Effect([(target, amount), (None, amount)])
+    changes = [(source, -amount), (None, -amount) if target is None else (target, amount)]
+    return Effect(changes, is_told, {source: (amount, math.inf)} if is_told else {})
+
+
+def _looked_at(op: Operation) -> tuple[str, ...] | None:
+    f, value = op.input
+    return None if f == "read" else () if f == "deposit" else (value[0],)
+
+
+def _named(account: Hashable) -> str:
+    return "the sum of all balances" if account is None else f"the balance of {account}"
 
 
 def _is_amount(value: Any) -> bool:

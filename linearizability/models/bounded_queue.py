@@ -14,11 +14,13 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability.fast import FastResult
+from linearizability.fast import FastResult, Monitor
 from linearizability.fast_paths import unique_queue
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import ModelError
 from linearizability.models.collection import Collection
+from linearizability.models.queue import Queue
+from linearizability.monitors.bounded import BoundedLength
 
 
 class Bounded(NamedTuple):
@@ -58,6 +60,9 @@ class BoundedQueue(Collection[Bounded]):
 
     def about(self, operation: Operation) -> None:
         """Each value takes up room."""
+
+    def monitor(self) -> Monitor:
+        return BoundedLength(Queue(), self.describe_operation)
 
     def step(self, state: Bounded, input: Any, output: Any) -> Iterable[Bounded]:
         f, value = input

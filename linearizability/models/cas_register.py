@@ -17,6 +17,7 @@ from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.model import WHOLE
 from linearizability.models.register import Register, as_value, request
 from linearizability.models.replies import is_word, refuse_unknown, repeats, require_done
+from linearizability.monitors.last_writes import Access
 from linearizability.values import MISMATCH
 
 
@@ -68,6 +69,12 @@ class CasRegister(Register):
         if other.input[0] in ("read", "write") or self._needed(other) is not UNKNOWN:
             return super().prepares(unknown, other)
         return True
+
+    def _access(self, op: Operation) -> Access:
+        f, value = op.input
+        if f != "cas" or is_denial(op.output):
+            return super()._access(op)
+        return Access(self._needed(op), as_value(value[1]), op.output is not UNKNOWN)
 
     def _needed(self, op: Operation) -> Hashable:
         f, value = op.input

@@ -17,11 +17,13 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping, Sequence
 from typing import Any
 
+from linearizability.fast import Monitor
 from linearizability.fast_paths import cuts
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError, State
 from linearizability.models.register import as_value, request
 from linearizability.models.replies import require_done
+from linearizability.monitors.lately import Lately
 
 EMPTY = "empty"
 """With the index of an operation that found nothing: what it is about."""
@@ -62,6 +64,9 @@ class Collection(Model[State]):
         if operation.output is UNKNOWN:
             return UNKNOWN, 1  # always kept: it may have taken any value that is still inside
         return as_value(operation.output), -1 if f == self.takes else 0
+
+    def monitor(self) -> Monitor:
+        return Lately(self)
 
     def _rewritten(self, op: Operation) -> Operation:
         f, value = request(op.input, (self.puts, self.takes, "peek"), op.index)

@@ -12,14 +12,17 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from linearizability.fast import FastResult
+from linearizability.fast import FastResult, Monitor
 from linearizability.fast_paths import unit_counter
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.register import request
 from linearizability.models.replies import require_done
+from linearizability.monitors.totals import Effect, Totals
 
 KNOWN = ("add", "read")
+
+SUM = "the counter"
 
 
 class Counter(Model[int]):
@@ -51,6 +54,9 @@ class Counter(Model[int]):
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unit_counter.check(operations, tick)
 
+    def monitor(self) -> Monitor:
+        return Totals(_effect, lambda op: None if op.input[0] == "read" else (), self.describe_operation, str)
+
     def leads_to(self, state: int, read: Operation) -> bool:
         return read.output is UNKNOWN or bool(state <= read.output)
 
@@ -69,6 +75,13 @@ class Counter(Model[int]):
         if f == "add":
             return f"add {amount}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
         return "read, reply unknown" if operation.output is UNKNOWN else f"read {operation.output}"
+
+
+def _effect(op: Operation) -> Effect:
+    f, amount = op.input
+    if f == "add":
+        return Effect([(SUM, amount)])
+    return Effect(found={} if op.output is UNKNOWN else {SUM: (op.output, op.output)})
 
 
 def _rewritten(op: Operation) -> Operation:

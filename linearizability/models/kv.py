@@ -14,11 +14,14 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
+from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import Model, ModelError, one_by_one
+from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.cas_register import is_denial, pair, require_known
 from linearizability.models.register import request
 from linearizability.models.replies import is_done, require_done
+from linearizability.monitors.last_writes import Access
+from linearizability.monitors.texts import Texts
 from linearizability.values import class_key
 
 KNOWN = ("get", "put", "append", "cas")
@@ -71,6 +74,9 @@ class KeyValue(Model[str]):
     def only_reads(self, input: Any, output: Any) -> bool:
         return bool(input[0] == "get" or (input[0] == "cas" and is_denial(output)))
 
+    def monitor(self) -> Monitor:
+        return Texts(lambda op: (WHOLE, access(op.input[0], op.input[1], op.output)), self.describe_operation)
+
     def leads_to(self, state: str, read: Operation) -> bool:
         return read.output is UNKNOWN or bool(read.output.startswith(state))
 
@@ -97,6 +103,15 @@ class KeyValue(Model[str]):
 
     def describe_partition(self, label: Hashable) -> str:
         return f"key {label!r}"
+
+
+def access(f: str, value: Any, output: Any) -> Access | str:
+    """What a request and its reply say of the text of a key; of an append, what it appends."""
+    if f != "cas":
+        return str(value) if f == "append" else Access(output) if f == "get" else Access(wrote=value)
+    if output is UNKNOWN:
+        return Access(wrote=value[1], is_certain=False)
+    return Access() if is_denial(output) else Access(*value)
 
 
 def projected(op: Operation) -> tuple[Hashable, tuple[str, Any]]:

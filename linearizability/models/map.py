@@ -22,6 +22,7 @@ from linearizability.model import ModelError
 from linearizability.models.cas_register import CasRegister, is_denial, pair, require_known
 from linearizability.models.register import request
 from linearizability.models.replies import require_done
+from linearizability.monitors.last_writes import Access
 from linearizability.values import class_key
 
 KNOWN = ("get", "put", "delete", "cas", "put_if_absent")
@@ -52,6 +53,9 @@ class Map(CasRegister):
         if input == THERE:
             return () if state is None and output is not UNKNOWN else (None,)
         return super().step(state, input, output)
+
+    def _access(self, op: Operation) -> Access:
+        return Access(wrote=None) if op.input == THERE else super()._access(op)
 
     def describe_operation(self, operation: Operation) -> str:
         return "delete, it was there" if operation.input == THERE else super().describe_operation(operation)

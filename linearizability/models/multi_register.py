@@ -14,10 +14,12 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError
 from linearizability.models.register import as_value, request
 from linearizability.models.replies import is_word, refuse_unknown
+from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.values import class_key
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
@@ -75,6 +77,9 @@ class MultiRegister(Model[Values]):
     def is_read_only(self, input: Any) -> bool:
         return all(f == "r" for f, _, _ in input[1])
 
+    def monitor(self) -> Monitor:
+        return LastWrites(_accesses, None, self.describe_operation)
+
     def prepares(self, unknown: Operation, other: Operation) -> bool:
         written, rewritten, seen = _written(unknown), _written(other), _seen(other)
         if any(written.get(key, value) != value for key, value in seen.items()):
@@ -94,6 +99,11 @@ class MultiRegister(Model[Values]):
 
     def describe_partition(self, label: Hashable) -> str:
         return f"the registers around {label!r}"
+
+
+def _accesses(op: Operation) -> dict[Hashable, Access]:
+    seen, written = _seen(op), _written(op)
+    return {key: Access(seen.get(key, UNKNOWN), written.get(key, UNKNOWN)) for _, key, _ in op.input[1]}
 
 
 def _written(op: Operation) -> dict[Hashable, Any]:

@@ -12,11 +12,12 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from linearizability.fast import FastResult
+from linearizability.fast import FastResult, Monitor
 from linearizability.fast_paths import unique_register
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, one_by_one
 from linearizability.models.replies import require_done
+from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.values import ByContent
 
 EQUATED = frozenset({bool, tuple, frozenset})
@@ -73,6 +74,13 @@ class Register(Model[Hashable]):
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_register.check(operations, self.init(), as_value, tick)
+
+    def monitor(self) -> Monitor:
+        return LastWrites(lambda op: {WHOLE: self._access(op)}, None, self.describe_operation)
+
+    def _access(self, op: Operation) -> Access:
+        f, value = op.input
+        return Access(wrote=as_value(value)) if f == "write" else Access(self._needed(op))
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
         if other.input[0] == "write":

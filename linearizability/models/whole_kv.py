@@ -4,7 +4,8 @@ Theory of operation
 -------------------
 Operations and replies are those of ``kv``, and so are the verdicts: the keys are independent. Splitting by key makes
 checks quick, so ``kv`` is the model to use. This one is for comparison, and shows the cost of a model that cannot be
-split: its states hold all keys, and every call overlaps with those on every other key.
+split: its states hold all keys, and every call overlaps with those on every other key. A history that is followed while
+it grows is split all the same.
 
 A state is a tuple of (key, value) in the order of the keys' stand-ins; a key that holds the empty string is left out,
 because a key that was never written holds it too.
@@ -15,9 +16,11 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, Operation
-from linearizability.model import WHOLE, Model, one_by_one
-from linearizability.models.kv import RESCUES, KeyValue, projected
+from linearizability.model import WHOLE, Model
+from linearizability.models.kv import RESCUES, KeyValue, access, projected
+from linearizability.monitors.texts import Texts
 
 ONE_KEY = KeyValue()
 
@@ -42,7 +45,11 @@ class WholeKeyValue(Model[Contents]):
         return {WHOLE: whole}
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return one_by_one(self, operation)
+        (whole,) = self.partition([operation])[WHOLE]
+        return {whole.input[1]: whole}
+
+    def monitor(self) -> Monitor:
+        return Texts(lambda op: (op.input[1], access(op.input[0], op.input[2], op.output)), self.describe_operation)
 
     def step(self, state: Contents, input: Any, output: Any) -> Iterable[Contents]:
         f, key, value = input
@@ -73,6 +80,9 @@ class WholeKeyValue(Model[Contents]):
         f, key, value = operation.input
         alone = Operation(0, 0, 0, None, (f, value), operation.output, operation.outcome)
         return f"key {key!r}: {ONE_KEY.describe_operation(alone)}"
+
+    def describe_partition(self, label: Hashable) -> str:
+        return WHOLE if label == WHOLE else ONE_KEY.describe_partition(label)
 
     def describe_state(self, state: Contents) -> str:
         return ", ".join(f"{key!r}: {ONE_KEY.describe_state(value)}" for key, value in state) or "empty"

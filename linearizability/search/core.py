@@ -132,12 +132,19 @@ def quick_core(
 
 
 def is_contradiction(
-    model: Model[Any], operations: Sequence[Operation], suspects: Sequence[Operation], limits: Limits
+    model: Model[Any],
+    operations: Sequence[Operation],
+    suspects: Sequence[Operation],
+    limits: Limits,
+    most: int | None = None,
 ) -> bool:
     """Whether it is quickly proved that the suspects cannot all be true, whatever else happened until the last of them
-    returned. Raises ``Exhausted`` only at the deadline or the memory cap of ``limits``."""
+    returned. ``most``: the configurations that this is worth, if fewer than one for each operation. Raises
+    ``Exhausted`` only at the deadline or the memory cap of ``limits``."""
     last = max(suspects, key=lambda op: op.ret or 0)
     trials = _Trials(model, until(operations, last), _relaxation(model), limits, len(operations))
+    if most is not None:
+        trials.most = min(trials.most, LEAST_PER_QUICK_TRIAL + most)
     return trials.is_invalid(suspects)
 
 

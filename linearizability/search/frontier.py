@@ -369,9 +369,11 @@ def followed(frontier: Frontier, operations: Sequence[Operation], sparing: Limit
     """
     place = 0
     most = sparing.max_configurations if sparing is not None else 0
-    for done, returning in enumerate(returns_of(operations)):
+    returns = returns_of(operations)
+    per_return = min(GRANTED_PER_RETURN, most / max(1, len(returns)))  # at a greater pace it would not get to the end
+    for done, returning in enumerate(returns):
         if sparing is not None:
-            sparing.max_configurations = min(most, GRANTED + GRANTED_PER_RETURN * done)
+            sparing.max_configurations = min(most, GRANTED + int(per_return * done))
         while place < len(operations) and operations[place].call <= (returning.ret or 0):
             frontier.called(operations[place])
             place += 1

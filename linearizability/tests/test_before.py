@@ -11,12 +11,13 @@ from typing import Any
 import pytest
 
 from linearizability import Model, Operation, Outcome, Verdict, check
-from linearizability.explanation import DRAWN_MOST, WORDS_MOST
+from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find
 from linearizability.search.frontier import returns_of
 from linearizability.search.witness import objection
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_models import sequence
+from linearizability.words import WORDS_MOST
 
 HISTORIES_PER_MODEL = 120
 

@@ -8,10 +8,10 @@ import pytest
 
 from harness.bench.collection_histories import history
 from harness.bench.long_histories import Shape
+from harness.bench.object_histories import SUBJECTS
 from linearizability import UNKNOWN, History, Operation, Outcome, Verdict, watch
 from linearizability.models import find
 from linearizability.search.frontier import Frontier
-from linearizability.tests.object_histories import SUBJECTS
 
 IMPOSSIBLE = {
     "register": (("read", None), 99),

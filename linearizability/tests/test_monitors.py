@@ -1,0 +1,165 @@
+"""Monitors never refuse a history that an order explains, and find the plain violations however hard the search is."""
+
+import os
+import random
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from linearizability import UNKNOWN, Operation, Outcome, Verdict, check, checker
+from linearizability.models import find
+from linearizability.models.counter import Counter as CounterModel
+from linearizability.models.keyed import Keyed
+from linearizability.monitors import monitor_of, refuted
+from linearizability.tests.histories import SUBJECTS, draw
+from linearizability.tests.test_growing import ended
+from linearizability.tests.test_watch import events
+
+MONITORED = [name for name, subject in SUBJECTS.items() if monitor_of(subject.model()) is not None]
+
+HISTORIES = 250
+MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000")) // 5
+
+LONGEST = 14
+"""Operations: lost answers have to be used up, and needed again."""
+
+
+def no_limit():
+    pass
+
+
+def in_whole(model, operations):
+    parts = model.partition(sorted(operations, key=lambda op: (op.call, op.index))).values()
+    return next(filter(None, (refuted(model, part, no_limit) for part in parts)), None)
+
+
+def while_it_grows(model, operations):
+    """Told as a recorder writes it, and asked after every event."""
+    monitors, labels = {}, {}
+    for op in events(operations):
+        if op.index not in labels:
+            labels[op.index] = projected = model.projections(op)
+            for label, own in projected.items():
+                monitors.setdefault(label, monitor_of(model)).called(own)
+        elif op.outcome is not Outcome.PENDING:
+            failed = op.outcome is Outcome.FAIL
+            for label, own in (dict.fromkeys(labels[op.index], op) if failed else model.projections(op)).items():
+                monitors[label].ended(own)
+        if found := next(filter(None, (monitor.contradiction(no_limit) for monitor in monitors.values())), None):
+            return found
+    return None
+
+
+def compare(name, seeds):
+    model, seen = SUBJECTS[name].model(), Counter()
+    for seed in seeds:
+        rng = random.Random(f"monitor {name} {seed}")
+        drawn = draw(rng, SUBJECTS[name], LONGEST)
+        growing = [ended(op) for op in drawn]
+        growing = [replace(op, outcome=Outcome.FAIL, output=UNKNOWN) if rng.random() < 0.05 else op for op in growing]
+        for operations, way in ((drawn, in_whole), (growing, while_it_grows)):
+            is_invalid = check(model, operations, explain=False, fast=False).verdict is Verdict.INVALID
+            found = way(model, operations)
+            assert is_invalid or found is None, (seed, found.words, operations)
+            assert found is None or 1 <= len(found.operations) <= 4
+            seen[is_invalid, found is not None] += 1
+    assert min(seen[False, False], seen[True, True]) > len(seeds) // 20, seen
+
+
+@pytest.mark.parametrize("name", MONITORED)
+def test_no_false_alarm(name):
+    compare(name, range(HISTORIES))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", MONITORED)
+def test_no_false_alarm_in_more_histories(name):
+    compare(name, range(HISTORIES, HISTORIES + MORE_HISTORIES))
+
+
+def one_by_one(*calls):
+    """Each after the one before. A call without a reply has lost its answer."""
+    return [
+        Operation(n, n, 2 * n, 2 * n + 1, (f, value), *reply)
+        if reply
+        else Operation(n, n, 2 * n, None, (f, value), UNKNOWN, Outcome.UNKNOWN)
+        for n, (f, value, *reply) in enumerate(calls)
+    ]
+
+
+def read(value):
+    return "read", None, value
+
+
+def write(value):
+    return "write", value, None
+
+
+def put(value, reply=None):
+    return "enqueue", value, reply
+
+
+DEPOSIT = ("deposit", {"account": "a", "amount": 5}, None)
+MOVE = ("transfer", {"from": "a", "to": "b", "amount": 2})
+
+
+@pytest.mark.parametrize(
+    ("name", "calls", "core", "said"),
+    [
+        ("register", [write(1), read(2)], [1], "found a value that nobody had written"),
+        ("register", [write(1), read(None)], [0, 1], "found the value of the beginning"),
+        ("register", [write(1), write(2), read(2), read(1)], [0, 2, 3], "had come in between"),
+        ("register", [("write", 1), write(2), read(1), write(3), read(1)], [2, 3, 4], "no write is left"),
+        ("cas-register", [write(1), ("cas", (1, 2), True), ("cas", (1, 3), True)], [0, 1, 2], "set 1 to 3"),
+        (
+            "kv",
+            [("put", ("k", "a"), None), ("append", ("k", "b"), None), ("get", "k", "a")],
+            [1, 2],
+            "found nothing of",
+        ),
+        ("kv", [("append", ("k", "b")), ("get", "k", "b"), ("get", "k", "")], [1, 2], "no put since"),
+        ("counter", [("add", 2), read(3)], [1], "the counter was at most 2 then"),
+        ("counter", [("add", 2), read(2), ("add", 1, None), read(1)], [1, 3], "was at least 3 then, after"),
+        ("counter", [("add", 2), ("add", -2), read(2), read(0), read(2)], [3, 4], "was at most 0 then"),
+        ("bank", [DEPOSIT, MOVE, read({"a": 5, "b": 2})], [2], "the sum of all balances was at most 5"),
+        ("bank", [DEPOSIT, MOVE, read({"a": 3, "b": 2}), read({"a": 5})], [2, 3], "the balance of a was at most 3"),
+        ("bank", [DEPOSIT, MOVE, (*MOVE, False)], [2], "the balance of a was at least 3"),
+        ("bounded-queue", [put(1), put(2, False), put(3)], [1, 2], "room for at least 2 by operation 2"),
+        ("bounded-queue", [put(1), put(2), put(3, False), ("dequeue", None, 2)], [0, 3], "dequeue 2"),
+    ],
+)
+def test_what_a_monitor_finds_and_says(name, calls, core, said):
+    model, operations = find(name), one_by_one(*calls)
+    assert in_whole(model, operations[:-1]) is None
+    for found in (in_whole(model, operations), while_it_grows(model, operations)):
+        assert [op.index for op in found.operations] == core
+        assert said in found.words
+
+
+def test_a_read_of_a_write_that_fails_afterwards():
+    failed = Operation(0, 0, 0, 9, ("write", 1), UNKNOWN, Outcome.FAIL)
+    seen = Operation(1, 1, 2, 3, ("read", None), 1)
+    assert while_it_grows(find("register"), [replace(failed, outcome=Outcome.OK), seen]) is None
+    assert while_it_grows(find("register"), [failed, seen]).operations == (seen,)
+
+
+def test_a_model_with_other_rules_inherits_no_monitor():
+    class Wrapping(CounterModel):
+        def step(self, state, input, output):
+            return [after % 4 for after in super().step(state, input, output)]
+
+    class Renamed(CounterModel):
+        name = "mine"
+
+    assert monitor_of(Wrapping()) is monitor_of(Keyed(Wrapping(), "key")) is None
+    assert None not in (monitor_of(Renamed()), monitor_of(Keyed(Renamed(), "key")))
+
+
+def test_a_check_asks_the_monitor_when_the_search_takes_long(monkeypatch):
+    monkeypatch.setattr(checker, "MONITORED_AFTER", 4_000)
+    operations = one_by_one(*(("add", 1 << n) for n in range(25)), read(1 << 25))
+    result = check(find("counter"), operations, max_configurations=20_000)
+    assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, "monitor")
+    assert result.core[0].index == 25
+    assert check(find("counter"), operations, max_configurations=20_000, fast=False).verdict is Verdict.UNKNOWN

@@ -1,0 +1,24 @@
+"""Operations and states in sentences."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from linearizability.history import Operation
+
+WORDS_MOST = 160
+"""Longer descriptions of states and operations are cut in the middle: the ends of queues, logs and texts tell most."""
+
+
+def shortened(words: str) -> str:
+    """On one line, and without the middle if it is long."""
+    words = " ".join(words.split())
+    if len(words) <= WORDS_MOST:
+        return words
+    half = WORDS_MOST // 2
+    return f"{words[:half]} ... {words[-half:]}"
+
+
+def named(op: Operation, describe: Callable[[Operation], str]) -> str:
+    """An operation in the middle of a sentence."""
+    return f"operation {op.index} of process {op.process} ({shortened(describe(op))})"
