@@ -33,6 +33,7 @@ class CheckPart(enum.StrEnum):
     GROWTH = "growth"
     REASONS = "reasons"
     FOLLOW = "follow"
+    READING = "reading"
     POLYLIN = "polylin"
 
 
@@ -157,7 +158,7 @@ def check_command(
         typer.Option(
             "--only",
             help="One part: recorded histories, growth with the length, the cost of reasons, how soon --follow ends, "
-            "collections beside PolyLin.",
+            "reading EDN, collections beside PolyLin.",
         ),
     ] = None,
     plot: Annotated[Path | None, typer.Option("--plot", help="Draw the growth into this SVG file.")] = None,
@@ -165,7 +166,7 @@ def check_command(
 ) -> None:
     """The checker on recorded histories, beside Porcupine if a checkout is given; how it grows; what a reason costs;
     and how soon it stops when it follows a history."""
-    from harness.bench import check_bench, following, growth, growth_plot, reasons
+    from harness.bench import check_bench, following, growth, growth_plot, reading, reasons
     from harness.bench import polylin as beside_polylin
     from harness.bench.porcupine import MISSING, PorcupineFailed
     from linearizability import HistoryError
@@ -205,6 +206,8 @@ def check_command(
             further += reasons.measured(quick=quick, rounds=1 if quick else rounds, told=told)
         if CheckPart.FOLLOW in parts:
             further += following.measured(quick=quick, rounds=few, told=told)
+        if CheckPart.READING in parts:
+            further += reading.measured(quick=quick, rounds=few, told=told)
         if CheckPart.POLYLIN in parts and polylin is not None:
             further += beside_polylin.measured(polylin, quick=quick, rounds=few, told=told)
         if plot is not None:

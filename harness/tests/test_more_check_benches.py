@@ -31,6 +31,10 @@ def test_reasons_are_measured_beside_their_bound():
     assert figures("--only", "reasons")["queue, 300 calls, explanation / check"]["bound"] == 3
 
 
+def test_reading_is_measured_beside_its_bound():
+    assert figures("--only", "reading")["cas-register, reading EDN / JSON lines"]["bound"] == 1.5
+
+
 @pytest.mark.long
 def test_following_is_measured_beside_its_bound():
     found = figures("--only", "follow")

@@ -5,7 +5,7 @@ Theory of operation
 One regular expression cuts the text into tokens. Collections that are still open are kept on a stack, so nesting needs
 no recursion, and a value may continue in the next piece of text. A value at the top level is returned as soon as it is
 complete, and so are the elements of a list or vector around the whole text: a file may hold its records one after the
-other, or all of them in one vector.
+other, or all of them in one vector. A line that is one plain map takes a quicker way (``plain_edn``).
 
     nil, true, 2.5, 1M, 1/3, "text"          None, True, 2.5, Decimal, Fraction, str
     17, 17N, 0x11, 021, 2r10001, 34/2        17
@@ -30,11 +30,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal, InvalidOperation
 from fractions import Fraction
 from typing import Any, NamedTuple
 
+from linearizability.formats.plain_edn import PlainMaps
 from linearizability.history import HistoryError
 from linearizability.values import Keyword as Keyword
 
@@ -60,6 +62,9 @@ TOKEN = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
+PLAIN = re.compile(r" *(?:#([A-Za-z][\w.]*) *)?(?=\{)")
+"""The beginning of a line that may be a plain map, perhaps with a tag."""
+
 CLOSED_BY = {"[": "]", "(": ")", "{": "}", "#{": "}"}
 CONSTANTS = {"nil": None, "true": True, "false": False}
 NOT_FINITE = {"##Inf": float("inf"), "##-Inf": float("-inf"), "##NaN": float("nan")}
@@ -124,10 +129,24 @@ class Scanner:
         self._handed_out = 0
         self._rest = ""  # a string that continues in the next line
         self._rest_line = 0
+        self._plain = PlainMaps(self._plain_atom)
 
     def take(self, line: int, text: str) -> list[Form]:
         """The forms that this piece completes. Raises ``HistoryError`` for text that is not EDN."""
+        if not (self._stack or self._rest or self._is_closed) and (begin := PLAIN.match(text)):
+            found = self._plain.of(text[begin.end() :])
+            if found is not None:
+                self._handed_out += 1
+                return [Form(line, found if begin[1] is None else Tagged(begin[1], found))]
         return self._taken(line, text, len(text))
+
+    def _plain_atom(self, word: str) -> Any:
+        """Raises ``ValueError`` for anything but a name, a number or a text."""
+        match = TOKEN.match(word)
+        if match is not None and match.end() == len(word) and match.lastgroup in ("name", "number", "text"):
+            with suppress(HistoryError):
+                return self._atom(match.lastgroup, word, 0)
+        raise ValueError(word)
 
     def value(self, line: int, text: str, *, is_alone: bool) -> Any:
         """The value at the beginning of a text, and if ``is_alone`` the only one there. Raises ``HistoryError``."""

@@ -74,8 +74,7 @@ class Reader:
         self._last_time = 0
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
-        found = [self.record(form) for form in self._scanner.take(line, text)]
-        return [operation for operation in found if operation is not None]
+        return [op for op in map(self.record, self._scanner.take(line, text)) if op is not None]
 
     def finish(self) -> None:
         self._scanner.finish()
@@ -93,10 +92,10 @@ class Reader:
         found = form.value.value if isinstance(form.value, Tagged) else form.value
         if not isinstance(found, dict):
             raise self._refusal(line, f"a record is a map, and this is {found!r:.60}", f"Expected {RECORD}")
-        missing = [f":{key}" for key in ("process", "type", "f") if key not in found]
-        if missing:
+        if "process" not in found or "type" not in found or "f" not in found:
+            missing = [f":{key}" for key in ("process", "type", "f") if key not in found]
             raise self._refusal(line, f"the record has no {', '.join(missing)}", f"Expected {RECORD}")
-        kind, f = (self._name(found, key, line) for key in ("type", "f"))
+        kind, f = self._name(found, "type", line), self._name(found, "f", line)
         if kind not in TYPES:
             raise self._refusal(line, f":type is :{kind}", f"Give one of {', '.join(':' + t for t in TYPES)}")
         process, value = found["process"], found.get("value")
@@ -145,6 +144,9 @@ class Reader:
 
         ``before`` is the number of the previous record, used if this one has none; None for the record of a client.
         """
+        value = found.get(key)
+        if type(value) is int and value >= 0 and self._given.get(key):  # as in nearly all records
+            return value
         is_here = _has(found, key)
         if before is None:
             is_given = self._given.setdefault(key, is_here)
@@ -160,7 +162,6 @@ class Reader:
                 return before
         if not is_given:
             return self._records
-        value = found[key]
         if type(value) is not int or value < 0:
             raise self._refusal(line, f":{key} is {value!r}", "Give an integer that is not negative")
         return value

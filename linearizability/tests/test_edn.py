@@ -7,6 +7,7 @@ import random
 import re
 from decimal import Decimal
 from fractions import Fraction
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -291,3 +292,38 @@ def test_it_means_what_was_written(name: str, tmp_path: Path) -> None:
         assert verdict is check(model, operations).verdict
         seen.add(verdict)
     assert {Verdict.VALID, Verdict.INVALID} <= seen
+
+
+PIECES = [
+    *"{}[]", "#{", "(", ")", " ", " ", ", ", ":a", ":b", ":value", "::", ":", "nil", "true", "0", "1", "17",
+    "017", "08", "-3", "+4", "1.5", "1.0", "2N", "1/2", "\u0663", "a", "a#b", "#", "#_", "#tag ", "#:ns",
+    "##Inf", '"x y"', '"]"', '"', '"\\""', "\\a", "\\]", ";", "^", "'",
+]  # fmt: skip
+
+
+def outcome(take):
+    try:
+        return repr(take())
+    except HistoryError as error:
+        return str(error)
+
+
+def test_the_quick_way_reads_what_the_scanner_reads():
+    rng, quick = random.Random(1), 0
+
+    def value(depth):
+        if depth == 0 or rng.random() < 0.6:
+            return rng.choice(PIECES[10:] if rng.random() < 0.3 else ["1", "17", ":a", "nil", '"x y"'])
+        opened, closed = rng.choice([("[", "]"), ("{", "}"), ("#{", "}")])
+        return opened + rng.choice([" ", " ", ""]).join(value(depth - 1) for _ in range(rng.randrange(5))) + closed
+
+    for _ in range(4_000):
+        text = f"{rng.choice(['', ' ', '#a.Op', '#a.Op '])}{{:f {value(3)}, :value {value(3)}}}"
+        if rng.random() < 0.3:
+            place = rng.randrange(len(text) + 1)
+            text = text[:place] + rng.choice(PIECES) + text[place:]
+        one, other = Scanner("file", ("value",)), Scanner("file", ("value",))
+        quick += one._plain.of(text[text.index("{") :]) is not None
+        line = text + "\n"
+        assert outcome(partial(one.take, 3, line)) == outcome(partial(other._taken, 3, line, len(line))), text
+    assert 1_000 < quick < 3_000
