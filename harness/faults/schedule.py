@@ -146,7 +146,8 @@ def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, floa
             break
         slots.append(Slot(at_s, length_s))
         at_s += length_s + rng.uniform(*BREATH_S)
-    return slots or [Slot(begin_s, (end_s - begin_s) * 0.8)]
+    room_s = end_s - begin_s
+    return slots or [Slot(begin_s, max(room_s * 0.8, fault_s[0] if fault_s[0] <= room_s else 0.0))]
 
 
 def fill_slots(rng: random.Random, slots: list[Slot], removing: list[FaultFamily], nodes: int) -> list[Placed]:

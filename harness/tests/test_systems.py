@@ -127,6 +127,7 @@ def test_a_run_with_room_for_one_fault_kills_the_leader():
         drawn = draw_schedule(params.model_copy(update={"seed": seed, "fault_s": (25.0, 30.0)})).faults
         long = [(fault.family, fault.aim) for fault in drawn if fault.family != "client-link"]
         assert long == [("kill", "leader")]
+        assert max(fault.duration_ms for fault in drawn) >= 25_000  # long enough for another node to take over
 
 
 def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
