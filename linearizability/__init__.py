@@ -17,6 +17,7 @@ How a history passes through this package:
     checker       ``check()`` looks for one order of the operations that the model and the recorded times allow
       fast        ... with a polynomial check written for the model (``fast_paths``, ``log``)
       search      ... or with the general search
+      monitors    ... which is cut short if a condition is broken that every linearizable history keeps
       explanation if there is none: the few operations that contradict each other, and the state before
     verdict       the result
     command       the command line; ``report`` writes the page

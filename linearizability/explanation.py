@@ -41,6 +41,9 @@ FOLLOWED_MOST = 5_000
 """Where a fast check gave the reason, only histories as short as this are followed for an order and its states: that
 takes longer than many a fast check."""
 
+SHRUNK_MOST = 300
+"""Where a monitor has a reason, a contradiction by itself is looked for only in histories as short as this."""
+
 NAMED_MOST = 8
 """The most operations that a sentence names, if a model with an open-world variant has a longer contradiction."""
 
@@ -128,10 +131,12 @@ def _explained(model: Model[Any], bad: Violation, general: str, limits: Limits) 
     with suppress(Exhausted):
         if not bad.is_whole and not (is_enough and len(bad.operations) > FOLLOWED_MOST):
             before = state_before(model, bad.operations, bad.offending, limits, spend, only_all=is_enough)
-        if not is_enough and before is None and (seen := bad.monitored()) is not None:
-            return Finding(placed(seen.words, bad.where), seen.operations, seen.is_minimal, seen.anomaly)
         if not is_enough:
-            found = _core(model, bad, before, limits)
+            seen = bad.monitored() if before is None else None
+            if seen is None or len(bad.operations) <= SHRUNK_MOST:
+                found = _core(model, bad, before, limits)
+            if seen is not None and found is None:
+                return Finding(placed(seen.words, bad.where), seen.operations, seen.is_minimal, seen.anomaly)
     if known is not None and is_enough:
         return Finding(known.words, known.operations, known.is_minimal, known.anomaly, known.clock_error, before)
     if found is not None:

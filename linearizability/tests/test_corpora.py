@@ -47,7 +47,7 @@ def test_explanations_of_the_etcd_logs_are_short() -> None:
         result = check(find("cas-register"), formats.read(path).operations)
         if result.verdict is Verdict.INVALID:
             assert result.core_is_minimal, path
-            assert len(result.core) <= 6, path
+            assert len(result.core) <= 4, path
 
 
 @pytest.mark.parametrize("name", ["c01-ok", "c01-bad", "c10-ok", "c10-bad"])
