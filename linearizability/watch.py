@@ -31,10 +31,12 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any
 
+from linearizability.beginnings import Beginnings
 from linearizability.checker import check, name_of
 from linearizability.continued import Continued
 from linearizability.excerpt import Excerpt
@@ -42,9 +44,10 @@ from linearizability.explanation import Violation, of_state, place, placed
 from linearizability.fast import Contradiction
 from linearizability.growing import Growing
 from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome
+from linearizability.limits import Limits
 from linearizability.model import WHOLE, Model
 from linearizability.monitors import METHOD
-from linearizability.monitors.following import Monitors, beginning_in
+from linearizability.monitors.following import Monitors
 from linearizability.verdict import PartitionResult, Result, Verdict
 from linearizability.wrapped import Held
 
@@ -55,16 +58,24 @@ as a check takes less than 0.3 s: one that has just begun may miss it, and the n
 LOOK_S = 0.1
 """The least number of seconds between two questions to the monitors, and between two readings during a search."""
 
-SHORT = 500
-"""A history with a violation is checked whole once more if it is as short as this, which takes a tenth of a second:
-then the reason is the one that a check without following gives."""
+SHORT = 5_000
+"""A history with a violation is checked whole once more if it is as short as this: then the reason is the one that a
+check without following gives."""
 
-RETOLD_MOST = 3_000
+RETOLD_MOST = 20_000
 """Configurations that the check of a short history may visit for that reason."""
+
+BETTER_REASON_S, UNTIMED = 0.2, 50
+"""The time for each of two attempts at a better reason than the one at hand. With as few operations as ``UNTIMED`` it
+is not limited, so that the reason does not depend on the machine."""
 
 SEARCHED_MOST, SEARCHED_MOST_PER_OPERATION = 100_000, 5
 """Configurations that a check may visit while a history grows, and more for each operation. To free more of them takes
 a good part of a second."""
+
+
+class _TooLate(BaseException):
+    """Ends an attempt at a better reason, through all that catches the errors of a model."""
 
 
 class Watch:
@@ -88,8 +99,10 @@ class Watch:
         self._is_news = False
         self._next_s = clock() + PAUSE_S
 
-        self._monitors = Monitors(model, initial)
+        self._beginnings = Beginnings(model, initial)
+        self._monitors = Monitors(model, self._beginnings)
         self._next_look_s = self._next_reading_s = -math.inf
+        self._too_late_s = math.inf
         self._is_searching = False
         self._waiting: list[Operation] = []  # calls and ends that were read during a search
 
@@ -160,9 +173,7 @@ class Watch:
         for label, own in projected.items():
             self._changed[label] = None
             if label not in self._parts:
-                self._parts[label] = Growing(
-                    self._model, beginning_in(self._model, self._initial, label, op), self._meanwhile
-                )
+                self._parts[label] = Growing(self._model, self._beginnings.of(label, op), self._meanwhile)
             part = self._parts[label]
             if part is not None:
                 part.tell(op if isinstance(part, Excerpt) else own)
@@ -200,6 +211,8 @@ class Watch:
         if self._is_searching and self._clock() >= self._next_reading_s:
             self.read_on()
             self._next_reading_s = self._clock() + LOOK_S
+        elif not self._is_searching and self._clock() >= self._too_late_s:
+            raise _TooLate
         return time.monotonic()
 
     def is_due(self) -> bool:
@@ -249,7 +262,8 @@ class Watch:
 
     def _made(self, label: Hashable, recorded: History | None) -> Excerpt | Continued:
         """The partition with all operations so far, for the third or the fourth way."""
-        operations = self._settled(recorded) if recorded is not None else []
+        settled = self._settled(recorded) if recorded is not None else []
+        operations = Limits(self._meanwhile, math.inf, max_bytes=None).watched(settled)  # it is read on meanwhile
         own = {op.index: projected[label] for op in operations if label in (projected := self._projected(op))}
         # Initial values are never left out of an excerpt, because it does not show whether they are still inside.
         has_values = self._initial is None and all(self._model.about(op) is not None for op in operations)
@@ -261,7 +275,7 @@ class Watch:
             return excerpt
         continued = Continued(self._model, label, self._bounded)
         for op in (
-            *(beginning_in(self._model, self._initial, label, operations[0]) if operations else ()),
+            *(self._beginnings.of(label, operations[0]) if operations else ()),
             *own.values(),
         ):
             continued.tell(op)
@@ -291,25 +305,42 @@ class Watch:
         """The verdict, with its reason, on a history that is known to be invalid."""
         settled = self._settled(recorded)
         count = len(settled)
-        if count > SHORT and self.contradiction is not None and self._online is None:
-            return self._as_found(count, 0.0)
-        if count > SHORT and isinstance(self._violated, Growing):
-            return self._story(self._violated, count)
-        if count > SHORT and isinstance(self._violated, Continued) and self._violated.result is not None:
-            return replace(self._violated.result, operations=count)
-        if count > SHORT and isinstance(self._violated, Excerpt):
-            settled = self._violated.operations()
-        is_found_again = isinstance(self._violated, Excerpt)
-        found = self._check(settled) if is_found_again else self._check(settled, max_configurations=RETOLD_MOST)
-        if found.verdict is Verdict.INVALID:
-            return replace(found, operations=count)
-        if isinstance(self._violated, Growing):
-            return self._story(self._violated, count)
-        if isinstance(self._violated, Continued) and self._violated.result is not None:
-            return replace(self._violated.result, operations=count)
-        return self._as_found(count, found.seconds)
+        if count <= SHORT or self._online is not None:
+            with self._briefly(count):
+                found = self._check(settled, max_configurations=RETOLD_MOST)
+                if found.verdict is Verdict.INVALID:
+                    return replace(found, operations=count)
+        if self.contradiction is None:
+            return self._of_partition(count) or self._as_found(count)
+        if self._online is None:  # a monitor was first, and knows nothing of states and orders
+            with self._briefly(count):
+                self._catch_up()
+                if self._is_partition_violated(self._where, lambda: recorded) and (told := self._of_partition(count)):
+                    return told
+        return self._as_found(count)
 
-    def _as_found(self, count: int, seconds: float) -> Result:
+    @contextmanager
+    def _briefly(self, count: int) -> Iterator[None]:
+        """Within this block a search ends after a short time, and the block with it."""
+        if count > UNTIMED and self._online is None:
+            self._too_late_s = self._clock() + BETTER_REASON_S
+        try:
+            with suppress(_TooLate):
+                yield
+        finally:
+            self._too_late_s = math.inf
+
+    def _of_partition(self, count: int) -> Result | None:
+        """The verdict of the partition in which no order was found."""
+        violated = self._violated
+        if isinstance(violated, Growing):
+            return self._story(violated, count)
+        if violated is None:
+            return None
+        found = violated.result if isinstance(violated, Continued) else self._check(violated.operations())
+        return replace(found, operations=count) if found is not None and found.verdict is Verdict.INVALID else None
+
+    def _as_found(self, count: int) -> Result:
         """The verdict with the ``contradiction`` as its reason."""
         known = self.contradiction
         part = PartitionResult(self._where, Verdict.INVALID, count, 0, 0, 0, method=METHOD)
@@ -317,7 +348,7 @@ class Watch:
             Verdict.INVALID,
             name_of(self._model),
             count,
-            seconds,
+            0.0,
             partitions=(part,) if self._online is None else (),
             core=known.operations if known is not None else (),
             core_is_minimal=known is not None and known.is_minimal,

@@ -64,7 +64,7 @@ class Wrapped(Model[Any]):
     def online(self) -> Online | None:
         return self.model.online()
 
-    def monitor(self) -> Monitor | None:
+    def new_monitor(self) -> Monitor | None:
         return monitor_of(self.model)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:

@@ -8,6 +8,7 @@ import statistics
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,13 +18,16 @@ from harness.bench.following import lines_of
 from harness.bench.growth import MeasurementFailed
 from harness.bench.long_histories import Shape
 from harness.bench.object_histories import SUBJECTS
-from linearizability import formats
+from linearizability import Operation, formats
 
 SHAPE = Shape(50_000, clients=20, unknown=0.01)
 QUICK = Shape(500, clients=20, unknown=0.01)
 
-MODELS = ("cas-register", "multi-register")
-"""Values that are numbers or pairs, as in most of Jepsen's tests, and lists of lists."""
+MODELS = ("cas-register", "multi-register", "set")
+"""Values that are numbers or pairs, as in most of Jepsen's tests; lists of lists; long lists."""
+
+LISTED = 200
+"""Elements in each read of the set."""
 
 AT_MOST = 1.5
 
@@ -35,7 +39,7 @@ def measured(*, quick: bool, rounds: int, told: Callable[[str], None]) -> Iterat
         as_json, as_edn = Path(folder) / "history.jsonl", Path(folder) / "history.edn"
         for model in MODELS:
             told(f"reading a history: {model}")
-            lines = lines_of(history(SUBJECTS[model](), shape))
+            lines = lines_of(_history(model, shape))
             as_json.write_text("".join(lines), encoding="utf-8")
             as_edn.write_text("".join(_record(json.loads(line)) for line in lines), encoding="utf-8")
             if _instants(as_json) != _instants(as_edn):
@@ -44,6 +48,17 @@ def measured(*, quick: bool, rounds: int, told: Callable[[str], None]) -> Iterat
             json_s, edn_s = map(statistics.median, zip(*runs, strict=True))
             detail = f"{shape.operations:,} operations: {edn_s:.2f} s and {json_s:.2f} s"
             yield Figure(f"{model}, reading EDN / JSON lines", edn_s / json_s, "", bound=AT_MOST, detail=detail)
+
+
+def _history(model: str, shape: Shape) -> list[Operation]:
+    """It need not be linearizable."""
+    operations = history(SUBJECTS[model](), shape)
+    return [
+        replace(op, input=("read", None), output=list(range(op.index, op.index + LISTED)))
+        if op.input[0] == "contains"
+        else op
+        for op in operations
+    ]
 
 
 def _record(record: dict[str, Any]) -> str:

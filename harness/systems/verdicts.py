@@ -19,12 +19,16 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from harness.faults.schedule import BREATH_S, LEAD_IN_S, LEAD_OUT_S
 from harness.systems import catalogue
 from impl.ending import ending_with_this_process
 from linearizability.explanation import DRAWN_MOST
 
 ROUNDS = 5
 DURATION_S = 30.0
+
+BESIDE_TWO_FAULTS_S = LEAD_IN_S + BREATH_S[1] + LEAD_OUT_S
+"""Two faults are needed: a follower is cut off, which shows weak reads, and the leader is killed."""
 
 AS_EXPECTED, WRONG, TOO_LITTLE = 0, 1, 3
 
@@ -35,7 +39,9 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("systems", nargs="*", help="their names; all that are installed if left out")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--seed", type=int, default=1, help="of the first round")
-    parser.add_argument("--duration", type=float, default=DURATION_S, help="of each run, in seconds")
+    parser.add_argument(
+        "--duration", type=float, help=f"of each run, in seconds; {DURATION_S:g}, or room for two faults"
+    )
     parser.add_argument("--out", type=Path, default=Path("runs"))
     given = parser.parse_args(arguments)
     if unknown := set(given.systems) - set(catalogue.names()):
@@ -48,8 +54,10 @@ def main(arguments: Sequence[str]) -> int:
     print("| system | option | expected | verdicts | the last that is not valid |\n|---|---|---|---|---|", flush=True)
     for name, option in cases(given.systems or catalogue.names()):
         seeds = range(given.seed, given.seed + given.rounds)
-        records = [one_run(name, option, seed, given.duration, given.out) for seed in seeds]
-        expected = catalogue.load(name).expected.get(option, "")
+        adapter = catalogue.load(name)
+        duration_s = given.duration or max(DURATION_S, 2 * adapter.fault_s[1] + BESIDE_TWO_FAULTS_S)
+        records = [one_run(name, option, seed, duration_s, given.out) for seed in seeds]
+        expected = adapter.expected.get(option, "")
         statuses.update(status_of(record, expected) for record in records)
         print(row(name, option, records, expected), flush=True)
     return min(statuses - {AS_EXPECTED}, default=AS_EXPECTED)

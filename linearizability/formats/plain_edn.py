@@ -8,6 +8,7 @@ before. A line with anything else, or with a mistake, is left to ``edn.Scanner``
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable
 from typing import Any
@@ -16,6 +17,11 @@ from linearizability.values import Keyword
 
 WORD = re.compile(r'#\{|[^\s,\[\]{}"]+|"[^"\\]*"|[^\s,]')
 """The last part matches brackets, and the quote of a text that has escapes or no end, which is no atom."""
+
+WORD_OR_NUMBERS = re.compile(rf"\[[0-9 ]{{40,}}\]|#\{{[0-9 ]{{40,}}\}}|{WORD.pattern}")
+"""A long vector or set of whole numbers is one word: the reader of JSON takes a tenth of the time for it."""
+
+LONG_LINE = 200
 
 OPENED_BY = {"]": ("[",), "}": ("{", "#{")}
 
@@ -55,6 +61,9 @@ class PlainMaps:
                 elif word in ("{", "[", "#{"):
                     around.append((word, items))
                     items = []
+                elif word[-1] in OPENED_BY:
+                    numbers = json.loads(f"[{word.strip('#{[]} ').replace(' ', ',')}]")
+                    items.append(tuple(numbers) if word[0] == "[" else _collected("#{", numbers))
                 else:
                     items.append(self._learned(word))
         except (ValueError, TypeError, IndexError):
@@ -69,6 +78,8 @@ class PlainMaps:
 
 
 def _words(text: str) -> list[str]:
+    if len(text) > LONG_LINE:
+        return WORD_OR_NUMBERS.findall(text)
     if '"' in text or "#" in text:
         return WORD.findall(text)
     spaced = text.replace(",", " ").replace("[", " [ ").replace("]", " ] ").replace("{", " { ").replace("}", " } ")

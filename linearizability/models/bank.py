@@ -66,17 +66,21 @@ class Bank(Model[Balances]):
     def only_reads(self, input: Any, output: Any) -> bool:
         return input[0] == "read" or output is False
 
-    def monitor(self) -> Monitor:
+    def new_monitor(self) -> Monitor:
         return Totals(_effect, _looked_at, self.describe_operation, _named)
 
     def describe_operation(self, operation: Operation) -> str:
         f, value = operation.input
         if f == "read":
-            return "read, reply unknown" if operation.output is UNKNOWN else f"read {dict(sorted(operation.output))}"
+            is_told = operation.output is not UNKNOWN
+            return f"read {self.describe_state(operation.output)}" if is_told else "read, reply unknown"
         source, target, amount = value
         way = " to ".join(account for account in (source, target) if account is not None)
         refused = ", refused" if operation.output is False else ""
         return f"{f} {amount}: {way}{refused}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
+
+    def describe_state(self, state: Balances) -> str:
+        return f"{dict(sorted(state))}, 0 elsewhere" if state else "0 in all accounts"
 
 
 def _effect(op: Operation) -> Effect:

@@ -61,8 +61,9 @@ class BoundedQueue(Collection[Bounded]):
     def about(self, operation: Operation) -> None:
         """Each value takes up room."""
 
-    def monitor(self) -> Monitor:
-        return BoundedLength(Queue(), self.describe_operation)
+    def new_monitor(self) -> Monitor | None:
+        is_plain = (self.puts, self.takes) == (Queue.puts, Queue.takes)
+        return BoundedLength(Queue(), self.describe_operation) if is_plain else None
 
     def step(self, state: Bounded, input: Any, output: Any) -> Iterable[Bounded]:
         f, value = input

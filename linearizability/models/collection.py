@@ -65,7 +65,7 @@ class Collection(Model[State]):
             return UNKNOWN, 1  # always kept: it may have taken any value that is still inside
         return as_value(operation.output), -1 if f == self.takes else 0
 
-    def monitor(self) -> Monitor:
+    def new_monitor(self) -> Monitor | None:
         return Lately(self)
 
     def _rewritten(self, op: Operation) -> Operation:

@@ -54,7 +54,7 @@ class Counter(Model[int]):
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unit_counter.check(operations, tick)
 
-    def monitor(self) -> Monitor:
+    def new_monitor(self) -> Monitor:
         return Totals(_effect, lambda op: None if op.input[0] == "read" else (), self.describe_operation, str)
 
     def leads_to(self, state: int, read: Operation) -> bool:

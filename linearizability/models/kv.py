@@ -74,7 +74,7 @@ class KeyValue(Model[str]):
     def only_reads(self, input: Any, output: Any) -> bool:
         return bool(input[0] == "get" or (input[0] == "cas" and is_denial(output)))
 
-    def monitor(self) -> Monitor:
+    def new_monitor(self) -> Monitor:
         return Texts(lambda op: (WHOLE, access(op.input[0], op.input[1], op.output)), self.describe_operation)
 
     def leads_to(self, state: str, read: Operation) -> bool:

@@ -77,7 +77,7 @@ class MultiRegister(Model[Values]):
     def is_read_only(self, input: Any) -> bool:
         return all(f == "r" for f, _, _ in input[1])
 
-    def monitor(self) -> Monitor:
+    def new_monitor(self) -> Monitor:
         return LastWrites(_accesses, None, self.describe_operation)
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:

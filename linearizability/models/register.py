@@ -75,7 +75,7 @@ class Register(Model[Hashable]):
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_register.check(operations, self.init(), as_value, tick)
 
-    def monitor(self) -> Monitor:
+    def new_monitor(self) -> Monitor:
         return LastWrites(lambda op: {WHOLE: self._access(op)}, None, self.describe_operation)
 
     def _access(self, op: Operation) -> Access:

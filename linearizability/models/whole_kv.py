@@ -20,6 +20,7 @@ from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, Operation
 from linearizability.model import WHOLE, Model
 from linearizability.models.kv import RESCUES, KeyValue, access, projected
+from linearizability.monitors import has_own_rules
 from linearizability.monitors.texts import Texts
 
 ONE_KEY = KeyValue()
@@ -46,9 +47,9 @@ class WholeKeyValue(Model[Contents]):
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
         (whole,) = self.partition([operation])[WHOLE]
-        return {whole.input[1]: whole}
+        return {WHOLE if has_own_rules(self) else whole.input[1]: whole}
 
-    def monitor(self) -> Monitor:
+    def new_monitor(self) -> Monitor:
         return Texts(lambda op: (op.input[1], access(op.input[0], op.input[2], op.output)), self.describe_operation)
 
     def step(self, state: Contents, input: Any, output: Any) -> Iterable[Contents]:

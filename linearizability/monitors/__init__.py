@@ -34,9 +34,16 @@ OURS = ("linearizability.models.", "linearizability.wrapped")
 
 def monitor_of(model: Model[Any]) -> Monitor | None:
     """A new monitor for one partition. A model with rules of its own does not inherit that of a model in the box."""
-    kind = type(model)
-    has_other_rules = not all(method.__module__.startswith(OURS) for method in (kind.init, kind.step))
-    return None if has_other_rules and kind.monitor.__module__.startswith(OURS) else model.monitor()
+    return None if has_own_rules(model) and _is_ours(type(model).new_monitor) else model.new_monitor()
+
+
+def has_own_rules(model: Model[Any]) -> bool:
+    """Whether its ``init`` or its ``step`` is not that of a model in the box."""
+    return not (_is_ours(type(model).init) and _is_ours(type(model).step))
+
+
+def _is_ours(method: object) -> bool:
+    return str(getattr(method, "__module__", "")).startswith(OURS)
 
 
 def refuted(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:

@@ -31,7 +31,7 @@ class BoundedLength:
         self._describe = describe
         self._values = Lately(plain)
         self._length = Totals(self._effect_of, lambda op: (LENGTH,), describe, str)
-        self._least: tuple[float, Operation | None] = 1, None  # the capacity, and the operation that shows it
+        self._least: tuple[float, Operation | None] = 0, None  # the capacity, and the operation that shows it
         self._most: tuple[float, Operation | None] = math.inf, None
         self._found: Contradiction | None = None
 
@@ -59,18 +59,16 @@ class BoundedLength:
             return Effect([(LENGTH, 1)], is_told, {LENGTH: (0, self._most[0] - 1)} if is_told else {})
         if f == "dequeue":
             return Effect([(LENGTH, -1)], is_told, {LENGTH: (1, self._most[0])} if is_told else {})
-        found = {"empty": (0, 0), "full": (max(self._least[0], 1), self._most[0])}.get(f)
+        found = {"empty": (0, 0), "full": (self._least[0], self._most[0])}.get(f)
         return Effect(found={} if found is None else {LENGTH: found})
 
     def _learn_capacity(self, op: Operation) -> None:
         f, (low, high) = op.input[0], self._length.range_of(op, LENGTH)
         least, most = self._least, self._most
         if f == "capacity" and op.output is not UNKNOWN:
-            if op.output < 1:  # nothing can be enqueued: left to the search
-                return
             least, most = (op.output, op), (op.output, op)
         elif f == "enqueue" and op.output is not UNKNOWN:
-            least = low + 1, op
+            least = max(low, 0) + 1, op
         elif f == "full":
             most = high, op
         self._least = max(self._least, least, key=lambda bound: bound[0])
@@ -81,4 +79,4 @@ class BoundedLength:
                 f"the queue has room for at least {at_least} by {named(accepted, self._describe)}, and for at most "
                 f"{at_most} by {named(refused, self._describe)}"
             )
-            self._found = Contradiction(tuple(sorted((accepted, refused), key=by_call)), words, is_minimal=False)
+            self._found = Contradiction(tuple(sorted((accepted, refused), key=by_call)), words)

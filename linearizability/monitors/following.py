@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from linearizability.beginnings import Beginnings
 from linearizability.fast import Contradiction, Monitor
 from linearizability.history import Operation, Outcome
-from linearizability.model import WHOLE, Model, beginning_of
+from linearizability.model import WHOLE, Model
 from linearizability.monitors import monitor_of
 
 
@@ -19,11 +20,11 @@ class Alarm(NamedTuple):
 
 
 class Monitors:
-    """Takes calls and ends in the order of their instants, calls first. ``initial`` is as for ``check``."""
+    """Takes calls and ends in the order of their instants, calls first."""
 
-    def __init__(self, model: Model[Any], initial: Any) -> None:
+    def __init__(self, model: Model[Any], beginnings: Beginnings) -> None:
         self._model = model
-        self._initial = initial
+        self._beginnings = beginnings
         self._is_on = monitor_of(model) is not None
         self._monitors: dict[Hashable, Monitor] = {}
         self._labels: dict[int, Sequence[Hashable]] = {}  # of the open operations
@@ -69,14 +70,8 @@ class Monitors:
     def _new(self, label: Hashable, first: Operation) -> Monitor:
         monitor = monitor_of(self._model)
         assert monitor is not None
-        for op in beginning_in(self._model, self._initial, label, first):
+        for op in self._beginnings.of(label, first):
             monitor.called(op)
             monitor.ended(op)
         self._monitors[label] = monitor
         return monitor
-
-
-def beginning_in(model: Model[Any], initial: Any, label: Hashable, first: Operation) -> list[Operation]:
-    """The operations that lead to the initial value of a partition, of which this is the first operation."""
-    added = [model.projections(op) or {} for op in beginning_of(model, initial, [first])]
-    return [projected[label] for projected in added if label in projected]

@@ -142,4 +142,4 @@ class LastWrites:
             "in between, and no write is left that could have brought it back"
         )
         operations = [op for op in (value.last, between, read) if op is not None]
-        return Contradiction(tuple(sorted(operations, key=by_call)), words, is_minimal=False)
+        return Contradiction(tuple(sorted(operations, key=by_call)), words)

@@ -98,4 +98,4 @@ class Texts:
             if not any(key.open[put] or key.until.get(put, -math.inf) >= earlier.call for put in beginnings):
                 first, second = named(earlier, self._describe), named(read, self._describe)
                 words = f"{second} found nothing of {first}, which had ended before, and no put since can be the cause"
-                self._found = Contradiction((earlier, read), words, is_minimal=False)
+                self._found = Contradiction((earlier, read), words)

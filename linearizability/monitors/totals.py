@@ -129,24 +129,28 @@ class Totals:
 
     def _judge(self, op: Operation, name: Hashable, least: float, most: float, floors: tuple[Floor, Floor]) -> None:
         (up, down), (added, taken) = self._of(name), floors
-        if least > up.asked - taken.amount:
-            self._refute(op, name, f"at most {up.asked - taken.amount}", taken.reply)
-        elif most < added.amount - down.asked:
-            self._refute(op, name, f"at least {added.amount - down.asked}", added.reply)
+        highest, lowest = up.asked - taken.amount, added.amount - down.asked
+        if least > highest:
+            said = f"{least}" if least == most else f"at least {least}"
+            self._refute(op, f"{self._name(name)} was {said}", f"at most {highest}", taken.reply)
+        elif most < lowest:
+            said = f"{most}" if least == most else f"at most {most}"
+            self._refute(op, f"{self._name(name)} was {said}", f"at least {lowest}", added.reply)
         else:
             if least > -math.inf:
                 up.reach(least + taken.amount, op)
             if most < math.inf:
                 down.reach(added.amount - most, op)
 
-    def _refute(self, op: Operation, name: Hashable, bound: str, earlier: Operation | None) -> None:
+    def _refute(self, op: Operation, said: str, bound: str, earlier: Operation | None) -> None:
         if self._found is not None:
             return
-        words = (
-            f"{named(op, self._describe)} cannot be true: whatever became of calls under way and of those without an "
-            f"answer, {self._name(name)} was {bound} then"
+        since = (
+            "the calls so far" if earlier is None else f"{named(earlier, self._describe)} and the other calls so far"
         )
-        if earlier is not None:
-            words += f", after {named(earlier, self._describe)}"
+        words = (
+            f"{named(op, self._describe)} says that {said}. But by {since} it was {bound}, whatever became of those "
+            "under way and of those without an answer"
+        )
         operations = sorted([op] if earlier is None else [earlier, op], key=by_call)
-        self._found = Contradiction(tuple(operations), words, is_minimal=False)
+        self._found = Contradiction(tuple(operations), words)

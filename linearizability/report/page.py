@@ -12,6 +12,7 @@ The time that the check took is not on the page: the same history and the same v
 
 from __future__ import annotations
 
+import re
 from collections.abc import Hashable, Mapping
 from typing import Any
 
@@ -159,8 +160,19 @@ def contradiction(model: Model[Any], recording: Recording, result: Result, comma
     return drawn + (_reproduction(made, result, command) if made is not None else "")
 
 
+def _without_numbers(reason: str) -> str:
+    return re.sub(r"\d+", "", reason)
+
+
 def _reproduction(made: Reproduction, result: Result, command: str) -> str:
+    is_other = made.shows is result.anomaly is None and _without_numbers(made.reason) != _without_numbers(result.reason)
     words = f"A history of {plural(made.operations, 'operation')} with this contradiction."
+    if is_other:
+        words = (
+            f"A history of {plural(made.operations, 'operation')} from this contradiction. What came before is not in "
+            f"it, so its check says something else: {document.sentence(made.reason)} For the reason above, check the "
+            "whole history."
+        )
     others = made.operations - len(result.core)
     if others > 0:
         words += f" {plural(others, 'operation is', 'operations are')} there for the others to be possible at all."

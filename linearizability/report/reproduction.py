@@ -50,12 +50,14 @@ ENDINGS = {Outcome.OK: "ok", Outcome.FAIL: "fail", Outcome.UNKNOWN: "info"}
 class Reproduction:
     """``lines``: a history as JSON lines; ``operations`` how many it has. ``shows``: the class of its violation.
 
-    ``is_renumbered``: its indices are not those of the history, which then are in its records as ``was``."""
+    ``is_renumbered``: its indices are not those of the history, which then are in its records as ``was``.
+    ``reason``: what a check of it says."""
 
     lines: str
     operations: int
     shows: str | None
     is_renumbered: bool
+    reason: str = ""
 
 
 class _Unwritable(Exception):
@@ -139,7 +141,7 @@ class _Trials:
                 return None
         if result.verdict is not Verdict.INVALID:
             return None
-        return Reproduction(lines, len(operations), result.anomaly, is_renumbered)
+        return Reproduction(lines, len(operations), result.anomaly, is_renumbered, result.reason)
 
 
 def written(operations: Sequence[Operation]) -> tuple[str, bool]:

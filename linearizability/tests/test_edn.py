@@ -312,6 +312,9 @@ def test_the_quick_way_reads_what_the_scanner_reads():
     rng, quick = random.Random(1), 0
 
     def value(depth):
+        if rng.random() < 0.02:
+            numbers = " ".join(str(rng.randrange(4_000)) for _ in range(50))
+            return rng.choice(["[{}]", "#{{{}}}", "[ {} ]", "[{}  1]", "[{} 07]"]).format(numbers)
         if depth == 0 or rng.random() < 0.6:
             return rng.choice(PIECES[10:] if rng.random() < 0.3 else ["1", "17", ":a", "nil", '"x y"'])
         opened, closed = rng.choice([("[", "]"), ("{", "}"), ("#{", "}")])

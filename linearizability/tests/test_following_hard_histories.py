@@ -5,10 +5,15 @@ import pytest
 from harness.bench.following import lines_of
 from harness.bench.long_histories import Shape
 from harness.bench.violations import MODELS, violated
-from linearizability import HistoryError, Operation, Verdict, check
+from linearizability import HistoryError, Operation, Verdict, check, watch
 from linearizability.follow import End, follow
 from linearizability.models import find
+from linearizability.models.bounded_queue import BoundedQueue
+from linearizability.models.keyed import Keyed
+from linearizability.models.register import Register
+from linearizability.models.whole_kv import WholeKeyValue
 from linearizability.tests.test_follow import Recording
+from linearizability.tests.test_monitors import one_by_one
 
 HARD = Shape(700, clients=20, unknown=0.02)
 
@@ -46,7 +51,7 @@ def test_a_violation_ends_a_search_that_is_under_way(tmp_path):
     _, result, end = follow(find("bank"), busy.path, clock=busy.clock, sleep=busy.sleep)
     assert (end, result.verdict, result.partitions[0].method) == (End.VIOLATION, Verdict.INVALID, "monitor")
     assert result.core[-1].index == 2 * HARD.operations
-    assert busy.looks < 1_300  # two readings at most
+    assert busy.looks < 1_700  # two readings at most, and two attempts at a better reason
 
 
 def test_a_damaged_line_is_told_also_during_a_search(tmp_path):
@@ -90,3 +95,61 @@ def test_a_check_finds_it_too(name):
     assert result.verdict is Verdict.INVALID
     assert len(result.core) <= 4
     assert max(op.index for op in result.core) >= len(valid)
+
+
+def followed(model, calls, tmp_path, **options):
+    """These calls one after the other, and the beginning of one more."""
+    lines = lines_of(one_by_one(*calls, calls[-1]))[:-1]
+    recording = Recording(tmp_path / "history.jsonl", ["".join(lines), "", ""])
+    return follow(model, recording.path, clock=recording.clock, sleep=recording.sleep, **options)[1]
+
+
+@pytest.mark.parametrize("short", [0, watch.SHORT])
+def test_states_and_order_are_told_although_a_monitor_was_first(short, tmp_path, monkeypatch):
+    monkeypatch.setattr(watch, "SHORT", short)
+    result = followed(find("register"), [*(("write", n, None) for n in range(200)), ("read", None, 198)], tmp_path)
+    assert (result.states, len(result.explained_order), result.offending.index) == ((199,), 200, 400)
+
+
+class OneEntry(WholeKeyValue):
+    def step(self, state, input, output):
+        return super().step(() if input[0] == "put" else state, input, output)
+
+    def leads_to(self, state, read):
+        return True
+
+
+class OtherVerbs(BoundedQueue):
+    puts, takes = "put", "get"
+
+
+class WithAnAttribute(Register):
+    monitor = "of mine"
+
+
+@pytest.mark.parametrize(
+    ("model", "calls"),
+    [
+        (BoundedQueue(), [("capacity", None, 0), ("enqueue", 1, False), ("dequeue", None, None)]),
+        (OneEntry(), [("put", ["a", "1"], None), ("put", ["b", "2"], None), ("get", "a", ""), ("get", "b", "2")]),
+        (OtherVerbs(), [("put", 1, None), ("put", 2, False), ("get", None, 1), ("get", None, None)]),
+        (WithAnAttribute(), [("write", 1, None), ("read", None, 1)]),
+    ],
+)
+def test_no_false_alarm_where_the_rules_are_unusual(model, calls, tmp_path):
+    assert followed(model, calls, tmp_path).verdict is Verdict.VALID
+
+
+def test_an_initial_value_of_many_keys_is_taken_apart_once(tmp_path, monkeypatch):
+    model, asked = find("kv"), []
+    projections = model.projections
+    monkeypatch.setattr(model, "projections", lambda op: asked.append(op) or projections(op))
+    initial = {f"k{n}": str(n) for n in range(100)}
+    calls = [("get", f"k{n}", str(n) if n < 100 else "") for n in range(200)]
+    assert followed(model, calls, tmp_path, initial=initial).verdict is Verdict.VALID
+    assert len(asked) < 1_000
+
+
+def test_every_key_has_the_initial_value(tmp_path):
+    calls = [("read", [key, None], [key, 7]) for key in (1, True, "a", 1)]
+    assert followed(Keyed(find("register"), "0"), calls, tmp_path, initial=7).verdict is Verdict.VALID

@@ -112,7 +112,7 @@ DESCRIBED = [
     ("unique-ids", GET, "a", "generate 'a'"),
     ("bank", moved(3), None, "transfer 3: a to b"),
     ("bank", moved(3), False, "transfer 3: a to b, refused"),
-    ("bank", ("read", None), {"b": 1, "a": 2}, "read {'a': 2, 'b': 1}"),
+    ("bank", ("read", None), {"b": 1, "a": 2}, "read {'a': 2, 'b': 1}, 0 elsewhere"),
     (
         "multi-register",
         ("txn", [["w", "x", 1], ["r", "y", None]]),

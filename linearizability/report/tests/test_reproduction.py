@@ -11,8 +11,11 @@ import pytest
 
 from harness.bench.long_histories import Shape, log_history
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, formats, models
+from linearizability.history import History
 from linearizability.log.tests import histories as logs
 from linearizability.model import beginning_of
+from linearizability.models import find
+from linearizability.report.page import render
 from linearizability.report.reproduction import (
     OPERATIONS_MAX,
     WORK_MAX,
@@ -173,3 +176,12 @@ def test_values_that_json_does_not_have_are_not_reproduced(value: Any) -> None:
 
 def test_valid_histories_have_none() -> None:
     assert of(models.find("log"), STALE_LOG[:2])[0] is None
+
+
+def test_the_page_says_if_the_operations_alone_are_refused_for_another_reason() -> None:
+    calls = [(("add", amount), None) for amount in (2, 3, 5, 7, 11, 13)] + [(("read", None), 40)]
+    history = History("sums", tuple(Operation(2 * n, n, 2 * n, 2 * n + 1, *call) for n, call in enumerate(calls)))
+    model = find("counter")
+    assert "so its check says something else" in render(model, history, check(model, history.operations))
+    alone = History("one", history.operations[-1:])
+    assert "with this contradiction." in render(model, alone, check(model, alone.operations))
