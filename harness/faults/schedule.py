@@ -102,7 +102,7 @@ def draw_schedule(params: RunParams) -> Schedule:
         if params.cuts_off_a_follower and "partition" in removing and len(slots) > 1:
             # First, while every node has clients: after another fault some take long to get theirs back.
             placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
-        placed += fill_slots(slot_rng, slots, removing, params.nodes)
+        placed += fill_slots(slot_rng, slots, removing, params.nodes, by_rank=params.cuts_off_a_follower)
     if "client-link" in params.faults:
         placed += faults_per_window("client-link", client_rng, params, CLIENT_WINDOW_S, CLIENT_FAULT_S)
     placed += disk_faults(substream(params.seed, "schedule", "disks"), params)
@@ -150,15 +150,19 @@ def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, floa
     return slots or [Slot(begin_s, max(room_s * 0.8, fault_s[0] if fault_s[0] <= room_s else 0.0))]
 
 
-def fill_slots(rng: random.Random, slots: list[Slot], removing: list[FaultFamily], nodes: int) -> list[Placed]:
+def fill_slots(
+    rng: random.Random, slots: list[Slot], removing: list[FaultFamily], nodes: int, *, by_rank: bool = False
+) -> list[Placed]:
     """One fault per slot: first those that must hit the leader, in slots drawn by lot, then one of each other
-    family, then random ones."""
+    family, then random ones. ``by_rank``: where slots are too few, a partition goes before a pause, since a leader that
+    is cut off goes on answering."""
     must = [name for name in LEADER_FAMILIES if name in removing]
+    ranked = list(must)
     if must[:1] == ["kill"]:
         rest = must[1:]
         rng.shuffle(rest)
         must = ["kill", *rest]
-    must = must[: len(slots)]
+    must = (ranked if by_rank and len(slots) < len(must) else must)[: len(slots)]
     where = rng.sample(range(len(slots)), len(must))
     fixed = dict(zip(where, must, strict=True))
     spare = [number for number in range(len(slots)) if number not in fixed]

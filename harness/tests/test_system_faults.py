@@ -137,6 +137,12 @@ def test_a_follower_is_cut_off_before_anything_else_happens_to_nodes():
         assert (first.family, first.aim, first.end_ms < second.start_ms) == ("partition", "follower", True)
 
 
+def test_with_room_for_three_faults_the_leader_is_cut_off():
+    for seed in range(20):
+        faults = draw_schedule(params(seed=seed, fault_s=(6.0, 7.0))).faults
+        assert ("partition", "leader") in {(fault.family, fault.aim) for fault in faults}
+
+
 def test_a_leader_has_to_change_in_a_short_run_too():
     rows = sanity_rows(params(duration_s=4.0, has_leader=True), findings(leader_changes=0))
     assert [row.ok for row in rows if row.name == "leader changes"] == [False]
