@@ -8,7 +8,7 @@ certainly inside. One such instant for each of them is enough: every value then 
 instant, or all its returns from it on. The values of the first kind go before the operation, the others after it.
 
 A value may be put in again, if it had certainly been taken before the second call: then each operation on it belongs to
-one of the two for certain.
+one of the two for certain. That does not hold after a take of this value with an unknown outcome, which may get either.
 
 An operation that took something and whose answer nobody saw may have taken any value that no answer shows to be taken
 (``unanswered``), or nothing, or it never happened. Each collection has its own way to tell which.
@@ -98,6 +98,7 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
     looks: dict[Hashable, list[Operation]] = defaultdict(list)
     empty: list[Operation] = []
     twice: list[Operation] = []
+    perhaps_taken: set[Hashable] = set()
     unanswered: list[Operation] = []
     passages: list[Passage] = []
     fault: Refused | None = None
@@ -109,9 +110,9 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
         if f == verbs.puts:
             if value in puts:
                 take, seen = takes.pop(value, None), looks.pop(value, [])
-                if take is None or any(other.output == value for other in twice):
+                if take is None or value in perhaps_taken or any(other.output == value for other in twice):
                     return None
-                if take.outcome is not Outcome.OK or max(map(end, (take, *seen))) >= op.call:
+                if max(map(end, (take, *seen))) >= op.call:
                     return None
                 passage = _passage(value, puts[value], take, seen, verbs)
                 if isinstance(passage, Refused):
@@ -133,6 +134,8 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
                 return None
             unanswered.append(op)
         else:
+            if not is_certain:
+                perhaps_taken.add(op.output)
             before = takes.get(op.output)
             if before is None or (is_certain and before.outcome is not Outcome.OK):
                 takes[op.output] = op

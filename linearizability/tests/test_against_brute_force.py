@@ -69,3 +69,17 @@ def test_a_pending_operation_is_not_spent_for_good(engine: str) -> None:
         Operation(4, 1, 18, 20, ("cas", (0, 1)), MISMATCH),
     ]
     assert check(find("cas-register"), operations, fast=False, engine=engine).verdict is Verdict.VALID
+
+
+@pytest.mark.parametrize("name", ["queue", "stack", "priority-queue", "unordered-queue", "bounded-queue"])
+def test_an_uncertain_take_may_get_a_value_that_is_put_in_again(name: str) -> None:
+    puts, takes = ("push", "pop") if name == "stack" else ("enqueue", "dequeue")
+    operations = [
+        Operation(0, 0, 0, 1, (puts, 1), None),
+        Operation(1, 0, 2, 3, (takes, None), 1),
+        Operation(2, 1, 4, None, (takes, None), 1, Outcome.UNKNOWN),
+        Operation(3, 0, 5, 6, (puts, 1), None),
+        Operation(4, 0, 7, 8, (takes, None), None),
+    ]
+    assert check(find(name), operations).verdict is Verdict.VALID
+    assert check(find(name), operations[:2] + operations[3:]).verdict is Verdict.INVALID
