@@ -303,6 +303,7 @@ class Watch:
 
     def verdict(self, recorded: History) -> Result:
         """The verdict, with its reason, on a history that is known to be invalid."""
+        began_s = self._clock()
         settled = self._settled(recorded)
         count = len(settled)
         if count <= SHORT or self._online is not None:
@@ -311,13 +312,13 @@ class Watch:
                 if found.verdict is Verdict.INVALID:
                     return replace(found, operations=count)
         if self.contradiction is None:
-            return self._of_partition(count) or self._as_found(count)
+            return self._of_partition(count) or self._as_found(count, began_s)
         if self._online is None:  # a monitor was first, and knows nothing of states and orders
             with self._briefly(count):
                 self._catch_up()
                 if self._is_partition_violated(self._where, lambda: recorded) and (told := self._of_partition(count)):
                     return told
-        return self._as_found(count)
+        return self._as_found(count, began_s)
 
     @contextmanager
     def _briefly(self, count: int) -> Iterator[None]:
@@ -340,7 +341,7 @@ class Watch:
         found = violated.result if isinstance(violated, Continued) else self._check(violated.operations())
         return replace(found, operations=count) if found is not None and found.verdict is Verdict.INVALID else None
 
-    def _as_found(self, count: int) -> Result:
+    def _as_found(self, count: int, began_s: float) -> Result:
         """The verdict with the ``contradiction`` as its reason."""
         known = self.contradiction
         part = PartitionResult(self._where, Verdict.INVALID, count, 0, 0, 0, method=METHOD)
@@ -348,7 +349,7 @@ class Watch:
             Verdict.INVALID,
             name_of(self._model),
             count,
-            0.0,
+            self._clock() - began_s,
             partitions=(part,) if self._online is None else (),
             core=known.operations if known is not None else (),
             core_is_minimal=known is not None and known.is_minimal,

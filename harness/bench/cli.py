@@ -176,7 +176,8 @@ def check_command(
     parts = set(CheckPart) if only is None else {only}
     if plot is not None and CheckPart.GROWTH not in parts:
         raise typer.BadParameter(f"there is no growth to draw: leave out --only {only}", param_hint="--plot")
-    if only is CheckPart.POLYLIN if polylin is None else not polylin.is_file():
+    is_needed = only is CheckPart.POLYLIN or polylin is not None
+    if is_needed and (polylin is None or not polylin.is_file()):
         raise typer.BadParameter(f"there is no such program.\n{beside_polylin.MISSING}", param_hint="--polylin")
     if plot is not None and not plot.resolve().parent.is_dir():
         raise typer.BadParameter(f"{plot.parent} is not a folder: name a file in one that is", param_hint="--plot")

@@ -19,7 +19,7 @@ WORD = re.compile(r'#\{|[^\s,\[\]{}"]+|"[^"\\]*"|[^\s,]')
 """The last part matches brackets, and the quote of a text that has escapes or no end, which is no atom."""
 
 WORD_OR_NUMBERS = re.compile(rf"\[[0-9 ]{{40,}}\]|#\{{[0-9 ]{{40,}}\}}|{WORD.pattern}")
-"""A long vector or set of whole numbers is one word: the reader of JSON takes a tenth of the time for it."""
+"""A long vector or set of whole numbers is one word: the reader of JSON converts it in one call."""
 
 LONG_LINE = 200
 
@@ -83,7 +83,7 @@ def _words(text: str) -> list[str]:
     if '"' in text or "#" in text:
         return WORD.findall(text)
     spaced = text.replace(",", " ").replace("[", " [ ").replace("]", " ] ").replace("{", " { ").replace("}", " } ")
-    return spaced.split()  # the same, in a third of the time
+    return spaced.split()  # the same words, sooner
 
 
 def _collected(opened: str, items: list[Any]) -> frozenset[Any] | dict[Any, Any]:

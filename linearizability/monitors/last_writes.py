@@ -86,7 +86,10 @@ class LastWrites:
             for key, access in (self._accesses(operation) or {}).items():
                 self._take(operation, key, access, before[key])
         for value in written:
-            self._judge(value)
+            if not value.open:
+                waiting, value.waiting = value.waiting, []
+                for read, between in waiting:
+                    self._judge(value, read, between)
 
     def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
         return self._found
@@ -100,9 +103,7 @@ class LastWrites:
     def _take(self, op: Operation, key: Hashable, access: Access, before: Latest) -> None:
         found, wrote, is_certain = access
         if op.outcome is OK and found is not UNKNOWN:
-            value = self._of(key, found)
-            value.waiting.append((op, next((other for other, left in before if left != found), None)))
-            self._judge(value)
+            self._judge(self._of(key, found), op, next((other for other, left in before if left != found), None))
         if wrote is not UNKNOWN:
             value = self._of(key, wrote)
             if op.ret is None:
@@ -114,24 +115,22 @@ class LastWrites:
             first, *rest = sorted([*self._latest.get(key, ()), (op, left)], key=lambda each: -each[0].call)
             self._latest[key] = (first, *[each for each in rest if each[1] != first[1]][:1])
 
-    def _judge(self, value: _Value) -> None:
-        """Judge the reads of this value, as far as they do not depend on writes under way."""
-        waiting, value.waiting = value.waiting, []
-        for read, between in waiting:
-            last = value.last
-            if between is None:
-                is_there = value.is_initial or last is not None
-            else:
-                is_there = last is not None and (last.ret or 0) >= between.call
-            if is_there:
-                continue
-            if value.open:
-                value.waiting.append((read, between))
-            elif value.lost:
-                value.lost -= 1
-                value.last = read
-            elif self._found is None:
-                self._found, self._is_over = self._told(read, between, value), True
+    def _judge(self, value: _Value, read: Operation, between: Operation | None) -> None:
+        """Judge a read of this value, or let it wait. ``between`` had ended before it, with another value."""
+        last = value.last
+        if between is None:
+            is_there = value.is_initial or last is not None
+        else:
+            is_there = last is not None and (last.ret or 0) >= between.call
+        if is_there:
+            return
+        if value.open:
+            value.waiting.append((read, between))
+        elif value.lost:
+            value.lost -= 1
+            value.last = read
+        elif self._found is None:
+            self._found, self._is_over = self._told(read, between, value), True
 
     def _told(self, read: Operation, between: Operation | None, value: _Value) -> Contradiction:
         if between is None or (value.last is None and not value.is_initial):

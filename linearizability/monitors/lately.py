@@ -6,7 +6,7 @@ twice as much has happened.
 
 from __future__ import annotations
 
-import time
+import math
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
@@ -50,5 +50,10 @@ class Lately:
             return None
         known = found.contradiction
         violation = Violation(operations, "", known.offending if known else found.offending, known, 0, False)
-        reason = explained(self._model, violation, Limits(time.monotonic), explain=True)
+
+        def clock() -> float:
+            tick()  # the deadline is the caller's
+            return 0.0
+
+        reason = explained(self._model, violation, Limits(clock, math.inf), explain=True)
         return Contradiction(reason.core, reason.words, reason.anomaly, is_minimal=reason.core_is_minimal)

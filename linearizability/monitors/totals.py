@@ -12,7 +12,6 @@ Amounts are treated as if they could be divided, so a total that is within the b
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -137,10 +136,8 @@ class Totals:
             said = f"{most}" if least == most else f"at most {most}"
             self._refute(op, f"{self._name(name)} was {said}", f"at least {lowest}", added.reply)
         else:
-            if least > -math.inf:
-                up.reach(least + taken.amount, op)
-            if most < math.inf:
-                down.reach(added.amount - most, op)
+            up.reach(least + taken.amount, op)
+            down.reach(added.amount - most, op)
 
     def _refute(self, op: Operation, said: str, bound: str, earlier: Operation | None) -> None:
         if self._found is not None:

@@ -12,6 +12,7 @@ from linearizability.models import find
 from linearizability.models.counter import Counter as CounterModel
 from linearizability.models.keyed import Keyed
 from linearizability.monitors import monitor_of, refuted
+from linearizability.monitors.last_writes import LastWrites
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_growing import ended
 from linearizability.tests.test_watch import events
@@ -168,3 +169,14 @@ def test_a_check_asks_the_monitor_when_the_search_takes_long(monkeypatch):
     assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, "monitor")
     assert result.core[0].index == 25
     assert check(find("counter"), operations, max_configurations=20_000, fast=False).verdict is Verdict.UNKNOWN
+
+
+def test_reads_of_a_write_that_never_ends_are_judged_once_each(monkeypatch):
+    judged, judge = [], LastWrites._judge
+    monkeypatch.setattr(LastWrites, "_judge", lambda *given: judged.append(1) or judge(*given))
+    monitor = monitor_of(find("register"))
+    monitor.called(Operation(-1, 0, -1, None, ("write", 1), outcome=Outcome.PENDING))
+    for op in one_by_one(*[read(1)] * 100):
+        monitor.called(op)
+        monitor.ended(op)
+    assert (len(judged), monitor.contradiction(no_limit)) == (100, None)

@@ -27,7 +27,7 @@ NO_PEERS, NO_STREAM = 10005, 10059
 """JetStream's codes of errors: too few nodes are known for the replicas; this node does not know the stream."""
 
 PLACING_S = 50.0
-"""The node that places replicas may learn of another one only with its next report, which comes every 30 s."""
+"""Nodes serve before JetStream can place replicas on all of them; that has taken more than 20 s."""
 
 
 class Nats(System):

@@ -89,7 +89,7 @@ TICK_TIME_S = 6
 CONNECT_TIMEOUT_S = 0.9
 TIMEOUT_S = 1.8
 STATUS_TIMEOUT_S = 0.8
-WHOLE_TIMEOUT_S = 4.0
+SLOW_STATUS_TIMEOUT_S = 4.0
 
 REPORTED_AFTER_S = 4.0
 """The time after which the management interface certainly knows of a message that is under way."""
@@ -165,7 +165,7 @@ class RabbitMQ(System):
     async def is_whole(self, sites: Mapping[int, Site]) -> bool:
         """Whether every node knows all others, and every queue has its replicas and no message under way."""
         since_s, self._whole_since_s = self._whole_since_s, None
-        async with _opened(WHOLE_TIMEOUT_S) as http:
+        async with _opened(SLOW_STATUS_TIMEOUT_S) as http:
             for site in sites.values():
                 await _told(http, site, f"health/checks/port-listener/{site.bind['client']}")
                 nodes = await _told(http, site, "nodes?columns=name,running")
