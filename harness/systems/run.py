@@ -37,10 +37,6 @@ from harness.workloads.calls import SetUpFailed
 from harness.workloads.keyed import MIXES, KeyedWorkload
 from linearizability.explanation import DRAWN_MOST
 
-WHOLE_TIMEOUT_S = 60.0
-"""For all nodes of a system to work together, from nothing or after the last fault: Java needs half of it on a busy
-machine."""
-
 ASKING_TIMEOUT_S = 5.0
 """For one question to a system, which may be slow to answer when it is not whole."""
 
@@ -121,13 +117,13 @@ class SystemRun(Run[SystemCluster]):
         if why := await self._missing(cluster, at_start=True):
             tails = "\n".join(f"node {number}:\n{node.log_tail()}" for number, node in cluster.nodes.items())
             raise SetUpFailed(f"the nodes did not work together{why}; the nodes' logs end:\n{tails}")
-        with self.machine.move_on_after(WHOLE_TIMEOUT_S) as setting_up:
+        with self.machine.move_on_after(self.system.patience_s) as setting_up:
             try:
                 await answer_of(self.system.set_up, cluster.sites)
             except Exception as error:
                 raise SetUpFailed(f"`set_up` of the adapter failed: {words(error)}") from error
         if setting_up.cancelled_caught:
-            raise SetUpFailed(f"what clients need was not made within {WHOLE_TIMEOUT_S:g} s")
+            raise SetUpFailed(f"what clients need was not made within {self.system.patience_s:g} s")
         await self._look_for_gaps(cluster)
         callers = [SystemCaller(self.system, cluster.sites, lane) for lane in range(params.clients)]
         mix = MIXES[self.params.model]
@@ -164,7 +160,7 @@ class SystemRun(Run[SystemCluster]):
         At the start there is no use in waiting if a node has ended by itself, or if the adapter cannot tell yet."""
         said = shown = ""
         began_s = shown_s = trio.current_time()
-        with self.machine.move_on_after(WHOLE_TIMEOUT_S):
+        with self.machine.move_on_after(self.system.patience_s):
             while True:
                 answer, error = None, None
                 with trio.move_on_after(ASKING_TIMEOUT_S) as asking:
@@ -181,9 +177,9 @@ class SystemRun(Run[SystemCluster]):
                     return f": node {' and node '.join(ended)} ended by itself"
                 if said != shown and trio.current_time() - shown_s >= TELLING_S:
                     shown, shown_s = said, trio.current_time()
-                    self._note(f"after {shown_s - began_s:.0f} of at most {WHOLE_TIMEOUT_S:g} s: {said}", "")
+                    self._note(f"after {shown_s - began_s:.0f} of at most {self.system.patience_s:g} s: {said}", "")
                 await trio.sleep(POLL_S)
-        return f" within {WHOLE_TIMEOUT_S:g} s. {said}"
+        return f" within {self.system.patience_s:g} s. {said}"
 
     def findings(self, judgement: Judgement) -> Findings:
         found = super().findings(judgement)

@@ -3,9 +3,9 @@
 import json
 import subprocess
 import sys
-from pathlib import Path
 from types import SimpleNamespace
 
+import httpx2
 import pytest
 
 from harness.systems import NotDone
@@ -55,7 +55,7 @@ def test_a_message_that_rabbitmq_delivers_twice_is_taken_once():
     assert careless.calls == ["get and forget"]
 
 
-async def test_a_queue_of_rabbitmq_counts_as_empty_when_no_message_can_come_back(monkeypatch):
+async def test_a_queue_of_rabbitmq_counts_as_empty_when_no_message_can_come_back(monkeypatch, tmp_path):
     clock_s, unacknowledged, system = [0.0], [0], RabbitMQ()
 
     async def told(http, site, what):
@@ -65,7 +65,7 @@ async def test_a_queue_of_rabbitmq_counts_as_empty_when_no_message_can_come_back
 
     monkeypatch.setattr(rabbitmq, "_told", told)
     monkeypatch.setattr(rabbitmq, "monotonic", lambda: clock_s[0])
-    sites = {node: Site(node, Path(), {"client": 1}, {}) for node in (1, 2, 3)}
+    sites = {node: Site(node, tmp_path, {"client": 1}, {}) for node in (1, 2, 3)}
     assert await system.is_whole(sites)
     system.set_up(sites)
     for clock_s[0], unacknowledged[0], is_whole in ((100, 0, False), (103, 1, False), (105, 0, False), (110, 0, True)):
@@ -73,6 +73,25 @@ async def test_a_queue_of_rabbitmq_counts_as_empty_when_no_message_can_come_back
             system.ask(FakeQueue(), "dequeue", "0-1", None)
         assert await system.is_whole(sites) == is_whole
     assert system.ask(FakeQueue(), "dequeue", "0-1", None) is None
+
+
+async def test_a_node_of_rabbitmq_starts_when_the_one_before_it_serves(monkeypatch, tmp_path):
+    serving = set()
+
+    async def told(http, site, what):
+        if site.node not in serving:
+            raise httpx2.ConnectError("refused")
+        return [{"running": node in serving} for node in sites]
+
+    monkeypatch.setattr(rabbitmq, "_told", told)
+    sites = {node: Site(node, tmp_path / str(node), {"client": 1}, {}) for node in (1, 2, 3)}
+    for site in sites.values():
+        site.directory.mkdir()
+    for node in sites:
+        with pytest.raises(httpx2.ConnectError):
+            await RabbitMQ().is_whole(sites)
+        assert {int(path.parent.name) for path in tmp_path.glob(f"*/{rabbitmq.MAY_START}")} == serving | {node}
+        serving.add(node)
 
 
 def test_nodes_of_rabbitmq_listen_on_loopback_and_reach_others_through_the_harness(tmp_path):
@@ -86,6 +105,7 @@ def test_nodes_of_rabbitmq_listen_on_loopback_and_reach_others_through_the_harne
     for site in sites.values():
         site.sites = sites
     ((*_, script),) = RabbitMQ().commands(sites[2])
+    assert script.index(f"until [ -e {rabbitmq.MAY_START} ]") < script.index("exec ")
     assert "inet_dist_use_interface {127,0,0,1}" in script
     assert "-start_epmd false -epmd_module tested_ports" in script
     assert "'ERL_FLAGS=-start_epmd false' ERL_EPMD_ADDRESS=127.0.0.1" in script  # for what the nodes start

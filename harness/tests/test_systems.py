@@ -308,6 +308,8 @@ async def test_nobody_waits_for_nodes_that_cannot_become_whole(a_run, tmp_path, 
     assert trio.current_time() == began_s
     said = await missing(replaced.format("return {}['role']"))
     assert said.startswith(" within 60 s. `is_whole` of the adapter failed: KeyError: 'role' (")
+    said = await missing(replaced.format("return False") + "SmallStore.patience_s = 90\n")
+    assert said.startswith(" within 90 s.")
 
 
 # --- what is known of an operation's end ---------------------------------------------------------------------------

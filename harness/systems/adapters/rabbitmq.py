@@ -15,7 +15,10 @@ Erlang's nodes ask a daemon for each other's ports, epmd, which would tell them 
 module that tells it the ports at which the harness listens. No daemon is needed.
 
 After a partition, nodes whose tables differ restart by themselves (``autoheal``). With ``pause_minority`` they may stay
-apart for good after one of them was paused.
+apart for good after one of them was paused. If a node is killed meanwhile, the others wait a minute for it.
+
+A node that joins while the first one still makes its tables ends with an error. So at first each node waits for a file
+that ``is_whole`` makes when the node before it serves clients.
 """
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ CHANNEL = 1
 PERSISTENT = 2
 
 MODULE = "tested_ports"
+MAY_START = "may-start"
 
 PORTS = """
 -module({module}).
@@ -109,6 +113,7 @@ class RabbitMQ(System):
     }
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "auto-ack": "invalid"}
     fault_s = (8.0, 12.0)
+    patience_s = 240.0
 
     def __init__(self, model: str = "", chosen: Mapping[str, str] | None = None) -> None:
         super().__init__(model, chosen)
@@ -160,14 +165,17 @@ class RabbitMQ(System):
         }
         compile_ = f"[ -e {MODULE}.beam ] || erlc {MODULE}.erl || exit"
         server = shlex.join(["env", *(f"{name}={value}" for name, value in settings.items()), found()])
-        return [["sh", "-c", f"{compile_}\nexec {server}"]]
+        wait = f"until [ -e {MAY_START} ]; do sleep 0.2; done"
+        return [["sh", "-c", f"{compile_}\n{wait}\nexec {server}"]]
 
     async def is_whole(self, sites: Mapping[int, Site]) -> bool:
         """Whether every node knows all others, and every queue has its replicas and no message under way."""
         since_s, self._whole_since_s = self._whole_since_s, None
         async with _opened(SLOW_STATUS_TIMEOUT_S) as http:
             for site in sites.values():
+                (site.directory / MAY_START).touch()
                 await _told(http, site, f"health/checks/port-listener/{site.bind['client']}")
+            for site in sites.values():
                 nodes = await _told(http, site, "nodes?columns=name,running")
                 if sum(node["running"] for node in nodes) != len(sites):
                     return False
