@@ -19,6 +19,7 @@ from typing import Any
 
 from linearizability.fast import FastResult
 from linearizability.history import Operation, Outcome, by_call
+from linearizability.inherited import fast_check_of
 from linearizability.model import Model
 from linearizability.verdict import Result, Verdict
 from linearizability.wrapped import Copying, Wrapped
@@ -45,7 +46,7 @@ class Starting(Wrapped):
         return None
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        return self.model.fast_check(operations, tick) if self._state == self.model.init() else None
+        return fast_check_of(self.model)(operations, tick) if self._state == self.model.init() else None
 
 
 class Continued:

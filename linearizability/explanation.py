@@ -27,6 +27,7 @@ from typing import Any, NamedTuple
 
 from linearizability.fast import Contradiction
 from linearizability.history import Operation, Outcome, by_call
+from linearizability.inherited import fast_check_of
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import WHOLE, Model
 from linearizability.search.before import Before, state_before
@@ -130,7 +131,10 @@ def _explained(model: Model[Any], bad: Violation, general: str, limits: Limits) 
     is_enough = known is not None and (len(known.operations) <= DRAWN_MOST or known.anomaly is not None or bad.is_whole)
     with suppress(Exhausted):
         if not bad.is_whole and not (is_enough and len(bad.operations) > FOLLOWED_MOST):
-            before = state_before(model, bad.operations, bad.offending, limits, spend, only_all=is_enough)
+            offending = bad.offending or (_last_of(known) if is_enough else None)
+            before = state_before(
+                model, fast_check_of(model), bad.operations, offending, limits, spend, briefly=is_enough
+            )
         if not is_enough:
             seen = bad.monitored() if before is None else None
             if seen is None or len(bad.operations) <= SHRUNK_MOST:
@@ -170,7 +174,7 @@ def _core(model: Model[Any], bad: Violation, before: Before | None, limits: Limi
     is_read = model.only_reads(offending.input, offending.output)
     least = LEAST_SPENT_ON_READS if is_read and before.is_short else LEAST_SPENT
     if len(operations) * TRIALS <= least:
-        found = quick_core(model, operations, offending, True, limits, least)
+        found = quick_core(model, operations, offending, True, limits, least, before.since)
         return found if found is not None and found.is_minimal and len(found.operations) <= DRAWN_MOST else None
     if before.since is None:
         return None
@@ -189,6 +193,13 @@ def _spend(bad: Violation) -> int:
 def _last_return(operations: Sequence[Operation]) -> Operation:
     """The last return: the general explanation starts there if a fast check names no offending operation."""
     return max((op for op in operations if op.ret is not None), key=lambda op: (op.ret or 0, op.index))
+
+
+def _last_of(known: Contradiction | None) -> Operation | None:
+    """The operation of a contradiction that returned last, if all of them did."""
+    if known is None or not known.operations or any(op.outcome is not Outcome.OK for op in known.operations):
+        return None
+    return _last_return(known.operations)
 
 
 def place(model: Model[Any], label: Any) -> str:

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, TypeAlias
 
 from linearizability.history import Operation
 from linearizability.verdict import Verdict
@@ -69,6 +69,10 @@ class FastResult:
     is_replayed: bool = False
     contradiction: Contradiction | None = None
     offending: Operation | None = None
+
+
+FastCheck: TypeAlias = Callable[[Sequence[Operation], Callable[[], None]], "FastResult | None"]
+"""From the operations and ``tick``."""
 
 
 class Online(Protocol):

@@ -2,20 +2,8 @@
 
 Theory of operation
 -------------------
-There are four ways. Each partition of a history has the first one that it allows:
-
-1. *Reply by reply.* A model may have an online form (``Model.online``), which gets every call and every end as it is
-   read.
-2. *All orders* (``growing``): the configurations of all orders that explain the history so far are kept, and only new
-   events are added. The cost of a reply does not depend on the length of the history. This needs replies that leave few
-   states possible.
-3. *An excerpt* (``excerpt``): where the model can tell what new replies can contradict, only that is checked as it
-   grows.
-4. *One order* (``continued``): the end of an order that is known is looked for again. Only if there is none the whole
-   partition is checked.
-
-The first way is open to models with ``online``, the second and the fourth to those with ``projections``, the third to
-those with ``about``. The history of a model that has none of them is checked again and again.
+A model may have an online form (``Model.online``), which gets every call and every end as it is read. The history of
+any other model is checked partition by partition (``watched_parts``).
 
 Checks have pauses. A pause is at least as long as the check before it, so that checks take at most half of the time.
 
@@ -31,25 +19,22 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any
 
 from linearizability.beginnings import Beginnings
 from linearizability.checker import check, name_of
-from linearizability.continued import Continued
-from linearizability.excerpt import Excerpt
-from linearizability.explanation import Violation, of_state, place, placed
+from linearizability.explanation import place, placed
 from linearizability.fast import Contradiction
-from linearizability.growing import Growing
 from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome
-from linearizability.limits import Limits
+from linearizability.inherited import online_of
 from linearizability.model import WHOLE, Model
 from linearizability.monitors import METHOD
 from linearizability.monitors.following import Monitors
 from linearizability.verdict import PartitionResult, Result, Verdict
-from linearizability.wrapped import Held
+from linearizability.watched_parts import Parts
 
 PAUSE_S = 0.4
 """The least number of seconds between two checks of a history that grows. A violation is known within a second as long
@@ -93,26 +78,19 @@ class Watch:
         self._deadline_s = deadline_s
         self._clock = clock
         self._initial = initial
-        self._online = model.online() if initial is None else None  # it starts from the model's initial state
+        self._online = online_of(model) if initial is None else None  # it starts from the model's initial state
         self._now: int | None = None  # the last instant that was read
         self._returned_now: list[Operation] = []
         self._is_news = False
         self._next_s = clock() + PAUSE_S
 
-        self._beginnings = Beginnings(model, initial)
-        self._monitors = Monitors(model, self._beginnings)
+        beginnings = Beginnings(model, initial)
+        self._parts = Parts(model, initial, beginnings, self._meanwhile, self._bounded)
+        self._monitors = Monitors(model, beginnings)
         self._next_look_s = self._next_reading_s = -math.inf
         self._too_late_s = math.inf
         self._is_searching = False
-        self._waiting: list[Operation] = []  # calls and ends that were read during a search
-
-        self._is_split = True  # by ``Model.projections``
-        self._is_joined = False  # all partitions have become one
-        self._labels: dict[int, Iterable[Hashable]] = {}  # the partitions of the open operations
-        self._parts: dict[Hashable, Growing | Excerpt | Continued | None] = {}  # None: to be made from the history
-        self._changed: dict[Hashable, None] = {}  # the partitions with news, in their order
-        self._violated: Growing | Excerpt | Continued | None = None
-        self._where: Hashable = WHOLE
+        self._where: Hashable = WHOLE  # of the contradiction
 
     # --- the operations --------------------------------------------------------------------------------------------
 
@@ -150,47 +128,9 @@ class Watch:
     def _take(self, op: Operation) -> None:
         """An operation is called, or has ended."""
         self._monitors.tell(op)
-        if self._is_searching:
-            self._waiting.append(op)
-        else:
-            self._hand_on(op)
-
-    def _catch_up(self) -> None:
-        """Hand on what has waited. No partition may be in the middle of a search."""
-        waiting, self._waiting = self._waiting, []
-        for op in waiting:
-            self._hand_on(op)
-
-    def _hand_on(self, op: Operation) -> None:
-        """Tell the partitions of an operation."""
-        labels = self._labels.pop(op.index, ())
-        if op.outcome is Outcome.FAIL:  # the model is not asked about it
-            projected = dict.fromkeys((WHOLE,) if WHOLE in self._parts else labels, op)
-        else:
-            projected = self._projected(op)
-        if op.outcome is Outcome.PENDING:
-            self._labels[op.index] = tuple(projected)
-        for label, own in projected.items():
-            self._changed[label] = None
-            if label not in self._parts:
-                self._parts[label] = Growing(self._model, self._beginnings.of(label, op), self._meanwhile)
-            part = self._parts[label]
-            if part is not None:
-                part.tell(op if isinstance(part, Excerpt) else own)
-
-    def _projected(self, op: Operation) -> dict[Hashable, Operation]:
-        """What an operation says in each partition."""
-        found = self._model.projections(op) if self._is_split else None
-        if found is None:
-            if self._is_split:
-                self._is_split = False
-                self._parts = {WHOLE: None}
-            return {WHOLE: op}
-        is_mixed = WHOLE not in found if WHOLE in self._parts else WHOLE in found and bool(self._parts)
-        if is_mixed and not self._is_joined:
-            self._is_joined = True
-            self._parts = {WHOLE: None}
-        return {WHOLE: next(iter(found.values()))} if self._is_joined else dict(found)
+        self._parts.tell(op)
+        if not self._is_searching:
+            self._parts.catch_up()
 
     # --- the checks ------------------------------------------------------------------------------------------------
 
@@ -222,64 +162,17 @@ class Watch:
     def is_violated(self, recorded: Callable[[], History | None]) -> bool:
         """Check the settled operations; returns whether they are invalid. ``recorded`` gives the history so far."""
         began_s = self._clock()
-        changed, self._changed, self._is_news = self._changed, {}, False
+        self._is_news = False
         self._is_searching, self._next_reading_s = True, began_s + LOOK_S
         try:
-            found = any(self._is_partition_violated(label, recorded) for label in changed)
+            found = self._parts.is_any_violated(lambda: self._settled(recorded()))
         finally:
             self._is_searching = False
         if not found:
-            self._catch_up()
+            self._parts.catch_up()
         ended_s = self._clock()
         self._next_s = ended_s + max(PAUSE_S, ended_s - began_s)
         return found
-
-    def _is_partition_violated(self, label: Hashable, recorded: Callable[[], History | None]) -> bool:
-        if label not in self._parts:
-            return False  # it was joined with others
-        part = self._parts[label]
-        if isinstance(part, Growing):
-            try:
-                is_violated = part.is_violated()
-            except Exception:  # too many orders, or the model fails, which the check tells better
-                part = None
-        if part is None:
-            self._parts[label] = None
-            self._catch_up()  # what is recorded has all of it
-            if label not in self._parts:
-                return False
-            part = self._parts[label] = self._made(label, recorded())
-        if isinstance(part, Excerpt):
-            verdict = self._check(part.operations(), explain=False).verdict
-            is_violated = verdict is Verdict.INVALID
-            if verdict is Verdict.VALID:
-                part.checked()
-        elif isinstance(part, Continued):
-            is_violated = part.is_violated()
-        if is_violated:
-            self._where, self._violated = label, part
-        return is_violated
-
-    def _made(self, label: Hashable, recorded: History | None) -> Excerpt | Continued:
-        """The partition with all operations so far, for the third or the fourth way."""
-        settled = self._settled(recorded) if recorded is not None else []
-        operations = Limits(self._meanwhile, math.inf, max_bytes=None).watched(settled)  # it is read on meanwhile
-        own = {op.index: projected[label] for op in operations if label in (projected := self._projected(op))}
-        # Initial values are never left out of an excerpt, because it does not show whether they are still inside.
-        has_values = self._initial is None and all(self._model.about(op) is not None for op in operations)
-        if has_values or not self._is_split:
-            excerpt = Excerpt(self._model, is_whole=not has_values)
-            for op in operations:
-                if op.index in own:
-                    excerpt.tell(op)
-            return excerpt
-        continued = Continued(self._model, label, self._bounded)
-        for op in (
-            *(self._beginnings.of(label, operations[0]) if operations else ()),
-            *own.values(),
-        ):
-            continued.tell(op)
-        return continued
 
     def _bounded(self, model: Model[Any], operations: Sequence[Operation], **options: Any) -> Result:
         """A ``check`` within the bounds for a history that grows, during which it is read on."""
@@ -287,16 +180,13 @@ class Watch:
         deadline_s = math.inf if self._deadline_s is None else self._deadline_s  # without one no clock is read
         return check(model, operations, deadline_s=deadline_s, clock=self._meanwhile, **options)
 
-    def _check(self, operations: Sequence[Operation], **options: Any) -> Result:
-        return self._bounded(self._model, operations, initial=self._initial, **options)
-
-    def _settled(self, recorded: History) -> list[Operation]:
+    def _settled(self, recorded: History | None) -> list[Operation]:
         """The operations, with those that returned at the last instant read still pending."""
         return [
             replace(op, ret=None, output=UNKNOWN, outcome=Outcome.PENDING)
             if op.ret is not None and op.ret == self._now
             else op
-            for op in recorded.operations
+            for op in (recorded.operations if recorded is not None else ())
         ]
 
     # --- the verdict -----------------------------------------------------------------------------------------------
@@ -308,17 +198,17 @@ class Watch:
         count = len(settled)
         if count <= SHORT or self._online is not None:
             with self._briefly(count):
-                found = self._check(settled, max_configurations=RETOLD_MOST)
+                found = self._bounded(self._model, settled, initial=self._initial, max_configurations=RETOLD_MOST)
                 if found.verdict is Verdict.INVALID:
                     return replace(found, operations=count)
         if self.contradiction is None:
-            return self._of_partition(count) or self._as_found(count, began_s)
+            return self._parts.verdict(count) or self._as_found(self._parts.where, count, began_s)
         if self._online is None:  # a monitor was first, and knows nothing of states and orders
             with self._briefly(count):
-                self._catch_up()
-                if self._is_partition_violated(self._where, lambda: recorded) and (told := self._of_partition(count)):
+                self._parts.catch_up()
+                if self._parts.is_violated(self._where, lambda: settled) and (told := self._parts.verdict(count)):
                     return told
-        return self._as_found(count, began_s)
+        return self._as_found(self._where, count, began_s)
 
     @contextmanager
     def _briefly(self, count: int) -> Iterator[None]:
@@ -331,20 +221,10 @@ class Watch:
         finally:
             self._too_late_s = math.inf
 
-    def _of_partition(self, count: int) -> Result | None:
-        """The verdict of the partition in which no order was found."""
-        violated = self._violated
-        if isinstance(violated, Growing):
-            return self._story(violated, count)
-        if violated is None:
-            return None
-        found = violated.result if isinstance(violated, Continued) else self._check(violated.operations())
-        return replace(found, operations=count) if found is not None and found.verdict is Verdict.INVALID else None
-
-    def _as_found(self, count: int, began_s: float) -> Result:
+    def _as_found(self, where: Hashable, count: int, began_s: float) -> Result:
         """The verdict with the ``contradiction`` as its reason."""
         known = self.contradiction
-        part = PartitionResult(self._where, Verdict.INVALID, count, 0, 0, 0, method=METHOD)
+        part = PartitionResult(where, Verdict.INVALID, count, 0, 0, 0, method=METHOD)
         return Result(
             Verdict.INVALID,
             name_of(self._model),
@@ -356,27 +236,4 @@ class Watch:
             anomaly=known.anomaly if known is not None else None,
             clock_error=known.clock_error if known is not None else None,
             reason=known.words if known is not None else "no order of the operations explains all replies",
-        )
-
-    def _story(self, violated: Growing, count: int) -> Result:
-        """The verdict and its reason without a check of the whole history: what the violated partition remembers."""
-        began_s = self._clock()
-        before, operations = violated.story()
-        where = place(self._model, self._where)
-        found = of_state(self._model, before, Violation(operations, where, before.offending, None, 0, False))
-        part = PartitionResult(
-            self._where, Verdict.INVALID, violated.count, 0, 0, 0, offending=before.offending, method="growing"
-        )
-        return Result(
-            Verdict.INVALID,
-            name_of(self._model),
-            count,
-            self._clock() - began_s,
-            partitions=(part,),
-            core=found.core,
-            core_is_minimal=found.core_is_minimal,
-            anomaly=found.anomaly,
-            reason=found.words,
-            explained_order=before.order,
-            states=tuple(state.value if type(state) is Held else state for state in before.states),
         )

@@ -17,9 +17,9 @@ from typing import Any
 
 from linearizability.fast import FastResult, Monitor, Online
 from linearizability.history import Operation
+from linearizability.inherited import fast_check_of, fast_whole_of, monitor_of, online_of
 from linearizability.log.claims import Claims
 from linearizability.model import Model
-from linearizability.monitors import monitor_of
 from linearizability.search.answers import require_states
 from linearizability.values import ByContent
 
@@ -56,13 +56,13 @@ class Wrapped(Model[Any]):
         return self.model.only_reads(input, output)
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        return self.model.fast_whole(operations, tick)
+        return fast_whole_of(self.model)(operations, tick)
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        return self.model.fast_check(operations, tick)
+        return fast_check_of(self.model)(operations, tick)
 
     def online(self) -> Online | None:
-        return self.model.online()
+        return online_of(self.model)
 
     def new_monitor(self) -> Monitor | None:
         return monitor_of(self.model)

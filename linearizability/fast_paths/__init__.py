@@ -14,7 +14,9 @@
 Theory of operation
 -------------------
 Each module states the conditions on the operations' instants, and why they suffice: it builds an order, and the checker
-replays it. Histories outside of the assumptions are left to the general search.
+replays it. Histories outside of the assumptions are left to the general search. For stacks and priority queues an order
+is first looked for in one pass (``nested``, ``least_first``), which takes a fraction of the time and proves nothing if
+it fails.
 
 *Instants.* An operation takes effect at an instant of its closed interval. Sorted by such instants, with ties broken
 freely, the operations respect the recorded times; so a check need only find the instants. An operation without a return

@@ -18,9 +18,9 @@ from collections import deque
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Protocol
 
-from linearizability.fast_paths.instants import NEVER, end
+from linearizability.fast_paths.instants import NEVER
 from linearizability.fast_paths.passages import Gathered, Verbs
-from linearizability.history import Operation, Outcome
+from linearizability.history import OK, Operation
 
 
 class Collection(Protocol):
@@ -109,10 +109,11 @@ def carried_out(
 
     ``order``  all operations that certainly happened, and those of unknown outcome that put in values that were seen.
     """
-    latest: list[float] = [NEVER] * (len(order) + 1)  # the first return from this place on
-    for place in range(len(order) - 1, -1, -1):
-        latest[place] = min(latest[place + 1], end(order[place]))
-    own = {p.value: p.take for p in gathered.passages if p.take is not None and p.take.outcome is not Outcome.OK}
+    latest: list[float] = [NEVER]  # the first return from this place on
+    for op in reversed(order):
+        latest.append(latest[-1] if op.ret is None or latest[-1] < op.ret else op.ret)
+    latest.reverse()
+    own = {p.value: p.take for p in gathered.passages if p.take is not None and p.take.outcome is not OK}
     spare = deque(gathered.unanswered)
     found: list[Operation] = []
     for place, op in enumerate(order):

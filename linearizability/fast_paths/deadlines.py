@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from linearizability.fast_paths.instants import NEVER, end
 from linearizability.fast_paths.passages import Gathered, Passage
-from linearizability.history import Operation, Outcome
+from linearizability.history import OK, Operation
 
 
 class Demand(NamedTuple):
@@ -59,7 +59,7 @@ def completions(
     are given by the number of the passage.
     """
     passages, unanswered = gathered.passages, gathered.unanswered
-    if not unanswered and all(p.take is None or p.take.outcome is Outcome.OK for p in passages):
+    if not unanswered and all(p.take is None or p.take.outcome is OK for p in passages):
         yield passages, True
         return
     yield completed(passages, unanswered, due(gathered, rank_below, rank_above)), False
@@ -71,7 +71,7 @@ def due(gathered: Gathered, rank_below: Sequence[float], rank_above: Sequence[fl
     remaining = [
         Remaining(rank_above[number], passage.known, number)
         for number, passage in enumerate(gathered.passages)
-        if passage.take is None or passage.take.outcome is not Outcome.OK
+        if passage.take is None or passage.take.outcome is not OK
     ]
     return deadlines(_demands(gathered, rank_below), remaining)
 
@@ -81,7 +81,7 @@ def _demands(gathered: Gathered, ranks: Sequence[float]) -> list[Demand]:
     for rank, passage in zip(ranks, gathered.passages, strict=True):
         take, called = passage.take, passage.put.call
         by = NEVER
-        if take is not None and take.outcome is Outcome.OK:
+        if take is not None and take.outcome is OK:
             by = end(take)
             found.append(Demand(rank, passage.until, by, take))
         found += [Demand(rank, max(op.call, called), min(end(op), by), op) for op in passage.looks]
@@ -138,9 +138,9 @@ def completed(
     for number, take in zip_longest(needy, unanswered[: len(needy)]):
         if take is None or take.call > deadlines[number].by:
             return TooLate(number, deadlines[number])
-        found[number] = passages[number]._replace(take=take)
+        found[number] = passages[number].taken_by(take)
     for number, take in zip(others, unanswered[len(needy) :], strict=False):
-        found[number] = passages[number]._replace(take=take)
+        found[number] = passages[number].taken_by(take)
     return found
 
 
@@ -149,8 +149,8 @@ def soonest(passages: Sequence[Passage], unanswered: Sequence[Operation]) -> lis
     found = list(passages)
     for number, passage in enumerate(passages):
         take = passage.take
-        if take is not None and take.outcome is Outcome.OK:
+        if take is not None and take.outcome is OK:
             continue
         if unanswered and (take is None or unanswered[0].call < take.call):
-            found[number] = passage._replace(take=unanswered[0])
+            found[number] = passage.taken_by(unanswered[0])
     return found

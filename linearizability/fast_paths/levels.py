@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from linearizability.fast_paths.instants import end
 from linearizability.fast_paths.passages import Passage
-from linearizability.history import Operation, Outcome
+from linearizability.history import OK, Operation
 
 
 class Need(NamedTuple):
@@ -64,7 +64,7 @@ class Shape:
             for look in passage.looks:
                 first, last = max(begins[look.call], pushed), min(ends[end(look)], popped)
                 needs.append(Need(first, last, number, look))
-            if passage.take is not None and passage.take.outcome is Outcome.OK:
+            if passage.take is not None and passage.take.outcome is OK:
                 needs.append(Need(until, popped, number, passage.take))
         self.needs = sorted(needs, key=lambda need: need[:3])
         self.found_empty = [Need(begins[op.call], ends[end(op)], -1, op) for op in empty]

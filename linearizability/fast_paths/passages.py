@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from linearizability.fast import OPERATIONS_PER_TICK, Contradiction
 from linearizability.fast_paths.instants import NEVER, Refused, end
-from linearizability.history import UNKNOWN, Operation, Outcome, by_call
+from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import collector_paused
 
 
@@ -36,37 +36,34 @@ class Verbs(NamedTuple):
     was_taken: str
 
 
-class Passage(NamedTuple):
-    """The operations on one value of a collection. ``take`` is None if no operation took it."""
+class Passage:
+    """The operations on one value of a collection.
 
-    put: Operation
-    take: Operation | None
-    looks: tuple[Operation, ...] = ()  # the peeks that returned it
+    ``take``   None if no operation took it.
+    ``looks``  the peeks that returned it.
+    ``asked``  the last call among the take and the looks; never if nothing took the value.
+    ``gone``   the first return among the take and the looks.
+    ``known``  the instant by which the value had certainly been put in.
+    ``until``  the instant before which the value had certainly not been taken out.
+    """
 
-    @property
-    def value(self) -> Hashable:
-        found: Hashable = self.put.input[1]
-        return found
+    __slots__ = ("asked", "gone", "known", "looks", "put", "take", "until", "value")
 
-    @property
-    def asked(self) -> float:
-        """The last call among the take and the looks; never if nothing took the value."""
-        return NEVER if self.take is None else max([self.take.call, *[look.call for look in self.looks]])
+    def __init__(self, put: Operation, take: Operation | None, looks: tuple[Operation, ...] = ()) -> None:
+        self.put, self.take, self.looks = put, take, looks
+        self.value: Hashable = put.input[1]
+        asked = NEVER if take is None else take.call
+        gone = NEVER if take is None or take.ret is None else take.ret
+        for look in looks:
+            asked, gone = max(asked, look.call), min(gone, end(look))
+        self.asked: float = asked
+        self.gone: float = gone
+        self.known: float = gone if put.ret is None or gone < put.ret else put.ret
+        self.until: float = asked if asked > put.call else put.call
 
-    @property
-    def gone(self) -> float:
-        """The first return among the take and the looks."""
-        return min([NEVER if self.take is None else end(self.take), *[end(look) for look in self.looks]])
-
-    @property
-    def known(self) -> float:
-        """The instant by which the value had certainly been put in."""
-        return min(end(self.put), self.gone)
-
-    @property
-    def until(self) -> float:
-        """The instant before which the value had certainly not been taken out."""
-        return max(self.put.call, self.asked)
+    def taken_by(self, take: Operation) -> Passage:
+        """The same with another take."""
+        return Passage(self.put, take, self.looks)
 
     def operations(self) -> list[Operation]:
         return [self.put, *self.looks, *([self.take] if self.take is not None else [])]
@@ -106,7 +103,7 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
         if done % OPERATIONS_PER_TICK == 0:
             tick()
         f, value = op.input
-        is_certain = op.outcome is Outcome.OK
+        is_certain = op.outcome is OK
         if f == verbs.puts:
             if value in puts:
                 take, seen = takes.pop(value, None), looks.pop(value, [])
@@ -137,7 +134,7 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
             if not is_certain:
                 perhaps_taken.add(op.output)
             before = takes.get(op.output)
-            if before is None or (is_certain and before.outcome is not Outcome.OK):
+            if before is None or (is_certain and before.outcome is not OK):
                 takes[op.output] = op
             elif is_certain:
                 twice = twice or [before, op]
@@ -159,7 +156,9 @@ def _passage(
     value: Hashable, put: Operation | None, take: Operation | None, looks: list[Operation], verbs: Verbs
 ) -> Passage | Refused | None:
     """The operations on one value, or their contradiction; None if nothing shows that it was ever inside."""
-    is_taken = take is not None and take.outcome is Outcome.OK
+    is_taken = take is not None and take.outcome is OK
+    if is_taken and not looks and put is not None and take is not None and put.call <= end(take):  # most values
+        return Passage(put, take)
     certain = [*looks, *([take] if take is not None and is_taken else [])]
     if put is None:
         was_seen = verbs.was_taken if is_taken else "seen"
@@ -172,7 +171,7 @@ def _passage(
     late = next((op for op in looks if take is not None and end(take) < op.call), None)
     if take is not None and late is not None:
         return Refused([take, late], f"the value {value!r} was seen after it was {verbs.was_taken}")
-    return Passage(put, take, tuple(looks)) if certain or put.outcome is Outcome.OK else None
+    return Passage(put, take, tuple(looks)) if certain or put.outcome is OK else None
 
 
 def bare_instants(passages: Iterable[Passage], empty: list[Operation]) -> list[tuple[float, Operation]] | Refused:
@@ -208,7 +207,7 @@ class _Shown(NamedTuple):
 
 
 def _shown(passage: Passage) -> _Shown:
-    if passage.take is None or passage.take.outcome is not Outcome.OK:
+    if passage.take is None or passage.take.outcome is not OK:
         return _Shown(passage, passage.known, passage.until, frozenset(), True)
     told = [*passage.looks, passage.take]
     first, last = min(told, key=end), max(told, key=by_call)

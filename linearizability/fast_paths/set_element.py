@@ -22,6 +22,7 @@ from collections.abc import Callable, Sequence
 
 from linearizability.fast import OPERATIONS_PER_TICK, FastResult
 from linearizability.fast_paths.instants import (
+    NEVER,
     Placed,
     Refused,
     by_instants,
@@ -29,14 +30,67 @@ from linearizability.fast_paths.instants import (
     end,
     tells,
 )
-from linearizability.history import Operation, Outcome
+from linearizability.history import OK, Operation
+from linearizability.verdict import Verdict
 
 METHOD = "set-element"
 
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """The verdict, or None if the element is added or removed twice, or the whole set is read."""
+    """The verdict, or None if the element is added or removed twice, or it is about more than one element."""
+    order = _plain_order(operations) if 0 < len(operations) <= OPERATIONS_PER_TICK else None
+    if order is not None and _explains(order):
+        return FastResult(Verdict.VALID, METHOD, order, True)
     return decided(METHOD, operations, lambda some: decide(some, tick), lambda op: op.input[0] not in ("add", "remove"))
+
+
+def _plain_order(operations: Sequence[Operation]) -> list[Operation] | None:
+    """The order that most elements have: missing, added, there, removed, missing. None if it is another story."""
+    there: list[Operation] = []
+    missing: list[Operation] = []
+    add = remove = None
+    known, element = NEVER, operations[0].input[1]
+    for op in operations:
+        (f, value), ret = op.input, op.ret
+        if op.outcome is not OK or ret is None or value != element:
+            return None
+        if f == "add" and add is None:
+            add = op
+        elif f == "remove" and remove is None:
+            remove = op
+        elif f != "contains":
+            return None
+        elif op.output is True:
+            there.append(op)
+        else:
+            missing.append(op)
+            continue
+        if ret < known:
+            known = ret
+    if add is None:
+        return None
+    order = [add, *there] if remove is None else [add, *there, remove]
+    early = 0
+    for op in missing:
+        early += op.call <= known
+    missing[early:early] = order
+    return missing
+
+
+def _explains(order: Sequence[Operation]) -> bool:
+    """Replay an order of operations that all returned."""
+    is_there, called = False, -NEVER
+    for op in order:
+        if op.call > called:
+            called = op.call
+        elif op.ret is None or op.ret < called:
+            return False
+        f = op.input[0]
+        if f != "contains":
+            is_there = f == "add"
+        elif op.output is not is_there:
+            return False
+    return True
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
@@ -49,7 +103,9 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
     for done, op in enumerate(operations):
         if done % OPERATIONS_PER_TICK == 0:
             tick()
-        f = op.input[0]
+        f, value = op.input
+        if value != operations[0].input[1]:
+            return None
         if f == "read" or (f == "add" and add is not None) or (f == "remove" and remove is not None):
             return None
         if f == "add":
@@ -67,9 +123,9 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
         early = min(there, key=end)
         if end(early) < add.call:
             return Refused([early, add], f"{element!r} was found in the set before it was added")
-    elif add is not None and add.outcome is not Outcome.OK:
+    elif add is not None and add.outcome is not OK:
         add = None
-    ways = [remove] if remove is None or remove.outcome is Outcome.OK else [None, remove]
+    ways = [remove] if remove is None or remove.outcome is OK else [None, remove]
     refused: Refused | None = None
     for way in ways:
         found = _placed(add, way, there, missing)

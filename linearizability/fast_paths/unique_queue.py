@@ -57,7 +57,7 @@ from linearizability.fast_paths.passages import (
     gather,
     not_empty,
 )
-from linearizability.history import UNKNOWN, Operation, Outcome, by_call
+from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import collector_paused
 from linearizability.model import Model
 from linearizability.verdict import Verdict
@@ -103,7 +103,7 @@ def _explained(
     gathered = gather(operations, VERBS, tick)
     assert gathered is not None
     told = Contradiction((), IN_ANOTHER_ORDER, offending=offending)
-    taken = [p for p in gathered.passages if p.take is not None and p.take.outcome is Outcome.OK]
+    taken = [p for p in gathered.passages if p.take is not None and p.take.outcome is OK]
     pair = None if offending is not None and offending.input[0] == "empty" else pair_of(taken)
     if pair is not None:
         return _reduced(model, operations, [op for passage in pair for op in passage.operations()], told)
@@ -195,12 +195,12 @@ def _completions(gathered: Gathered) -> Iterator[tuple[Sequence[Passage], bool]]
     """The values with dequeues for those that no answer shows to be taken, in several ways; and whether there is no
     order at all if there is none for these."""
     passages, unanswered = gathered.passages, gathered.unanswered
-    open_ones = [n for n, p in enumerate(passages) if p.take is None or p.take.outcome is not Outcome.OK]
+    open_ones = [n for n, p in enumerate(passages) if p.take is None or p.take.outcome is not OK]
     open_ones.sort(key=lambda number: passages[number].known)
     completed = list(passages)
     staying = [number for number in open_ones if passages[number].take is None]
     for number, take in zip(staying, unanswered, strict=False):
-        completed[number] = passages[number]._replace(take=take)
+        completed[number] = passages[number].taken_by(take)
     is_exact = not unanswered or (staying == open_ones and not any(passages[number].looks for number in staying))
     yield completed, is_exact
     if not is_exact:
@@ -287,7 +287,7 @@ def _placed(order: list[Passage], empty: list[tuple[float, Operation]]) -> list[
             placed.append((went, 2 * rank + 1, 0, look))
         if take is not None:
             went = max(went, came, take.call)
-            if take.outcome is Outcome.OK:
+            if take.outcome is OK:
                 placed.append((went, 2 * rank + 1, 1, take))
     placed.extend((instant, 2 * len(order), -1, op) for instant, op in empty[before:])
     return placed

@@ -2,6 +2,8 @@
 
 Theory of operation
 -------------------
+The order of most valid histories is found in one pass (``least_first``). The others are decided as follows.
+
 Of the values inside, one with the least *rank* comes out next; in a bag all ranks are equal. A value *covers* the
 instants at which it is inside in every order (``passages``). An operation that saw or took a value needs an instant in
 its interval that no value of a lesser rank covers. This suffices, too: let each value come as late as possible, and go
@@ -25,13 +27,14 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
+from linearizability.fast_paths import least_first
 from linearizability.fast_paths.by_themselves import NoOrder, named, reduced, too_late
 from linearizability.fast_paths.carried_out import ByRank, carried_out
 from linearizability.fast_paths.deadlines import TooLate, completions
 from linearizability.fast_paths.instants import Refused
 from linearizability.fast_paths.levels import Need, Shape
 from linearizability.fast_paths.passages import Gathered, Passage, Verbs, bare_instants, gather, not_empty
-from linearizability.history import Operation, Outcome
+from linearizability.history import OK, Operation
 from linearizability.limits import collector_paused
 from linearizability.model import Model
 from linearizability.verdict import Verdict
@@ -78,7 +81,7 @@ def check(
         contradiction = not_empty(
             few, empty[0], ranked.name, lambda few, op: named(operations, few, [op], VERBS, is_invalid)
         )
-    elif all(passage.take is not None and passage.take.outcome is Outcome.OK for passage in few):
+    elif all(passage.take is not None and passage.take.outcome is OK for passage in few):
         return refused([op for passage in few for op in passage.operations()], words)
     contradiction = contradiction or Contradiction(named(operations, few, empty, VERBS, is_invalid), words)
     if not contradiction.operations:
@@ -92,6 +95,14 @@ def decide(ranked: Ranked, gathered: Gathered, tick: Callable[[], None]) -> list
     ranks = [ranked.rank(passage.value) for passage in gathered.passages]
     numbers = {rank: number for number, rank in enumerate(sorted(set(ranks)))}
     places = [numbers[rank] for rank in ranks]
+    at_once = least_first.in_order(gathered, places, tick)
+    order = None if at_once is None else carried_out(at_once, ByRank(ranked.rank), VERBS, gathered)
+    return _level_by_level(ranked, gathered, places, tick) if order is None else order
+
+
+def _level_by_level(
+    ranked: Ranked, gathered: Gathered, places: Sequence[int], tick: Callable[[], None]
+) -> list[Operation] | NoOrder | None:
     late = [-float(place) for place in places]
     for passages, is_last in completions(gathered, late, late):
         if isinstance(passages, TooLate):
@@ -171,7 +182,7 @@ def in_order(shape: Shape, ranks: Sequence[int], tick: Callable[[], None]) -> li
                     return need
             at.append((level, 2 if need.operation is passage.take else 1, need.operation))
         at.append((min([comes, *(level for level, _, _ in at)]), 0, passage.put))
-        is_taken = passage.take is not None and passage.take.outcome is Outcome.OK
+        is_taken = passage.take is not None and passage.take.outcome is OK
         begins = at[-1][0]
         leaves_at_once = is_taken and max(level for level, _, _ in at) == begins
         for level, kind, op in at:

@@ -2,6 +2,8 @@
 
 Theory of operation
 -------------------
+The order of most valid histories is found in one pass (``nested``). The others are decided as follows.
+
 A value *covers* the instants at which it is inside in every order (``passages``). The value at the bottom of a stack is
 alone there when it is pushed, seen and popped. So each of its operations has an instant in its interval that no other
 value covers. Conversely, a value with such instants may be placed below all others: each of these instants divides the
@@ -36,13 +38,14 @@ from functools import cmp_to_key
 from typing import Any, NamedTuple
 
 from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
+from linearizability.fast_paths import nested
 from linearizability.fast_paths.by_themselves import NoOrder, named, reduced, too_late
 from linearizability.fast_paths.carried_out import Lifo, carried_out
 from linearizability.fast_paths.deadlines import Demand, TooLate, completed, completions, due
 from linearizability.fast_paths.instants import Refused, end
 from linearizability.fast_paths.levels import Levels, Need, Shape, Stabbed
 from linearizability.fast_paths.passages import Gathered, Passage, Verbs, bare_instants, gather, not_empty
-from linearizability.history import Operation, Outcome
+from linearizability.history import OK, Operation
 from linearizability.limits import collector_paused
 from linearizability.model import Model
 from linearizability.verdict import Verdict
@@ -95,6 +98,12 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
 @collector_paused()
 def decide(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
     """An order, or why there is none; None if it is not found."""
+    at_once = nested.in_order(gathered, tick)
+    order = None if at_once is None else carried_out(at_once, Lifo(), VERBS, gathered)
+    return _by_striking_out(gathered, tick) if order is None else order
+
+
+def _by_striking_out(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
     # A value that was certainly pushed after another one has to be gone when that one is on top.
     known, pushed = ([p.known for p in gathered.passages], [float(p.put.call) for p in gathered.passages])
     for passages, is_last in completions(gathered, known, pushed):
@@ -170,7 +179,7 @@ def _advanced(
 
 def is_open(passage: Passage) -> bool:
     """Whether no answer shows that the value was taken."""
-    return passage.take is None or passage.take.outcome is not Outcome.OK
+    return passage.take is None or passage.take.outcome is not OK
 
 
 def _is_invalid(operations: list[Operation]) -> bool:

@@ -20,7 +20,7 @@ from typing import Any
 from linearizability.fast import Monitor
 from linearizability.fast_paths import cuts
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError, State
+from linearizability.model import WHOLE, Model, ModelError, Selections, State
 from linearizability.models.register import as_value, request
 from linearizability.models.replies import require_done
 from linearizability.monitors.lately import Lately
@@ -49,7 +49,7 @@ class Collection(Model[State]):
         verbs = (self.puts, self.takes)
         parts = cuts.parts(rewritten, *verbs) if self.is_fresh_if_empty and cuts.repeats(rewritten, self.puts) else ()
         if len(parts) < 2:
-            return {WHOLE: rewritten}
+            return Selections({WHOLE: rewritten})
         return {f"the calls from operation {part[0].index} on": part for part in parts}
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
@@ -70,6 +70,9 @@ class Collection(Model[State]):
 
     def _rewritten(self, op: Operation) -> Operation:
         f, value = request(op.input, (self.puts, self.takes, "peek"), op.index)
+        inside, nothing = (value, op.output) if f == self.puts else (op.output, value)
+        if nothing is None and type(inside) in (int, str):
+            return op
         output = None
         if f == self.puts:
             if value is None:

@@ -18,7 +18,7 @@ from linearizability.fast import FastResult
 from linearizability.fast_paths import unique_ranks
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.models.collection import Collection
-from linearizability.values import ByContent
+from linearizability.values import PLAIN, ByContent
 
 Counted: TypeAlias = frozenset[tuple[Hashable, int]]
 
@@ -82,6 +82,8 @@ class PriorityQueue(UnorderedQueue):
         return parts
 
     def rank(self, value: Hashable) -> Any:
+        if type(value) in PLAIN:
+            return value
         content = value.value if isinstance(value, ByContent) else value
         return content[0] if isinstance(content, list | tuple) and content else content
 

@@ -18,9 +18,9 @@ from typing import Any, TypeAlias
 
 from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, Operation
+from linearizability.inherited import has_own_rules
 from linearizability.model import WHOLE, Model
 from linearizability.models.kv import RESCUES, KeyValue, access, projected
-from linearizability.monitors import has_own_rules
 from linearizability.monitors.texts import Texts
 
 ONE_KEY = KeyValue()

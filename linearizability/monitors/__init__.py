@@ -22,28 +22,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from linearizability.fast import Contradiction, Monitor
+from linearizability.fast import Contradiction
 from linearizability.history import Operation
+from linearizability.inherited import monitor_of
 from linearizability.limits import ticking
 from linearizability.model import Model
 
 METHOD = "monitor"
-
-OURS = ("linearizability.models.", "linearizability.wrapped")
-
-
-def monitor_of(model: Model[Any]) -> Monitor | None:
-    """A new monitor for one partition. A model with rules of its own does not inherit that of a model in the box."""
-    return None if has_own_rules(model) and _is_ours(type(model).new_monitor) else model.new_monitor()
-
-
-def has_own_rules(model: Model[Any]) -> bool:
-    """Whether its ``init`` or its ``step`` is not that of a model in the box."""
-    return not (_is_ours(type(model).init) and _is_ours(type(model).step))
-
-
-def _is_ours(method: object) -> bool:
-    return str(getattr(method, "__module__", "")).startswith(OURS)
 
 
 def refuted(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:

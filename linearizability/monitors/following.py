@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 from linearizability.beginnings import Beginnings
 from linearizability.fast import Contradiction, Monitor
 from linearizability.history import Operation, Outcome
+from linearizability.inherited import monitor_of
 from linearizability.model import WHOLE, Model
-from linearizability.monitors import monitor_of
 
 
 class Alarm(NamedTuple):

@@ -31,8 +31,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple, TypeAlias
 
-from linearizability.fast import FastResult
-from linearizability.history import OK, Operation, Outcome
+from linearizability.fast import FastCheck, FastResult
+from linearizability.history import OK, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.search.frontier import Frontier, followed
@@ -57,7 +57,8 @@ class Before(NamedTuple):
     """See the theory of operation.
 
     ``states`` is empty if they are too many; ``reached`` is the state to which ``order`` leads.
-    ``behind`` and ``order`` are in the order in which the operations take effect.
+    ``reached``, ``behind`` and ``since`` are empty if they were not asked for. ``behind`` and ``order`` are in the
+    order in which the operations take effect.
     ``is_short``: whether ``behind`` leads to the state by itself.
     ``since``: the call after which the reply was never possible again in ``order``; None if it never was.
     """
@@ -73,33 +74,40 @@ class Before(NamedTuple):
 
 def state_before(
     model: Model[Any],
+    fast_check: FastCheck,
     operations: Sequence[Operation],
     offending: Operation | None,
     limits: Limits,
     spend: int,
     *,
-    only_all: bool = False,
+    briefly: bool = False,
 ) -> Before | None:
     """The state before the first return that no order explains. None if it was not found.
 
     ``operations`` are one invalid partition, in the order of the calls. ``offending`` is an operation up to whose
-    return it is known to be invalid, if one is known. ``spend`` bounds the configurations. ``only_all``: if the states
-    are too many, do not look for a single order either. Raises ``Exhausted`` only at the deadline or the memory cap of
-    ``limits``.
+    return it is known to be invalid, if one is known; with ``briefly`` a guess will do. ``spend`` bounds the
+    configurations. ``briefly``: a reason is known, so the calls behind the state are not looked for; if the states are
+    too many, only the model's fast check is asked for an order.
+
+    Raises ``Exhausted`` only at the deadline or the memory cap of ``limits``.
     """
     states: tuple[Hashable, ...] = ()
     order: Sequence[Operation] | None = None
+    bound = limits.within(spend)
+    frontier = Frontier(model, bound)
     with suppress(Exhausted):
-        bound = limits.within(spend)
-        frontier = Frontier(model, bound)
-        offending = followed(frontier, operations, bound if only_all else None) or offending
+        offending = followed(frontier, operations, bound if briefly else None) or offending
         states, order = tuple(frontier.states()), frontier.order()
     limits.tick()
-    if order is None and offending is not None and not only_all:
-        offending, order = _one_order(model, operations, offending, limits, spend)
+    if order is None and offending is not None and briefly:
+        order = _fast_order(fast_check, operations, offending, limits)
+    elif order is None and offending is not None:
+        offending, order = _one_order(model, fast_check, operations, offending, limits, spend)
     if order is None or offending is None:
         return None
-    return retold(model, order, states, offending, limits)
+    if briefly:
+        return Before(offending, tuple(order), states, None, (), False, None)
+    return retold(model, order, states, offending, limits, steps=frontier.steps)
 
 
 def retold(
@@ -109,10 +117,12 @@ def retold(
     offending: Operation,
     limits: Limits,
     beginnings: Sequence[Hashable] = (),
+    steps: Steps | None = None,
 ) -> Before:
     """The story of an order that explains all returns before the offending one. ``beginnings``: the states in one of
-    which it begins, if that is not the model's initial state. Raises ``Exhausted``."""
-    replay = _Replay(Steps(model, limits.tick))
+    which it begins, if that is not the model's initial state. ``steps``: those of the search, to go on with.
+    Raises ``Exhausted``."""
+    replay = _Replay(steps or Steps(model, limits.tick))
     for state in beginnings:
         replay.initial = (replay.steps.number(state),)
         if len(replay.of(order)[1]) == len(order):
@@ -124,8 +134,38 @@ def retold(
     return Before(offending, tuple(order), states, reached, tuple(behind), replay.of(behind)[0] == path[-1], since)
 
 
+def _fast_order(
+    fast_check: FastCheck, operations: Sequence[Operation], offending: Operation, limits: Limits
+) -> Sequence[Operation] | None:
+    """An order that explains all returns before the offending one, if the model's fast check finds it at once."""
+    past = next(_before(operations, offending))
+    if not _offends(fast_check, operations, offending, limits):
+        return None
+    if not any(op.outcome is OK for op in past):
+        return ()
+    fast = fast_check(past, limits.tick)
+    if fast is None or fast.verdict is not Verdict.VALID:
+        return None
+    recorded = {op.index: op for op in operations}
+    return [recorded[op.index] for op in fast.order]
+
+
+def _offends(fast_check: FastCheck, operations: Sequence[Operation], suspect: Operation, limits: Limits) -> bool:
+    """Whether an invalid history is known to be so by the return of the suspect. The last return of a contradiction
+    may be too early: a later reply may show that a value had stayed inside."""
+    if all(op.ret is None or op.ret < _end(suspect) or op is suspect for op in operations):
+        return True
+    fast = fast_check(sorted([*next(_before(operations, suspect)), suspect], key=by_call), limits.tick)
+    return fast is not None and fast.verdict is Verdict.INVALID
+
+
 def _one_order(
-    model: Model[Any], operations: Sequence[Operation], offending: Operation, limits: Limits, spend: int
+    model: Model[Any],
+    fast_check: FastCheck,
+    operations: Sequence[Operation],
+    offending: Operation,
+    limits: Limits,
+    spend: int,
 ) -> tuple[Operation, Sequence[Operation] | None]:
     """An order that explains all returns before the offending one, which may turn out to be an earlier one."""
     for _ in range(PREFIXES_TRIED):
@@ -133,14 +173,17 @@ def _one_order(
         for past in _before(operations, offending):
             if not any(op.outcome is OK for op in past):
                 return offending, ()
-            fast = model.fast_check(past, limits.tick)
+            fast = fast_check(past, limits.tick)
             if fast is not None and fast.verdict is Verdict.VALID:
                 return offending, fast.order
             if fast is not None:
                 earlier = min(earlier, *_up_to(fast), key=_end)
         if _end(earlier) >= _end(offending):
             break
-        offending = next(op for op in operations if op.index == earlier.index)
+        earlier = next(op for op in operations if op.index == earlier.index)
+        if not _offends(fast_check, operations, earlier, limits):
+            break
+        offending = earlier
     with suppress(Exhausted):
         search = Search(model, next(_before(operations, offending)), limits.within(spend))
         search.run(MOVES_AT_ONCE)
@@ -150,7 +193,7 @@ def _one_order(
 
 
 def _up_to(fast: FastResult) -> list[Operation]:
-    """Operations up to whose return a history is known to be invalid."""
+    """Operations up to whose return a history is most likely invalid."""
     known = [fast.offending]
     if fast.contradiction is not None:
         known += [fast.contradiction.offending, max(fast.contradiction.operations, key=_end)]

@@ -41,6 +41,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.search.just_in_time import MOVES_AT_ONCE, Search
+from linearizability.search.steps import Steps
 from linearizability.verdict import Verdict
 
 CONFIGURATIONS_PER_TRIAL = 20_000
@@ -104,13 +105,20 @@ def irreducible_core(
 
 
 def quick_core(
-    model: Model[Any], operations: Sequence[Operation], offending: Operation, is_first: bool, limits: Limits, spend: int
+    model: Model[Any],
+    operations: Sequence[Operation],
+    offending: Operation,
+    is_first: bool,
+    limits: Limits,
+    spend: int,
+    likely: Operation | None = None,
 ) -> Core | None:
     """The core of one invalid partition, if it can be found quickly. It is a contradiction whatever else happened.
 
     No order explains the history up to the return of ``offending``; ``is_first`` tells that this is the first such
-    return. ``spend`` bounds the work: a configuration counts 2, an operation of a trial 1. Raises
-    ``Exhausted`` only at the deadline or the memory cap of ``limits``.
+    return. ``spend`` bounds the work: a configuration counts 2, an operation of a trial 1. ``likely``: the operation
+    that most likely belongs to the core; if a trial with it is too hard, no other is begun. Raises ``Exhausted`` only
+    at the deadline or the memory cap of ``limits``.
     """
     recorded = {op.index: op for op in operations}
     trials = _Trials(model, until(operations, offending), _relaxation(model), limits, spend)
@@ -118,7 +126,12 @@ def quick_core(
     known = [op for op in trials.past if op.index == offending.index] if is_first else []
     if not is_first:
         trials.most = LEAST_PER_QUICK_TRIAL // 2  # the past may be too hard to search, and more trials are needed
-    found = _best_of_both_directions(trials, True, known)
+    if likely is not None:
+        trials.is_invalid([*known, likely])
+        if trials.gave_up:
+            return None
+        trials.left = spend
+    found = _best_of_both_directions(trials, True, known, likely)
     limits.tick()
     if found is None:
         return None
@@ -168,7 +181,7 @@ def until(operations: Sequence[Operation], offending: Operation) -> list[Operati
 
 def optional(op: Operation) -> Operation:
     """The operation with nothing claimed but its interval."""
-    return replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN)
+    return Operation(op.index, op.process, op.call, op.ret, op.input, UNKNOWN, Outcome.UNKNOWN)
 
 
 def _removed(op: Operation) -> None:
@@ -194,6 +207,8 @@ class _Trials:
         self.left = CONFIGURATIONS_PER_CORE if spend is None else spend
         self.most = CONFIGURATIONS_PER_TRIAL if spend is None else LEAST_PER_QUICK_TRIAL + len(past)
         self._weight = 0 if spend is None else 1
+        self._invalid: set[frozenset[int]] = set()
+        self._steps = Steps(model, limits.tick)
         self._relaxed = {op.index: relaxed(op) for op in past}
 
     def is_invalid(self, held: Sequence[Operation]) -> bool:
@@ -203,12 +218,14 @@ class _Trials:
         """
         if self.left <= 0:
             raise Exhausted(f"{CONFIGURATIONS_PER_CORE} configurations were spent on the explanation")
-        strict = {op.index for op in held}
+        strict = frozenset(op.index for op in held)
+        if strict in self._invalid:
+            return True
         trial = [op if op.index in strict else self._relaxed[op.index] for op in self.past]
         limits = self.limits.within(self.most)
         limits.tick()
         try:
-            search = Search(self.model, [op for op in trial if op is not None], limits)
+            search = Search(self.model, [op for op in trial if op is not None], limits, self._steps)
             search.run(MOVES_AT_ONCE)
         except Exhausted:
             self.limits.tick()
@@ -216,14 +233,16 @@ class _Trials:
             return False
         finally:
             self.left -= limits.configurations + self._weight * (len(trial) + limits.configurations)
+        if search.verdict is Verdict.INVALID:
+            self._invalid.add(strict)
         return search.verdict is Verdict.INVALID
 
 
 def _best_of_both_directions(
-    trials: _Trials, proved: bool, known: Sequence[Operation] = ()
+    trials: _Trials, proved: bool, known: Sequence[Operation] = (), likely: Operation | None = None
 ) -> tuple[tuple[Operation, ...], bool] | None:
     """The smaller of the cores found forwards and backwards in time, and whether it is minimal; None if there is
-    none, because the relaxed history is valid or time is out. ``known``: as for ``_shrink``."""
+    none, because the relaxed history is valid or time is out. The rest is as for ``_shrink``."""
     best: tuple[tuple[Operation, ...], bool] | None = None
     # Uncertain operations come last: a core of operations that did happen is easier to understand.
     forwards = sorted(trials.past, key=lambda op: (op.outcome is not Outcome.OK, op.ret or 0, op.call, op.index))
@@ -231,7 +250,7 @@ def _best_of_both_directions(
     certain = [op for op in forwards if op.outcome is Outcome.OK]
     backwards = [*reversed(certain), *forwards[len(certain) :]]
     for candidates in (forwards, backwards):
-        found, is_minimal = _shrink(trials, candidates, proved, known)
+        found, is_minimal = _shrink(trials, candidates, proved, known, likely)
         if found is not None and (best is None or len(found) < len(best[0])):
             best = tuple(found), is_minimal
         if best is None or len(best[0]) <= SMALL_CORE:
@@ -241,11 +260,15 @@ def _best_of_both_directions(
 
 
 def _shrink(
-    trials: _Trials, candidates: list[Operation], proved: bool, known: Sequence[Operation] = ()
+    trials: _Trials,
+    candidates: list[Operation],
+    proved: bool,
+    known: Sequence[Operation] = (),
+    likely: Operation | None = None,
 ) -> tuple[list[Operation] | None, bool]:
     """One pass of the algorithm above. Returns a core, or None if even all candidates are no contradiction, and
     whether it is minimal. ``proved``: all candidates together are known to be a contradiction. ``known``: operations
-    that belong to every core."""
+    that belong to every core. ``likely``: the bisection begins with the prefixes that end with it, and before it."""
     trials.gave_up = False
     core = list(known)
     pool = candidates
@@ -256,8 +279,10 @@ def _shrink(
         # From here on the core and the pool together are a proved contradiction.
         while pool and not trials.is_invalid(core):
             enough_not = 0
+            guesses = [n + more for n, op in enumerate(pool) if likely and op.index == likely.index for more in (0, 1)]
             while len(pool) - enough_not > 1:
-                middle = (enough_not + len(pool)) // 2
+                guesses = [guess for guess in guesses if enough_not < guess < len(pool)]
+                middle = guesses.pop() if guesses else (enough_not + len(pool)) // 2
                 if trials.is_invalid([*core, *pool[:middle]]):
                     pool = pool[:middle]
                 else:

@@ -53,6 +53,10 @@ Configurations: TypeAlias = dict[tuple[int, int], Alike]
 GRANTED, GRANTED_PER_RETURN = 150, 3
 """Configurations that a sparing search may visit at first, and with each return: enough for a narrow frontier."""
 
+STATES_GRANTED = 50
+"""States that a sparing search may meet beside one for each return. States that come back, as those of a lock, cost
+next to nothing; each new one of a queue costs more than a call does in a fast check."""
+
 COMPARED = range(7, 100)
 """Numbers of configurations of a lazy frontier among which those are left out to which another one leads. Fewer are
 narrow enough; to compare more takes longer than to give up."""
@@ -365,7 +369,7 @@ def followed(frontier: Frontier, operations: Sequence[Operation], sparing: Limit
     """Take a whole partition, in the order of the calls. Returns the operation whose return is the first that no order
     explains; None if there is none. Raises ``Exhausted``.
 
-    ``sparing``: the limits of the frontier, if a wide one is to be given up early.
+    ``sparing``: the limits of the frontier, if a wide one is to be given up early, and one with ever new states.
     """
     place = 0
     most = sparing.max_configurations if sparing is not None else 0
@@ -374,6 +378,8 @@ def followed(frontier: Frontier, operations: Sequence[Operation], sparing: Limit
     for done, returning in enumerate(returns):
         if sparing is not None:
             sparing.max_configurations = min(most, GRANTED + int(per_return * done))
+            if len(frontier.steps.states) > STATES_GRANTED + done:
+                raise Exhausted("the orders lead to ever new states")
         while place < len(operations) and operations[place].call <= (returning.ret or 0):
             frontier.called(operations[place])
             place += 1

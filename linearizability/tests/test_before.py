@@ -15,6 +15,7 @@ from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find
 from linearizability.search.frontier import returns_of
 from linearizability.search.witness import objection
+from linearizability.tests.collections_played import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_models import sequence
 from linearizability.words import WORDS_MOST
@@ -73,6 +74,26 @@ def test_the_states_are_those_of_all_orders(name: str) -> None:
         assert objection(model, past, result.explained_order, lambda: None) is None, seed
         assert 0 < len(result.core) <= DRAWN_MOST
     assert seen > HISTORIES_PER_MODEL // 8
+
+
+@pytest.mark.parametrize("name", KINDS)
+def test_where_the_states_are_too_many_the_fast_check_gives_the_order(name: str, monkeypatch) -> None:
+    monkeypatch.setattr("linearizability.fast_paths.by_themselves.SHORT", 0)
+    monkeypatch.setattr("linearizability.search.frontier.STATES_GRANTED", -1_000)
+    model, invalid, told = find(name), 0, 0
+    for seed in range(400):
+        operations = played(random.Random(f"order {name} {seed}"), name)
+        result = check(model, operations)
+        invalid += result.verdict is Verdict.INVALID
+        if result.states or not result.explained_order:
+            continue
+        told += 1
+        (part,) = model.partition(operations).values()
+        assert result.offending.ret == check(model, operations, fast=False).offending.ret, seed
+        past = [op for op in part if op.ret is not None and op.ret < result.offending.ret]
+        past += [op for op in result.explained_order if op not in past]
+        assert objection(model, past, result.explained_order, lambda: None) is None, seed
+    assert told > invalid // 2 > 20
 
 
 def rounds_of_a_lock(count: int) -> list[Operation]:

@@ -8,10 +8,11 @@ from dataclasses import replace
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check, checker
+from linearizability.inherited import monitor_of
 from linearizability.models import find
 from linearizability.models.counter import Counter as CounterModel
 from linearizability.models.keyed import Keyed
-from linearizability.monitors import monitor_of, refuted
+from linearizability.monitors import refuted
 from linearizability.monitors.last_writes import LastWrites
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_growing import ended

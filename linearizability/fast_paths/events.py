@@ -1,0 +1,23 @@
+"""The instants at which something may have to happen in a collection, for checks that go through them in one pass."""
+
+from __future__ import annotations
+
+from linearizability.fast_paths.passages import Gathered
+
+PUT_CALLED, TAKE_CALLED, EMPTY_CALLED, UNANSWERED_CALLED, PUT_RETURNED = range(5)
+"""The kinds of events, in their order within one instant. A take counts as called when its put has been, too."""
+
+
+def events_of(gathered: Gathered) -> list[tuple[int, int, int]]:
+    """In their order: each with its instant, its kind, and the number of its value or of its operation."""
+    events = [(op.call, EMPTY_CALLED, number) for number, op in enumerate(gathered.empty)]
+    events += [(op.call, UNANSWERED_CALLED, number) for number, op in enumerate(gathered.unanswered)]
+    for number, passage in enumerate(gathered.passages):
+        put, take = passage.put, passage.take
+        events.append((put.call, PUT_CALLED, number))
+        if put.ret is not None:
+            events.append((put.ret, PUT_RETURNED, number))
+        if take is not None:
+            events.append((take.call if take.call > put.call else put.call, TAKE_CALLED, number))
+    events.sort()
+    return events

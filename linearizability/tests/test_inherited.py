@@ -1,0 +1,72 @@
+"""A subclass with rules of its own is judged by these, not by what the model in the box knows by heart."""
+
+import pytest
+
+from linearizability import Operation, Verdict, check
+from linearizability.inherited import online_of
+from linearizability.models.keyed import Keyed
+from linearizability.models.log import Log
+from linearizability.models.queue import Queue
+from linearizability.models.set import Set
+
+
+class Lossy(Queue):
+    def step(self, state, input, output):
+        return [*super().step(state, input, output), *([state] if input[0] == "enqueue" else [])]
+
+
+class Narrow(Queue):
+    def step(self, state, input, output):
+        return [after for after in super().step(state, input, output) if len(after) <= 1]
+
+
+class Born(Set):
+    def init(self):
+        return frozenset({1})
+
+
+class Watched(Queue):
+    def step(self, state, input, output):
+        return super().step(state, input, output)
+
+
+def one_by_one(calls, key=None):
+    return [
+        Operation(n, 0, 2 * n, 2 * n + 1, (f, value if key is None else {"key": key, "value": value}), reply)
+        for n, (f, value, reply) in enumerate(calls)
+    ]
+
+
+TWO = [("enqueue", 1, None), ("enqueue", 2, None)]
+
+
+@pytest.mark.parametrize("key", [None, "x"])
+@pytest.mark.parametrize(
+    ("model", "calls", "verdict"),
+    [
+        (Lossy(), [*TWO, ("dequeue", None, 2)], Verdict.VALID),
+        (Narrow(), TWO, Verdict.INVALID),
+        (Born(), [("contains", 1, True)], Verdict.VALID),
+        (Born(), [("contains", 1, False), ("add", 1, None)], Verdict.INVALID),
+    ],
+)
+def test_the_verdict_is_that_of_its_own_rules(model, calls, verdict, key):
+    in_the_box = type(model).__base__()
+    if key is not None:
+        model, in_the_box = Keyed(model, "key"), Keyed(in_the_box, "key")
+    assert check(model, one_by_one(calls, key)).verdict is verdict
+    assert check(in_the_box, one_by_one(calls, key)).verdict not in (verdict, Verdict.UNKNOWN)
+
+
+def test_an_order_that_its_rules_allow_needs_no_search():
+    result = check(Watched(), one_by_one([*TWO, ("dequeue", None, 1)]))
+    assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "unique-queue")
+
+
+def test_it_is_not_followed_by_the_rules_of_a_log():
+    class Forgetful(Log):
+        def step(self, state, input, output):
+            return [*super().step(state, input, output), state]
+
+    assert online_of(Log()) is not None
+    assert online_of(Forgetful()) is None

@@ -1,0 +1,61 @@
+"""The checks that find an order in one pass: they find nearly every one, and what comes after them does without."""
+
+import random
+
+import pytest
+
+from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
+from linearizability.fast_paths import least_first, nested, set_element, unique_ranks, unique_stack
+from linearizability.models import find
+from linearizability.search.witness import objection
+from linearizability.tests.collections_played import KINDS, played
+from linearizability.tests.test_collections import compare
+
+NAMES = ("stack", "priority-queue", "unordered-queue")
+
+
+def without_the_pass(patch):
+    for module in (nested, least_first):
+        patch.setattr(module, "in_order", lambda *given: None)
+
+
+def with_the_pass_alone(patch):
+    patch.setattr(unique_stack, "_by_striking_out", lambda *given: None)
+    patch.setattr(unique_ranks, "_level_by_level", lambda *given: None)
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_without_the_pass_the_verdict_is_that_of_brute_force(name, monkeypatch):
+    monkeypatch.setattr("linearizability.fast_paths.by_themselves.SHORT", 0)
+    without_the_pass(monkeypatch)
+    compare(name, range(500))
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_the_pass_finds_an_order_of_valid_histories_without_peeks(name, monkeypatch):
+    model, valid, missed = find(name), 0, []
+    for seed in range(600):
+        recorded = [op for op in played(random.Random(seed), name, 9) if op.input[0] != KINDS[name].looks]
+        if check(model, recorded, explain=False, fast=False).verdict is not Verdict.VALID:
+            continue
+        valid += 1
+        (operations,) = model.partition(recorded).values()
+        with monkeypatch.context() as patch:
+            with_the_pass_alone(patch)
+            found = model.fast_check(operations, lambda: None)
+        if found is None:
+            missed.append(operations)
+        else:
+            assert objection(model, operations, found.order, lambda: None) is None, operations
+    assert valid > 300
+    assert len(missed) <= valid // 100, missed
+    assert all(any(op.outcome is not Outcome.OK for op in operations) for operations in missed)
+
+
+def test_a_plain_order_of_an_element_is_replayed():
+    add, found = Operation(0, 0, 2, 3, ("add", 1), None), Operation(1, 1, 4, 5, ("contains", 1), True)
+    early, unseen = Operation(2, 1, 0, 1, ("contains", 1), True), Operation(3, 1, 0, 1, ("contains", 1), UNKNOWN)
+    assert set_element.check([add, found], lambda: None).is_replayed
+    assert set_element.check([early, add], lambda: None).verdict is Verdict.INVALID
+    assert set_element.check([add, Operation(1, 1, 4, 5, ("contains", 2), True)], lambda: None) is None
+    assert set_element.check([unseen, add], lambda: None).verdict is Verdict.VALID
