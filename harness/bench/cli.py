@@ -10,6 +10,7 @@ import sqlite3
 import sys
 import tempfile
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -205,6 +206,9 @@ def check_command(
             grown = growth.measured(cases, rounds=few, told=told)
         if CheckPart.REASONS in parts:
             further += reasons.measured(quick=quick, rounds=1 if quick else rounds, told=told)
+            with suppress(check_bench.NoHistories):
+                recorded = chosen or check_bench.corpora(check_bench.folder_of(porcupine), quick=quick)
+                further += reasons.of_recorded(recorded, rounds=few, told=told)
         if CheckPart.FOLLOW in parts:
             further += following.measured(quick=quick, rounds=few, told=told)
         if CheckPart.READING in parts:
@@ -213,7 +217,7 @@ def check_command(
             further += beside_polylin.measured(polylin, quick=quick, rounds=few, told=told)
         if plot is not None:
             plot.write_text(growth_plot.drawn(grown), encoding="utf-8")
-    except (PorcupineFailed, check_bench.Disagreement, growth.MeasurementFailed, OSError) as error:
+    except (PorcupineFailed, check_bench.Disagreement, growth.MeasurementFailed, HistoryError, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
         raise typer.Exit(1) from None
     figures = [*check_bench.figures_of(rows), *growth.figures_of(grown), *further]

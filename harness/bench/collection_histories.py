@@ -1,4 +1,4 @@
-"""Long histories of collections and of a mutex, made from a seed, to measure the growth of a check.
+"""Long histories of collections, a mutex and a register, made from a seed, to measure the growth of a check.
 
 Theory of operation
 -------------------
@@ -119,6 +119,27 @@ class Elements:
             self.doubted[client] = request[1]
 
 
+class Latest:
+    """A register to which no value is written twice."""
+
+    def __init__(self) -> None:
+        self.value: int | None = None
+        self.written = 0
+
+    def wish(self, client: int, draw: random.Random) -> tuple[str, Any]:
+        self.written += 1
+        return ("write", self.written) if draw.random() < 0.5 else ("read", None)
+
+    def carry_out(self, client: int, request: tuple[str, Any]) -> Any:
+        if request[0] == "read":
+            return self.value
+        self.value = request[1]
+        return None
+
+    def lost(self, client: int, request: tuple[str, Any]) -> None:
+        """Nothing to do."""
+
+
 class Lock:
     """A mutex. Clients try until they get it, and release it. Answers to acquires are never lost: nobody could release
     the mutex again."""
@@ -192,5 +213,6 @@ SUBJECTS: dict[str, Callable[[], Subject]] = {
     "unordered-queue": lambda: Values("enqueue", "dequeue", _any, is_sorted=False),
     "set": Elements,
     "mutex": Lock,
+    "register": Latest,
 }
 """By the name of the model of the history."""

@@ -44,7 +44,7 @@ AT_MOST_GROWTH = 1.5
 """Bounds for a chat history of 10^6 operations: seconds, bytes, and the cost of an operation relative to 10^4."""
 
 
-COLLECTIONS = ("queue", "stack", "priority-queue", "unordered-queue", "set", "mutex")
+COLLECTIONS = ("queue", "stack", "priority-queue", "unordered-queue", "set", "mutex", "register")
 COLLECTION_CLIENTS = 20
 COLLECTION_UNKNOWN = 0.01
 COLLECTION_AT_MOST_S = {"stack": 6.0}

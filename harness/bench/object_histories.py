@@ -230,7 +230,7 @@ class Bounded(Values):
 
 SUBJECTS: dict[str, Callable[[], Subject]] = {
     **COLLECTIONS,
-    "register": Register,
+    "register": Register,  # not that of the collections: its values come again
     "cas-register": lambda: Register(swaps=True),
     "kv": Store,
     "kv-whole": Store,

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product
 
+from harness.bench.check_bench import Corpus
 from harness.bench.figures import Figure
 from harness.bench.growth import MeasurementFailed
 from harness.bench.long_histories import Shape
@@ -41,6 +42,23 @@ def measured(*, quick: bool, rounds: int, told: Callable[[str], None]) -> Iterat
         detail = f"the check takes {alone_s * 1000:.0f} ms, with the reason {both_s * 1000:.0f}; it names {len(core)}"
         ratio = max(0.0, both_s - alone_s) / alone_s
         yield Figure(f"{name}, explanation / check", ratio, "", bound=AT_MOST, detail=detail)
+
+
+def of_recorded(corpora: Sequence[Corpus], *, rounds: int, told: Callable[[str], None]) -> Iterator[Figure]:
+    """One figure for all logs of etcd that are known to be invalid, if there are any."""
+    invalid = [corpus for corpus in corpora if corpus.task.model == "cas-register" and corpus.known is Verdict.INVALID]
+    if not invalid:
+        return
+    told("the reason of a violation: the logs of etcd")
+
+    def all_s(explain: bool) -> float:
+        return sum(_timed(corpus.task.model, corpus.operations, explain=explain)[0] for corpus in invalid)
+
+    runs = [(all_s(False), all_s(True)) for _ in range(rounds)]
+    alone_s, both_s = map(statistics.median, zip(*runs, strict=True))
+    detail = f"a check takes {alone_s / len(invalid) * 1000:.1f} ms, with the reason {both_s / len(invalid) * 1000:.1f}"
+    ratio = max(0.0, both_s - alone_s) / alone_s
+    yield Figure(f"{len(invalid)} etcd logs, explanation / check", ratio, "", bound=AT_MOST, detail=detail)
 
 
 def _timed(model: str, operations: Sequence[Operation], *, explain: bool) -> tuple[float, Result]:
