@@ -5,7 +5,8 @@ Theory of operation
 Fast checks, online forms and monitors know the rules of their model by heart, and never call its ``step``. So they say
 nothing of a subclass with a ``step`` or an ``init`` of its own: a queue that may lose values, a counter that wraps
 around. Of an inherited fast check only an order is used, and only if the subclass allows it. All else is left to the
-search.
+search, which does without an inherited ``leads_to`` and ``prepares``. Partitions by key or by element are inherited:
+they say what a state is.
 """
 
 from __future__ import annotations
@@ -17,15 +18,10 @@ from typing import Any
 from linearizability.fast import FastCheck, FastResult, Monitor, Online
 from linearizability.history import Operation
 from linearizability.model import Model
+from linearizability.own_rules import is_foreign
+from linearizability.search.answers import require_choice
 from linearizability.search.witness import objection
 from linearizability.verdict import Verdict
-
-OURS = ("linearizability.models.", "linearizability.wrapped")
-
-
-def has_own_rules(model: Model[Any]) -> bool:
-    """Whether its ``init`` or its ``step`` is not that of a model in the box."""
-    return not (_is_ours(type(model).init) and _is_ours(type(model).step))
 
 
 def fast_check_of(model: Model[Any]) -> FastCheck:
@@ -35,30 +31,22 @@ def fast_check_of(model: Model[Any]) -> FastCheck:
         found = model.fast_check(operations, tick)
         if found is None or found.verdict is not Verdict.VALID or objection(model, operations, found.order, tick):
             return None
+        require_choice(model, found.order)
         return replace(found, is_replayed=True)
 
-    return replayed if _is_foreign(model, type(model).fast_check) else model.fast_check
+    return replayed if is_foreign(model, type(model).fast_check) else model.fast_check
 
 
 def fast_whole_of(model: Model[Any]) -> FastCheck:
     """Stands for ``model.fast_whole``."""
-    return (lambda operations, tick: None) if _is_foreign(model, type(model).fast_whole) else model.fast_whole
+    return (lambda operations, tick: None) if is_foreign(model, type(model).fast_whole) else model.fast_whole
 
 
 def online_of(model: Model[Any]) -> Online | None:
     """Stands for ``model.online()``."""
-    return None if _is_foreign(model, type(model).online) else model.online()
+    return None if is_foreign(model, type(model).online) else model.online()
 
 
 def monitor_of(model: Model[Any]) -> Monitor | None:
     """Stands for ``model.new_monitor()``."""
-    return None if _is_foreign(model, type(model).new_monitor) else model.new_monitor()
-
-
-def _is_foreign(model: Model[Any], method: object) -> bool:
-    """Whether this method of the model was written for other rules."""
-    return _is_ours(method) and has_own_rules(model)
-
-
-def _is_ours(method: object) -> bool:
-    return str(getattr(method, "__module__", "")).startswith(OURS)
+    return None if is_foreign(model, type(model).new_monitor) else model.new_monitor()

@@ -20,6 +20,7 @@ from linearizability.history import Operation
 from linearizability.inherited import fast_check_of, fast_whole_of, monitor_of, online_of
 from linearizability.log.claims import Claims
 from linearizability.model import Model
+from linearizability.own_rules import can_look_ahead
 from linearizability.search.answers import require_states
 from linearizability.values import ByContent
 
@@ -30,6 +31,7 @@ class Wrapped(Model[Any]):
     def __init__(self, model: Model[Any]) -> None:
         self.model = model
         self.name = model.name or type(model).__name__
+        self._is_blind = not can_look_ahead(model, type(model).leads_to)
 
     def init(self) -> Any:
         return self.model.init()
@@ -71,7 +73,7 @@ class Wrapped(Model[Any]):
         return self.model.logs(operations)
 
     def leads_to(self, state: Any, read: Operation) -> bool:
-        return self.model.leads_to(state, read)
+        return self._is_blind or self.model.leads_to(state, read)
 
     def rescues(self, other: Operation, read: Operation) -> bool:
         return self.model.rescues(other, read)
@@ -83,7 +85,7 @@ class Wrapped(Model[Any]):
         return self.model.is_expected(input)
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
-        return self.model.prepares(unknown, other)
+        return not can_look_ahead(self.model, type(self.model).prepares) or self.model.prepares(unknown, other)
 
     def describe_operation(self, operation: Operation) -> str:
         return self.model.describe_operation(operation)
@@ -122,7 +124,7 @@ class Copying(Wrapped):
         return tuple(held) if type(answer) is tuple else list(held)  # ``search.answers`` looks at pairs again
 
     def leads_to(self, state: Hashable, read: Operation) -> bool:
-        return self.model.leads_to(_copy(state), read)
+        return self._is_blind or self.model.leads_to(_copy(state), read)
 
     def describe_state(self, state: Hashable) -> str:
         return self.model.describe_state(_copy(state))

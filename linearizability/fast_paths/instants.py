@@ -65,7 +65,7 @@ def decided(
         return None
     if not isinstance(found, Refused):
         return FastResult(Verdict.VALID, method, found)
-    returns = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (end(op), op.index))
+    returns = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (end(op), op.call))
     good, bad = 0, len(returns)  # the first ``good`` returns have an order, the first ``bad`` have none
     past, is_earliest = operations, True
     last = max((end(op) for op in found.suspects if op.outcome is Outcome.OK), default=-NEVER)
@@ -74,7 +74,8 @@ def decided(
     while bad - good > 1:
         guesses = [guess for guess in guesses if good < guess < bad]
         middle = guesses.pop() if guesses else (good + bad) // 2
-        prefix = until(operations, end(returns[middle - 1]))
+        instant = end(returns[middle - 1])
+        prefix = until(operations, instant, returns[middle : bisect_right(returns, instant, key=end)])
         less = decide(prefix)
         if isinstance(less, Refused):
             bad, found, past = middle, less, prefix
@@ -93,10 +94,12 @@ def decided(
     return FastResult(Verdict.INVALID, method, contradiction=contradiction)
 
 
-def until(operations: Sequence[Operation], instant: float) -> list[Operation]:
-    """The history as of ``instant``: without later calls, and without the outcome of later returns."""
+def until(operations: Sequence[Operation], instant: float, later: Sequence[Operation] = ()) -> list[Operation]:
+    """The history as of ``instant``: without later calls, and without the outcome of later returns. ``later``: those
+    that count as later although they come at that instant."""
+    tied = {op.index for op in later}
     return [
-        op if end(op) <= instant else replace(op, ret=None, outcome=Outcome.UNKNOWN)
+        op if end(op) <= instant and op.index not in tied else replace(op, ret=None, outcome=Outcome.UNKNOWN)
         for op in operations
         if op.call <= instant
     ]

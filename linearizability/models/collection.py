@@ -24,6 +24,7 @@ from linearizability.model import WHOLE, Model, ModelError, Selections, State
 from linearizability.models.register import as_value, request
 from linearizability.models.replies import require_done
 from linearizability.monitors.lately import Lately
+from linearizability.own_rules import has_own_rules
 
 EMPTY = "empty"
 """With the index of an operation that found nothing: what it is about."""
@@ -47,7 +48,8 @@ class Collection(Model[State]):
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         rewritten = [self._rewritten(op) for op in operations]
         verbs = (self.puts, self.takes)
-        parts = cuts.parts(rewritten, *verbs) if self.is_fresh_if_empty and cuts.repeats(rewritten, self.puts) else ()
+        is_fresh_if_empty = self.is_fresh_if_empty and not has_own_rules(self)
+        parts = cuts.parts(rewritten, *verbs) if is_fresh_if_empty and cuts.repeats(rewritten, self.puts) else ()
         if len(parts) < 2:
             return Selections({WHOLE: rewritten})
         return {f"the calls from operation {part[0].index} on": part for part in parts}
@@ -56,6 +58,8 @@ class Collection(Model[State]):
         return {WHOLE: self._rewritten(operation)}
 
     def about(self, operation: Operation) -> tuple[Hashable, int] | None:
+        if has_own_rules(self):
+            return None
         f, value = operation.input
         if f == self.puts:
             return as_value(value), 1

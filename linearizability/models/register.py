@@ -18,6 +18,7 @@ from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, one_by_one
 from linearizability.models.replies import require_done
 from linearizability.monitors.last_writes import Access, LastWrites
+from linearizability.own_rules import holds_from_any_state
 from linearizability.values import ByContent
 
 EQUATED = frozenset({bool, tuple, frozenset})
@@ -72,6 +73,7 @@ class Register(Model[Hashable]):
     def is_read_only(self, input: Any) -> bool:
         return bool(input[0] == "read")
 
+    @holds_from_any_state
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_register.check(operations, self.init(), as_value, tick)
 

@@ -18,10 +18,10 @@ from typing import Any, TypeAlias
 
 from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, Operation
-from linearizability.inherited import has_own_rules
 from linearizability.model import WHOLE, Model
 from linearizability.models.kv import RESCUES, KeyValue, access, projected
 from linearizability.monitors.texts import Texts
+from linearizability.own_rules import has_own_rules
 
 ONE_KEY = KeyValue()
 

@@ -57,6 +57,9 @@ STATES_GRANTED = 50
 """States that a sparing search may meet beside one for each return. States that come back, as those of a lock, cost
 next to nothing; each new one of a queue costs more than a call does in a fast check."""
 
+SHORT = 100
+"""Returns that are followed in a few milliseconds, whatever the states."""
+
 COMPARED = range(7, 100)
 """Numbers of configurations of a lazy frontier among which those are left out to which another one leads. Fewer are
 narrow enough; to compare more takes longer than to give up."""
@@ -378,7 +381,7 @@ def followed(frontier: Frontier, operations: Sequence[Operation], sparing: Limit
     for done, returning in enumerate(returns):
         if sparing is not None:
             sparing.max_configurations = min(most, GRANTED + int(per_return * done))
-            if len(frontier.steps.states) > STATES_GRANTED + done:
+            if len(returns) > SHORT and len(frontier.steps.states) > STATES_GRANTED + done:
                 raise Exhausted("the orders lead to ever new states")
         while place < len(operations) and operations[place].call <= (returning.ret or 0):
             frontier.called(operations[place])

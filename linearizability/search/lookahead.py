@@ -29,6 +29,7 @@ from typing import Any, TypeAlias
 
 from linearizability.history import OK, Operation
 from linearizability.model import Model
+from linearizability.own_rules import can_look_ahead
 from linearizability.search.steps import Steps
 from linearizability.search.timeline import Timeline
 
@@ -63,8 +64,8 @@ Watched: TypeAlias = tuple[tuple[int, int, Read], ...]
 
 
 def looks_ahead(model: Model[Any]) -> bool:
-    """Whether this model overrides ``leads_to``."""
-    return type(model).leads_to is not Model.leads_to
+    """Whether this model has a ``leads_to`` for its ``step``."""
+    return type(model).leads_to is not Model.leads_to and can_look_ahead(model, type(model).leads_to)
 
 
 class Lookahead:

@@ -20,6 +20,7 @@ from typing import Any
 
 from linearizability.history import UNKNOWN, Operation
 from linearizability.model import Model, ModelError
+from linearizability.own_rules import can_look_ahead
 from linearizability.search.answers import note_truth_value, require_states
 from linearizability.values import PLAIN, class_key
 
@@ -86,7 +87,8 @@ class Steps:
         """``Model.prepares`` for two classes."""
         found = self._prepares.get((unknown, other))
         if found is None:
-            found = self.model.prepares(self._examples[unknown], self._examples[other])
+            is_told = can_look_ahead(self.model, type(self.model).prepares)
+            found = not is_told or self.model.prepares(self._examples[unknown], self._examples[other])
             self._prepares[unknown, other] = found
         return found
 

@@ -80,6 +80,7 @@ def test_the_states_are_those_of_all_orders(name: str) -> None:
 def test_where_the_states_are_too_many_the_fast_check_gives_the_order(name: str, monkeypatch) -> None:
     monkeypatch.setattr("linearizability.fast_paths.by_themselves.SHORT", 0)
     monkeypatch.setattr("linearizability.search.frontier.STATES_GRANTED", -1_000)
+    monkeypatch.setattr("linearizability.search.frontier.SHORT", 0)
     model, invalid, told = find(name), 0, 0
     for seed in range(400):
         operations = played(random.Random(f"order {name} {seed}"), name)
@@ -89,7 +90,7 @@ def test_where_the_states_are_too_many_the_fast_check_gives_the_order(name: str,
             continue
         told += 1
         (part,) = model.partition(operations).values()
-        assert result.offending.ret == check(model, operations, fast=False).offending.ret, seed
+        assert result.offending == check(model, operations, fast=False).offending, seed
         past = [op for op in part if op.ret is not None and op.ret < result.offending.ret]
         past += [op for op in result.explained_order if op not in past]
         assert objection(model, past, result.explained_order, lambda: None) is None, seed
@@ -212,3 +213,14 @@ def test_states_without_a_description_are_readable_and_short(count: int) -> None
     reason = check(Recorder(), [late, *operations, wrong]).reason
     assert len(reason) < 6 * WORDS_MOST
     assert "frozenset" not in reason
+
+
+def test_of_returns_at_one_instant_a_fast_check_names_the_one_that_offends() -> None:
+    calls = [
+        (0, 1, "enqueue", 1, None),
+        (2, 3, "dequeue", None, 1),
+        (4, 6, "enqueue", 2, None),
+        (5, 6, "dequeue", None, 1),
+    ]
+    operations = [Operation(n, n, call, ret, (f, v), reply) for n, (call, ret, f, v, reply) in enumerate(calls)]
+    assert check(find("queue"), operations, explain=False).offending.index == 3

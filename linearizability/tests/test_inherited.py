@@ -1,12 +1,16 @@
 """A subclass with rules of its own is judged by these, not by what the model in the box knows by heart."""
 
+from dataclasses import replace
+
 import pytest
 
-from linearizability import Operation, Verdict, check
+from linearizability import ModelError, Operation, Verdict, check
 from linearizability.inherited import online_of
+from linearizability.models.counter import Counter
 from linearizability.models.keyed import Keyed
 from linearizability.models.log import Log
 from linearizability.models.queue import Queue
+from linearizability.models.register import Register
 from linearizability.models.set import Set
 
 
@@ -23,6 +27,22 @@ class Narrow(Queue):
 class Born(Set):
     def init(self):
         return frozenset({1})
+
+
+class Twice(Queue):
+    """Takes two values in all its life."""
+
+    def init(self):
+        return (), 0
+
+    def step(self, state, input, output):
+        count = state[1] + (input[0] == "enqueue")
+        return [(after, count) for after in super().step(state[0], input, output) if count <= 2]
+
+
+class Wrapping(Counter):
+    def step(self, state, input, output):
+        return [after % 4 for after in super().step(state, input, output)]
 
 
 class Watched(Queue):
@@ -45,6 +65,8 @@ TWO = [("enqueue", 1, None), ("enqueue", 2, None)]
     ("model", "calls", "verdict"),
     [
         (Lossy(), [*TWO, ("dequeue", None, 2)], Verdict.VALID),
+        (Twice(), [("enqueue", 1, None), ("dequeue", None, 1)] * 3, Verdict.INVALID),
+        (Wrapping(), [("add", 3, None), ("add", 1, None), ("read", None, 0)], Verdict.VALID),
         (Narrow(), TWO, Verdict.INVALID),
         (Born(), [("contains", 1, True)], Verdict.VALID),
         (Born(), [("contains", 1, False), ("add", 1, None)], Verdict.INVALID),
@@ -61,6 +83,32 @@ def test_the_verdict_is_that_of_its_own_rules(model, calls, verdict, key):
 def test_an_order_that_its_rules_allow_needs_no_search():
     result = check(Watched(), one_by_one([*TWO, ("dequeue", None, 1)]))
     assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "unique-queue")
+
+
+def test_a_register_with_another_first_value_keeps_its_fast_check():
+    class Zero(Register):
+        def init(self):
+            return 0
+
+    result = check(Zero(), one_by_one([("write", 1, None), ("read", None, 0)]))
+    assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, "unique-register")
+
+
+def test_its_mistakes_are_named_as_those_of_any_model():
+    class Pairs(Set):
+        def step(self, state, input, output):
+            return False, state
+
+    class Inventing(Queue):
+        def partition(self, operations):
+            parts = super().partition(operations)
+            next(iter(parts.values())).append(replace(operations[0], index=99))
+            return parts
+
+    with pytest.raises(ModelError, match=r"\(ok, state\)"):
+        check(Pairs(), one_by_one([("add", 1, None)]))
+    with pytest.raises(ModelError, match="operation 99"):
+        check(Inventing(), one_by_one(TWO))
 
 
 def test_it_is_not_followed_by_the_rules_of_a_log():

@@ -59,3 +59,16 @@ def test_a_plain_order_of_an_element_is_replayed():
     assert set_element.check([early, add], lambda: None).verdict is Verdict.INVALID
     assert set_element.check([add, Operation(1, 1, 4, 5, ("contains", 2), True)], lambda: None) is None
     assert set_element.check([unseen, add], lambda: None).verdict is Verdict.VALID
+
+
+def test_the_deadline_is_kept_between_the_elements_of_a_set():
+    decided = []
+
+    class Counted(type(find("set"))):
+        def fast_check(self, operations, tick):
+            decided.append(1)
+            return super().fast_check(operations, tick)
+
+    adds = [Operation(n, 0, 2 * n, 2 * n + 1, ("add", n), None) for n in range(100)]
+    assert check(Counted(), adds, deadline_s=10, clock=lambda: len(decided)).verdict is Verdict.UNKNOWN
+    assert len(decided) == 10
