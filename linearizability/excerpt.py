@@ -34,7 +34,7 @@ class Excerpt:
 
     def __init__(self, model: Model[Any], *, is_whole: bool = False) -> None:
         self._model = model
-        self._is_whole = is_whole
+        self.is_whole = is_whole
         self._operations: dict[Hashable, dict[int, Operation]] = {}  # by value and index
         self._inside: dict[Hashable, int] = {}  # the values that are inside, and how often
         self._open: dict[int, tuple[Hashable, int]] = {}  # what the open operations are about
@@ -49,9 +49,9 @@ class Excerpt:
             self._count(value, -change)
         if operation.outcome is Outcome.FAIL:
             return
-        about = None if self._is_whole else self._model.about(operation)
+        about = None if self.is_whole else self._model.about(operation)
         if about is None:
-            self._is_whole = True
+            self.is_whole = True
             about = (UNKNOWN, 0)
         value, change = about
         if operation.outcome is Outcome.PENDING:
@@ -69,7 +69,7 @@ class Excerpt:
 
     def operations(self) -> list[Operation]:
         """The excerpt, in the order of the calls."""
-        values = self._operations if self._is_whole else {*self._met, *self._inside}
+        values = self._operations if self.is_whole else {*self._met, *self._inside}
         return sorted((op for value in values for op in self._operations[value].values()), key=by_call)
 
     def checked(self) -> None:

@@ -196,6 +196,8 @@ class Watch:
         began_s = self._clock()
         settled = self._settled(recorded)
         count = len(settled)
+        if self._parts.of_whole is not None:
+            return replace(self._parts.of_whole, operations=count)
         if count <= SHORT or self._online is not None:
             with self._briefly(count):
                 found = self._bounded(self._model, settled, initial=self._initial, max_configurations=RETOLD_MOST)

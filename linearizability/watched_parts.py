@@ -38,7 +38,8 @@ from linearizability.wrapped import Held
 class Parts:
     """``meanwhile`` is the clock of every search, and may ``tell`` more; ``bounded`` stands for ``check``.
 
-    ``where`` is the label of the partition in which no order was found.
+    ``where`` is the label of the partition in which no order was found. ``of_whole`` is the verdict with its reason, if
+    that took a check of the whole history.
     """
 
     def __init__(
@@ -50,6 +51,7 @@ class Parts:
         bounded: Callable[..., Result],
     ) -> None:
         self.where: Hashable = WHOLE
+        self.of_whole: Result | None = None
         self._model, self._initial, self._beginnings = model, initial, beginnings
         self._meanwhile, self._bounded = meanwhile, bounded
         self._waiting: list[Operation] = []
@@ -123,9 +125,12 @@ class Parts:
                 return False
             part = self._parts[label] = self._made(label, settled())
         if isinstance(part, Excerpt):
-            verdict = self._check(part.operations(), explain=False).verdict
-            is_violated = verdict is Verdict.INVALID
-            if verdict is Verdict.VALID:
+            is_whole = part.is_whole and label == WHOLE
+            found = self._check(part.operations(), explain=is_whole)
+            is_violated = found.verdict is Verdict.INVALID
+            if is_violated and is_whole:
+                self.of_whole = found
+            if found.verdict is Verdict.VALID:
                 part.checked()
         elif isinstance(part, Continued):
             is_violated = part.is_violated()

@@ -20,6 +20,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, TextIO
 
+from harness.bench import stale_logs
 from harness.bench.figures import Figure
 from harness.bench.growth import MeasurementFailed
 from harness.bench.long_histories import Shape
@@ -42,7 +43,7 @@ PATIENCE_S = 30.0
 def measured(*, quick: bool, rounds: int, told: Callable[[str], None]) -> Iterator[Figure]:
     """One figure for each model. Raises ``MeasurementFailed`` if the checker ends in another way."""
     shape = QUICK if quick else SHAPE
-    for model in QUICK_MODELS if quick else MODELS:
+    for model in QUICK_MODELS if quick else (*MODELS, *stale_logs.MODELS):
         told(f"following a history: {model}")
         times = [delay_s(model, replace(shape, seed=shape.seed + n)) for n in range(rounds)]
         detail = f"the longest of {rounds}: {max(times):.2f} s"
@@ -53,7 +54,7 @@ def measured(*, quick: bool, rounds: int, told: Callable[[str], None]) -> Iterat
 
 def delay_s(model: str, shape: Shape) -> float:
     """One measurement."""
-    valid, last = violated(model, shape)
+    valid, last = (stale_logs.violated if model in stale_logs.MODELS else violated)(model, shape)
     assert last[-1].ret is not None
     lines = lines_of([*valid, *last, replace(last[-1], index=last[-1].index + 1, call=last[-1].ret + 1, ret=None)])
     lines.pop()  # the last call stays open

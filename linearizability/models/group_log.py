@@ -25,13 +25,14 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from linearizability.fast import FastResult
+from linearizability.fast import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.log.claims import NO_BOUND, Append, Claims, Look, Predicate, Range
 from linearizability.log.decision import Explained, decide
 from linearizability.log.ranks import Change, ranges_where
 from linearizability.log.witness import order_of
 from linearizability.model import WHOLE, Model, ModelError
+from linearizability.monitors.lengths import Extent, Lengths
 from linearizability.verdict import Verdict
 
 METHOD = "group log"
@@ -47,6 +48,7 @@ class State(NamedTuple):
 
 class GroupLog(Model[State]):
     name = "group-log"
+    is_monitored_as_recorded = True
 
     def init(self) -> State:
         return State(0, frozenset())
@@ -87,6 +89,9 @@ class GroupLog(Model[State]):
             _validate(op)
         return {WHOLE: operations}
 
+    def new_monitor(self) -> Monitor:
+        return Lengths(_extents, self.describe_operation)
+
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         claims = _claims(operations)
         return {} if claims is None else {WHOLE: claims}
@@ -112,6 +117,18 @@ def _said(f: str, output: Any) -> tuple[Any, int | None]:
     if isinstance(output, dict):
         return output["holds" if f == "is_member" else "members"], output["as_of"]
     return output, None
+
+
+def _extents(op: Operation) -> Mapping[Hashable, Extent]:
+    """Raises ``HistoryError``."""
+    _validate(op)
+    f, output = op.input[0], op.output
+    if f in WRITES and type(output) is int:
+        return {WHOLE: Extent(output - 1, output)}
+    length = output if f == "size" else None
+    if isinstance(output, dict):
+        length = output["refused" if f in WRITES else "as_of"]
+    return {} if length is None else {WHOLE: Extent(length, length)}
 
 
 def _claims(operations: Sequence[Operation]) -> Claims | None:

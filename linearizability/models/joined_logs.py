@@ -18,15 +18,16 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
-from linearizability.fast import Contradiction, FastResult
+from linearizability.fast import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.log.check import check_log
 from linearizability.log.claims import Claims
 from linearizability.log.decision import Explained, decide
-from linearizability.log.operations import claims_of, validate
+from linearizability.log.operations import claims_of, messages_read, validate, window_of
 from linearizability.log.product import Chain, Statement, order_of
 from linearizability.model import Model
 from linearizability.models.log import EMPTY, Entries, Log, beginning_of_each, describe
+from linearizability.monitors.lengths import Extent, Lengths
 from linearizability.verdict import Verdict
 
 METHOD = "product of logs"
@@ -40,6 +41,7 @@ NAMED_OPERATIONS = 6
 
 class JoinedLogs(Model[State]):
     name = "joined-logs"
+    is_monitored_as_recorded = True
 
     def __init__(self) -> None:
         self._log = Log()
@@ -98,9 +100,31 @@ class JoinedLogs(Model[State]):
             return FastResult(Verdict.INVALID, METHOD, contradiction=_contradiction(order, recorded))
         return FastResult(Verdict.VALID, METHOD, [recorded[op.index] for op in order])
 
+    def new_monitor(self) -> Monitor:
+        return Lengths(_extents, self.describe_operation)
+
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         found = {f"log {name!r}": claims_of(told, lambda: None) for name, told in _projections(operations).items()}
         return {name: claims for name, claims in found.items() if claims is not None}
+
+
+def _extents(op: Operation) -> Mapping[Hashable, Extent]:
+    """Raises ``HistoryError``."""
+    _validate(op)
+    (f, value), output = op.input, op.output
+    if f == "sizes":
+        return {name: Extent(output[name], output[name]) for name in value}
+    name, asked = value
+    if f in ("append", "size") and type(output) is int:
+        return {name: Extent(output - (f == "append"), output)}
+    if f != "read":
+        return {}
+    (start, limit), (messages, as_of) = window_of(asked), messages_read(output)
+    if as_of is not None:
+        return {name: Extent(as_of, as_of)}
+    end = start - 1 + len(messages)
+    at_least = end if messages else 0
+    return {name: Extent(end, at_least) if len(messages) < limit else Extent(at_least=at_least)}
 
 
 def _projections(operations: Sequence[Operation]) -> dict[Hashable, list[Operation]]:

@@ -18,7 +18,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Any, TypeAlias
 
-from linearizability.fast import Contradiction, FastResult
+from linearizability.fast import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Claims, Flaw, key_of
 from linearizability.log.content import Fault, noticed
@@ -28,6 +28,7 @@ from linearizability.log.sparse import NOBODY, Gap, Window, by_rank
 from linearizability.log.witness import order_of
 from linearizability.model import WHOLE, Model, ModelError
 from linearizability.models.log import EMPTY, Entries
+from linearizability.monitors.lengths import Extent, Lengths
 from linearizability.verdict import Verdict
 
 METHOD = "sparse log"
@@ -38,6 +39,7 @@ State: TypeAlias = tuple[int, Entries]
 
 class SparseLog(Model[State]):
     name = "sparse-log"
+    is_monitored_as_recorded = True
 
     def init(self) -> State:
         return (0, EMPTY)
@@ -89,6 +91,9 @@ class SparseLog(Model[State]):
             return FastResult(Verdict.VALID, METHOD, _located(order_of(found), windows))
         return FastResult(Verdict.INVALID, METHOD, contradiction=_contradiction(found, appends, windows))
 
+    def new_monitor(self) -> Monitor:
+        return Lengths(_extents, lambda op: self.describe_operation(replace(op, input=op.input[:2])))
+
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         said = _said(operations)
         claims = None if said is None else by_rank(*said)
@@ -96,6 +101,17 @@ class SparseLog(Model[State]):
 
     def is_read_only(self, input: Any) -> bool:
         return False  # a read may tell that the index has grown
+
+
+def _extents(op: Operation) -> Mapping[Hashable, Extent]:
+    """Of the positions of messages. Raises ``HistoryError``."""
+    _validate(replace(op, input=op.input[:2]))
+    if op.input[0] == "append":
+        return {WHOLE: Extent(op.output - 1, op.output)} if type(op.output) is int else {}
+    window = window_of(op.input[1], op.output)
+    last = window.shown[-1][0] if window.shown else 0
+    is_cut = len(window.shown) >= window.limit
+    return {WHOLE: Extent(at_least=last) if is_cut else Extent(max(last, window.start - 1), last)}
 
 
 def _said(operations: Sequence[Operation]) -> tuple[list[Append], list[Window]] | None:

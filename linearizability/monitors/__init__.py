@@ -12,6 +12,7 @@ monitors as it is read, also while a search is under way.
     last_writes     registers: what a read finds was written, and not certainly overwritten
     texts           the same with appends: what a read finds goes on from what was there before
     totals          counters, balances, lengths: a reply lies between the least and the most that it can have been
+    lengths         logs: none is found shorter than it had been
     lately          collections: the model's fast check of the values that were met lately
     bounded         a bounded queue: its values as those of any queue, and its length as a total
     following       the monitors of all partitions of a history that grows

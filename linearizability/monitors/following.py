@@ -10,6 +10,7 @@ from linearizability.fast import Contradiction, Monitor
 from linearizability.history import Operation, Outcome
 from linearizability.inherited import monitor_of
 from linearizability.model import WHOLE, Model
+from linearizability.own_rules import splits_as_in_the_box
 
 
 class Alarm(NamedTuple):
@@ -26,6 +27,7 @@ class Monitors:
         self._model = model
         self._beginnings = beginnings
         self._is_on = monitor_of(model) is not None
+        self._is_as_recorded = model.is_monitored_as_recorded and splits_as_in_the_box(model)
         self._monitors: dict[Hashable, Monitor] = {}
         self._labels: dict[int, Sequence[Hashable]] = {}  # of the open operations
         self._changed: dict[Hashable, None] = {}
@@ -61,6 +63,8 @@ class Monitors:
 
     def _projected(self, op: Operation) -> Mapping[Hashable, Operation]:
         """Nothing from the first operation on that ties partitions together."""
+        if self._is_as_recorded:
+            return {WHOLE: op}
         found = self._model.projections(op)
         if found is None or (self._monitors and (WHOLE in found) != (WHOLE in self._monitors)):
             self._is_on = False

@@ -188,6 +188,20 @@ def _removed(op: Operation) -> None:
     return None
 
 
+class _KnownSteps(Steps):
+    """For searches that meet the same operations again and again. Their owner keeps these alive."""
+
+    def __init__(self, model: Model[Any], tick: Callable[[], None]) -> None:
+        super().__init__(model, tick)
+        self._classes: dict[int, int] = {}
+
+    def class_of(self, op: Operation) -> int:
+        found = self._classes.get(id(op))
+        if found is None:
+            found = self._classes[id(op)] = super().class_of(op)
+        return found
+
+
 class _Trials:
     """Asks, of one partition, whether some of its operations suffice for a contradiction."""
 
@@ -207,8 +221,9 @@ class _Trials:
         self.left = CONFIGURATIONS_PER_CORE if spend is None else spend
         self.most = CONFIGURATIONS_PER_TRIAL if spend is None else LEAST_PER_QUICK_TRIAL + len(past)
         self._weight = 0 if spend is None else 1
-        self._invalid: set[frozenset[int]] = set()
-        self._steps = Steps(model, limits.tick)
+        self._invalid: list[frozenset[int]] = []  # the operations held in earlier trials, by their verdict
+        self._valid: list[frozenset[int]] = []
+        self._steps = _KnownSteps(model, limits.tick)
         self._relaxed = {op.index: relaxed(op) for op in past}
 
     def is_invalid(self, held: Sequence[Operation]) -> bool:
@@ -219,8 +234,10 @@ class _Trials:
         if self.left <= 0:
             raise Exhausted(f"{CONFIGURATIONS_PER_CORE} configurations were spent on the explanation")
         strict = frozenset(op.index for op in held)
-        if strict in self._invalid:
+        if any(proved <= strict for proved in self._invalid):
             return True
+        if any(strict <= explained for explained in self._valid):
+            return False
         trial = [op if op.index in strict else self._relaxed[op.index] for op in self.past]
         limits = self.limits.within(self.most)
         limits.tick()
@@ -233,8 +250,7 @@ class _Trials:
             return False
         finally:
             self.left -= limits.configurations + self._weight * (len(trial) + limits.configurations)
-        if search.verdict is Verdict.INVALID:
-            self._invalid.add(strict)
+        (self._invalid if search.verdict is Verdict.INVALID else self._valid).append(strict)
         return search.verdict is Verdict.INVALID
 
 
@@ -277,6 +293,9 @@ def _shrink(
             return None, False
         proved = True
         # From here on the core and the pool together are a proved contradiction.
+        for place, op in enumerate(pool):
+            if likely is not None and op.index == likely.index:
+                trials.is_invalid([*core, *pool[:place]])  # mostly not, and then it answers the next question too
         while pool and not trials.is_invalid(core):
             enough_not = 0
             guesses = [n + more for n, op in enumerate(pool) if likely and op.index == likely.index for more in (0, 1)]

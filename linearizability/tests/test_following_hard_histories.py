@@ -2,6 +2,7 @@
 
 import pytest
 
+from harness.bench import stale_logs
 from harness.bench.following import lines_of
 from harness.bench.long_histories import Shape
 from harness.bench.violations import MODELS, violated
@@ -153,3 +154,15 @@ def test_an_initial_value_of_many_keys_is_taken_apart_once(tmp_path, monkeypatch
 def test_every_key_has_the_initial_value(tmp_path):
     calls = [("read", [key, None], [key, 7]) for key in (1, True, "a", 1)]
     assert followed(Keyed(find("register"), "0"), calls, tmp_path, initial=7).verdict is Verdict.VALID
+
+
+@pytest.mark.parametrize("name", ["sparse-log", "joined-logs", "group-log"])
+def test_a_stale_read_of_a_log_ends_the_following_without_a_check(name, tmp_path, monkeypatch):
+    monkeypatch.setattr(watch, "SHORT", 0)
+    monkeypatch.setattr(watch, "PAUSE_S", 1e9)
+    monkeypatch.setattr(watch, "BETTER_REASON_S", 0.0)
+    valid, (stale,) = stale_logs.violated(name, Shape(600, clients=20, unknown=0.05))
+    lines = lines_of([*valid, stale, Operation(10**6, 10**6, stale.ret + 1, None, stale.input)])[:-1]
+    recording = Recording(tmp_path / "history.jsonl", ["".join(lines[:-3]), "", "".join(lines[-3:]), "", ""])
+    _, result, end = follow(find(name), recording.path, clock=recording.clock, sleep=recording.sleep)
+    assert (end, result.verdict, result.core[-1].index) == (End.VIOLATION, Verdict.INVALID, 2 * len(valid))

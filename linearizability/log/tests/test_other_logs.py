@@ -21,6 +21,7 @@ from linearizability.models import find
 from linearizability.models.group_log import GroupLog
 from linearizability.models.joined_logs import JoinedLogs
 from linearizability.models.sparse_log import SparseLog
+from linearizability.monitors import refuted
 from linearizability.search import ENGINES
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.test_against_brute_force import PARTS
@@ -236,6 +237,29 @@ def test_agrees_with_the_search_and_with_brute_force(name: str) -> None:
 def test_agrees_on_more_histories(name: str, part: int) -> None:
     first = CASES[name].histories + part * SLOW_HISTORIES // PARTS
     compare(name, range(first, first + SLOW_HISTORIES // PARTS))
+
+
+def monitored(name: str, seeds: range) -> None:
+    """No false alarm, and many a violation is found."""
+    model, found = find(name), 0
+    for seed in seeds:
+        (operations,) = model.partition(CASES[name].history(seed)).values()
+        contradiction = refuted(model, operations, lambda: None)
+        if contradiction is not None:
+            found += 1
+            assert not explainable(model, operations), (seed, contradiction.words)
+    assert found > len(seeds) // 100
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_the_monitor_has_no_false_alarm(name: str) -> None:
+    monitored(name, range(1_000))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", CASES)
+def test_the_monitor_has_no_false_alarm_in_more_histories(name: str) -> None:
+    monitored(name, range(1_000, 1_000 + SLOW_HISTORIES // 5))
 
 
 def test_the_ranges_of_a_predicate() -> None:
