@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from linearizability.fast import Contradiction
@@ -30,7 +30,7 @@ from linearizability.history import Operation, Outcome, by_call
 from linearizability.inherited import fast_check_of
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import WHOLE, Model
-from linearizability.search.before import Before, state_before
+from linearizability.search.before import Before, located, state_before
 from linearizability.search.core import Core, irreducible_core, is_contradiction, quick_core
 from linearizability.search.steps import UnhashableState
 from linearizability.words import shortened
@@ -65,6 +65,9 @@ always is a short one."""
 TRIALS = 20
 """The trials that it takes to find a short contradiction among all operations. If they are too expensive, only the
 calls behind the state are tried."""
+
+LOCATING = 10
+"""If nothing else tells where the violation is, finding the offending return may cost this many checks."""
 
 LEAST_VISITED = 200
 """Configurations that may be visited to find the state before, however short the history is."""
@@ -141,6 +144,11 @@ def _explained(model: Model[Any], bad: Violation, general: str, limits: Limits) 
                 found = _core(model, bad, before, limits)
             if seen is not None and found is None:
                 return Finding(placed(seen.words, bad.where), seen.operations, seen.is_minimal, seen.anomaly)
+            if found is None and before is None and known is None and bad.offending is None:
+                bad = replace(bad, offending=located(model, bad.operations, limits, LOCATING * spend))
+                if bad.offending is not None:
+                    general = _told(model, bad.offending, bad.where)
+                    before = state_before(model, fast_check_of(model), bad.operations, bad.offending, limits, spend)
     if known is not None and is_enough:
         return Finding(known.words, known.operations, known.is_minimal, known.anomaly, known.clock_error, before)
     if found is not None:
@@ -151,7 +159,7 @@ def _explained(model: Model[Any], bad: Violation, general: str, limits: Limits) 
     if before is None:
         last = bad.offending or _last_return(bad.operations)
         past = tuple(op for op in bad.operations if op.call <= (last.ret or 0))
-        return Finding(general, past if len(past) <= DRAWN_MOST else (last,))
+        return Finding(general, past if len(past) <= DRAWN_MOST else (last,) if last is bad.offending else ())
     return of_state(model, before, bad)
 
 

@@ -16,7 +16,10 @@ def shortened(words: str) -> str:
     if len(words) <= WORDS_MOST:
         return words
     half = WORDS_MOST // 2
-    return f"{words[:half]} ... {words[-half:]}"
+    first, last = words[:half], words[-half:]
+    if ", " in first[half // 2 :] and ", " in last[: half // 2]:  # a list: part of a number would pass for another one
+        first, last = first[: first.rindex(", ") + 1], last[last.index(", ") + 2 :]
+    return f"{first} ... {last}"
 
 
 def named(op: Operation, describe: Callable[[Operation], str]) -> str:

@@ -31,7 +31,7 @@ from linearizability.log.claims import NO_BOUND, Append, Claims, Look, Predicate
 from linearizability.log.decision import Explained, decide
 from linearizability.log.ranks import Change, ranges_where
 from linearizability.log.witness import order_of
-from linearizability.model import WHOLE, Model, ModelError
+from linearizability.model import NO_REPLY, WHOLE, Model, ModelError
 from linearizability.monitors.lengths import Extent, Lengths
 from linearizability.verdict import Verdict
 
@@ -88,6 +88,14 @@ class GroupLog(Model[State]):
         for op in operations:
             _validate(op)
         return {WHOLE: operations}
+
+    def describe_operation(self, operation: Operation) -> str:
+        (f, value), output = operation.input, operation.output
+        asked = f"{f} {value[1]!r} by {value[0]!r}" if f in WRITES else f if value is None else f"{f} {value!r}"
+        return f"{asked}: {NO_REPLY[operation.outcome] if output is UNKNOWN else repr(output)}"
+
+    def describe_state(self, state: State) -> str:
+        return f"a log of {state.length}, with the members {sorted(state.members)}"
 
     def new_monitor(self) -> Monitor:
         return Lengths(_extents, self.describe_operation)
@@ -248,7 +256,8 @@ def _validate(op: Operation) -> None:
     if not good:
         raise HistoryError(
             f"operation {op.index}: {input!r} with the reply {output!r} means nothing to the log of a group",
-            advice=f"It knows {', '.join(NAMES)}; users and ids are strings",
+            advice=f"It knows {', '.join(NAMES)}; users and ids are strings. The first three have the value "
+            '[user, id], and are answered with a position or {"refused": length}',
         )
 
 

@@ -57,6 +57,9 @@ class UnorderedQueue(Collection[Counted]):
         """What decides which value comes next: one of the least."""
         return 0
 
+    def describe_state(self, state: Counted) -> str:
+        return repr(sorted(sorted((value for value, _ in state), key=repr), key=self.rank))
+
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         ranked = unique_ranks.Ranked(f"unique-{self.name}", "queue", self.rank)
         return unique_ranks.check(self, ranked, operations, tick)

@@ -228,5 +228,6 @@ def _validate(op: Operation) -> None:
     if not good:
         raise HistoryError(
             f"operation {op.index}: {f} {value!r} has the reply {output!r}",
-            advice="An append has a position or null, a read pairs [position, message], perhaps with an as_of",
+            advice='An append is answered with a position or null. A read asks null or {"from": k, "limit": l}, and is '
+            "answered with pairs [position, message], perhaps with an as_of",
         )

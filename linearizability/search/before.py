@@ -110,6 +110,19 @@ def state_before(
     return retold(model, order, states, offending, limits, steps=frontier.steps)
 
 
+def located(model: Model[Any], operations: Sequence[Operation], limits: Limits, spend: int) -> Operation | None:
+    """The operation whose return is the first that no order explains, which a search that looks ahead does not meet on
+    its way; None if ``spend`` configurations are too few. Raises ``Exhausted`` as ``state_before`` does."""
+    with suppress(Exhausted):
+        search = Search(model, operations, limits.within(spend))
+        search.run(MOVES_AT_ONCE)
+        if search.verdict is Verdict.INVALID:
+            search.locate()
+            return search.offending
+    limits.tick()
+    return None
+
+
 def retold(
     model: Model[Any],
     order: Sequence[Operation],

@@ -18,7 +18,7 @@ from linearizability.search.witness import objection
 from linearizability.tests.collections_played import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_models import sequence
-from linearizability.words import WORDS_MOST
+from linearizability.words import WORDS_MOST, shortened
 
 HISTORIES_PER_MODEL = 120
 
@@ -224,3 +224,21 @@ def test_of_returns_at_one_instant_a_fast_check_names_the_one_that_offends() -> 
     ]
     operations = [Operation(n, n, call, ret, (f, v), reply) for n, (call, ret, f, v, reply) in enumerate(calls)]
     assert check(find("queue"), operations, explain=False).offending.index == 3
+
+
+def test_a_reason_names_the_offending_reply_or_none_but_never_just_the_last(monkeypatch) -> None:
+    monkeypatch.setattr("linearizability.search.frontier.WIDEST", 0)
+    monkeypatch.setattr("linearizability.explanation.TRIALS", 0)
+    calls = [("add", 1, None), ("remove", 1, None), ("add", 1, None), ("read", None, [])]
+    calls += [("add", n, None) for n in range(2, 8)]
+    operations = [Operation(n, 0, 2 * n, 2 * n + 1, (f, value), reply) for n, (f, value, reply) in enumerate(calls)]
+    assert check(find("set"), operations).core[-1].index == 3
+    monkeypatch.setattr("linearizability.explanation.LOCATING", 0)
+    result = check(find("set"), operations)
+    assert (result.verdict, result.core) == (Verdict.INVALID, ())
+
+
+def test_a_long_list_is_cut_between_its_values() -> None:
+    values = list(range(1_000, 1_100))
+    before, after = shortened(repr(values)).split(" ... ")
+    assert {int(number) for number in f"{before}{after}".strip("[]").split(",")} < set(values)
