@@ -1,5 +1,7 @@
 """What a request costs a real node in reads and writes of files and sockets."""
 
+import time
+
 import pytest
 import trio
 
@@ -18,6 +20,17 @@ MOST = {"send": (2.5, 4.0), "read": (1.1, 1.1)}
 and one of each for the log's thread; the rest is its share of the database."""
 
 
+def at_rest(process_id):
+    """The counts when they have stood still for a second: commits and checkpoints come after the answers."""
+    counts = system_calls(process_id)
+    for _ in range(60):
+        time.sleep(1.0)
+        before, counts = counts, system_calls(process_id)
+        if counts == before:
+            return counts
+    raise AssertionError("the node reads and writes on without a request")
+
+
 @needs_counts
 @pytest.mark.long
 def test_a_request_takes_few_system_calls(tmp_path):
@@ -28,12 +41,12 @@ def test_a_request_takes_few_system_calls(tmp_path):
         addresses, process_id = system.look().addresses, cluster.nodes[1].process.pid
         assert counters_of(addresses[0]).commits, "the node has imported all that it needs"
         for name, (most_reads, most_writes) in MOST.items():
-            before, answered = system_calls(process_id), 0
+            before, answered = at_rest(process_id), 0
             while answered < REQUESTS:
                 tally = Generator(addresses, system.workloads[name], CLIENTS).run(1.0)
                 assert not tally.errors
                 answered += tally.answered
-            after = system_calls(process_id)
+            after = at_rest(process_id)
             assert 1 <= (after.reads - before.reads) / answered <= most_reads, name
             assert 1 <= (after.writes - before.writes) / answered <= most_writes, name
     finally:
