@@ -23,6 +23,7 @@ from collections.abc import Hashable
 from typing import Any
 
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
+from linearizability.inherited import about_of
 from linearizability.model import Model
 
 LATELY = 600
@@ -49,7 +50,7 @@ class Excerpt:
             self._count(value, -change)
         if operation.outcome is Outcome.FAIL:
             return
-        about = None if self.is_whole else self._model.about(operation)
+        about = None if self.is_whole else about_of(self._model, operation)
         if about is None:
             self.is_whole = True
             about = (UNKNOWN, 0)

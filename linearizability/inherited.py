@@ -11,7 +11,7 @@ they say what a state is.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -45,6 +45,11 @@ def fast_whole_of(model: Model[Any]) -> FastCheck:
 def online_of(model: Model[Any]) -> Online | None:
     """Stands for ``model.online()``."""
     return None if is_foreign(model, type(model).online) else model.online()
+
+
+def about_of(model: Model[Any], operation: Operation) -> tuple[Hashable, int] | None:
+    """Stands for ``model.about(operation)``."""
+    return None if is_foreign(model, type(model).about) else model.about(operation)
 
 
 def monitor_of(model: Model[Any]) -> Monitor | None:

@@ -29,6 +29,7 @@ from linearizability.excerpt import Excerpt
 from linearizability.explanation import Violation, of_state, place
 from linearizability.growing import Growing
 from linearizability.history import Operation, Outcome
+from linearizability.inherited import about_of
 from linearizability.limits import Limits
 from linearizability.model import WHOLE, Model
 from linearizability.verdict import PartitionResult, Result, Verdict
@@ -143,7 +144,7 @@ class Parts:
         operations = Limits(self._meanwhile, math.inf, max_bytes=None).watched(settled)  # it is read on meanwhile
         own = {op.index: projected[label] for op in operations if label in (projected := self._projected(op))}
         # Initial values are never left out of an excerpt, because it does not show whether they are still inside.
-        has_values = self._initial is None and all(self._model.about(op) is not None for op in operations)
+        has_values = self._initial is None and all(about_of(self._model, op) is not None for op in operations)
         if has_values or not self._is_split:
             excerpt = Excerpt(self._model, is_whole=not has_values)
             for op in operations:

@@ -17,7 +17,7 @@ from typing import Any
 
 from linearizability.fast import FastResult, Monitor, Online
 from linearizability.history import Operation
-from linearizability.inherited import fast_check_of, fast_whole_of, monitor_of, online_of
+from linearizability.inherited import about_of, fast_check_of, fast_whole_of, monitor_of, online_of
 from linearizability.log.claims import Claims
 from linearizability.model import Model
 from linearizability.own_rules import can_look_ahead
@@ -46,7 +46,7 @@ class Wrapped(Model[Any]):
         return self.model.projections(operation)
 
     def about(self, operation: Operation) -> tuple[Hashable, int] | None:
-        return self.model.about(operation)
+        return about_of(self.model, operation)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         return self.model.beginning(initial, operations)

@@ -58,8 +58,6 @@ class Collection(Model[State]):
         return {WHOLE: self._rewritten(operation)}
 
     def about(self, operation: Operation) -> tuple[Hashable, int] | None:
-        if has_own_rules(self):
-            return None
         f, value = operation.input
         if f == self.puts:
             return as_value(value), 1

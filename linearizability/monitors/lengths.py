@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from linearizability.fast import Contradiction
 from linearizability.history import OK, UNKNOWN, Operation
-from linearizability.words import shortened
+from linearizability.words import named
 
 
 class Extent(NamedTuple):
@@ -55,6 +55,6 @@ class Lengths:
         return self._found
 
     def _gone_back(self, position: int, first: Operation, later: Operation) -> Contradiction:
-        one, other = (f"operation {op.index} ({shortened(self._describe(op))})" for op in (first, later))
+        one, other = named(first, self._describe), named(later, self._describe)
         words = f"{one} shows that the log had come to {position}; {other} was called afterwards and found it shorter"
         return Contradiction((first, later), words)

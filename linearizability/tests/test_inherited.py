@@ -5,13 +5,14 @@ from dataclasses import replace
 import pytest
 
 from linearizability import ModelError, Operation, Verdict, check
-from linearizability.inherited import online_of
+from linearizability.inherited import about_of, online_of
 from linearizability.models.counter import Counter
 from linearizability.models.keyed import Keyed
 from linearizability.models.log import Log
 from linearizability.models.queue import Queue
 from linearizability.models.register import Register
 from linearizability.models.set import Set
+from linearizability.models.unique_ids import UniqueIds
 
 
 class Lossy(Queue):
@@ -109,6 +110,18 @@ def test_its_mistakes_are_named_as_those_of_any_model():
         check(Pairs(), one_by_one([("add", 1, None)]))
     with pytest.raises(ModelError, match="operation 99"):
         check(Inventing(), one_by_one(TWO))
+
+
+@pytest.mark.parametrize("key", [None, "x"])
+def test_no_calls_are_left_out_of_its_history_while_it_is_followed(key):
+    class Consecutive(UniqueIds):
+        def step(self, state, input, output):
+            return super().step(state, input, output) if output == len(state) else ()
+
+    (op,) = one_by_one([("generate", None, 0)], key)
+    own, in_the_box = (model if key is None else Keyed(model, "key") for model in (Consecutive(), UniqueIds()))
+    assert about_of(own, op) is None
+    assert about_of(in_the_box, op) is not None
 
 
 def test_it_is_not_followed_by_the_rules_of_a_log():
