@@ -21,6 +21,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 import tomllib
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -60,6 +61,8 @@ password for it. These nodes have no state machine of somebody else."""
 
 PASSWORD = "correct horse"
 FRIENDS = 6
+ATTEMPTS = 10
+"""Of one request that is refused for the moment."""
 
 
 class Known(NamedTuple):
@@ -148,27 +151,42 @@ def carried_out(events: Path) -> set[str]:
 
 
 def ask(url: str, method: str, path: str, headers: dict[str, str], body: object = None) -> httpx2.Response:
+    """The answer. A refusal that says when to come back is waited out: the tool may have used up the log-ins of this
+    address, or have made another node the leader."""
     with httpx2.Client(trust_env=False, timeout=60) as client:
-        return client.request(method, url + path, headers=headers, json=body)
+        for _ in range(ATTEMPTS):
+            response = client.request(method, url + path, headers=headers, json=body)
+            if "Retry-After" not in response.headers:
+                break
+            time.sleep(int(response.headers["Retry-After"]))
+    return response
+
+
+def carry_out(url: str, method: str, path: str, headers: dict[str, str], body: object = None) -> Any:
+    """The body of the answer to a request that has to succeed."""
+    response = ask(url, method, path, headers, body)
+    if not response.is_success:
+        raise RuntimeError(f"{method} {path} was answered with {response.status_code}: {response.text}")
+    return response.json()
 
 
 def register(url: str, name: str) -> tuple[dict[str, str], dict[str, str]]:
     """A new user: the header that names it, and the one with its token."""
     account = {"username": name, "password": PASSWORD}
-    user = ask(url, "POST", "/v1/users", {}, account).json()["user_id"]
-    token = ask(url, "POST", "/v1/sessions", {}, account).json()["token"]
+    user = carry_out(url, "POST", "/v1/users", {}, account)["user_id"]
+    token = carry_out(url, "POST", "/v1/sessions", {}, account)["token"]
     return {wire.USER_HEADER: user}, {"Authorization": f"Bearer {token}"}
 
 
 def prepared(url: str, name: str, caller: dict[str, str]) -> Known:
     """Other users, and a chat with a message of the caller."""
     accounts = [{"username": f"friend-{number}-of-{name}", "password": PASSWORD} for number in range(FRIENDS)]
-    friends = [ask(url, "POST", "/v1/users", caller, account).json()["user_id"] for account in accounts]
+    friends = [carry_out(url, "POST", "/v1/users", caller, account)["user_id"] for account in accounts]
     chat, left, useless = (
-        ask(url, "POST", "/v1/chats", caller, {"name": name}).json()["chat_id"] for name in ("tea", "milk", "sugar")
+        carry_out(url, "POST", "/v1/chats", caller, {"name": name})["chat_id"] for name in ("tea", "milk", "sugar")
     )
-    sent = ask(url, "PUT", f"/v1/chats/{chat}/messages/first", caller, {"text": "hello"}).json()
-    session = ask(url, "GET", "/v1/sessions", caller).json()["items"][0]
+    sent = carry_out(url, "PUT", f"/v1/chats/{chat}/messages/first", caller, {"text": "hello"})
+    session = carry_out(url, "GET", "/v1/sessions", caller)["items"][0]
     return Known(
         [name], friends[:3], friends[3:], [chat], [left], [useless], [session["session_id"]], [str(sent["seq"])]
     )
@@ -184,7 +202,7 @@ def main() -> int:
         named, _ = register(url, "ann")
         is_right, done = judge(url, named, prepared(url, "ann", named), *limits)
         named, in_session = register(url, "bob")
-        ask(url, "PUT", f"/v1/administrators/{named[wire.USER_HEADER]}", in_session).raise_for_status()
+        carry_out(url, "PUT", f"/v1/administrators/{named[wire.USER_HEADER]}", in_session)
         is_right_too, done_too = judge(url, in_session, prepared(url, "bob", in_session), *limits)
     done |= done_too
     wanted = {

@@ -1,15 +1,18 @@
 """A tool that knows nothing but the description of the API finds no answer that it does not allow."""
 
+import sys
 from functools import partial
 
+import httpx2
 import pytest
 import trio
 
 from impl.chat.tests.custom import KV
 from impl.custom.process import CustomProcess
-from impl.http import passwords
+from impl.http import passwords, wire
 from impl.http.app import create_app
 from impl.http.server import serve
+from impl.http.tests import judged
 from impl.http.tests.fake_service import FakeCluster
 from impl.http.tests.judged import command, environment, prepared, register
 from impl.http.tests.one_machine import OneMachine
@@ -41,3 +44,20 @@ async def test_the_api_does_what_its_description_says(tmp_path, cheap_hashes):
         nursery.cancel_scope.cancel()
     service.machine.close()
     assert done.returncode == 0, done.stdout.decode()
+
+
+@pytest.mark.long
+def test_the_second_caller_waits_if_the_tool_has_used_up_the_log_ins_of_its_address(monkeypatch):
+    callers = []
+
+    def use_up_the_attempts(url, headers, known, *arguments):
+        callers.extend(headers)
+        account = {"username": "eve", "password": "password1234"}  # counted, then refused as easy to guess
+        with httpx2.Client(trust_env=False) as client:
+            assert any(client.post(url + "/v1/users", json=account).status_code == 429 for _ in range(1000))
+        return True, {"POST /v1/sessions"}
+
+    monkeypatch.setattr(judged, "judge", use_up_the_attempts)
+    monkeypatch.setattr(sys, "argv", ["judged", "1"])
+    assert judged.main() == 0
+    assert callers == [wire.USER_HEADER, "Authorization"]
