@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import TypeVar
 
 from linearizability.history import Operation
+
+Value = TypeVar("Value")
 
 WORDS_MOST = 160
 """Longer descriptions of states and operations are cut in the middle: the ends of queues, logs and texts tell most."""
@@ -20,6 +23,17 @@ def shortened(words: str) -> str:
     if ", " in first[half // 2 :] and ", " in last[: half // 2]:  # a list: part of a number would pass for another one
         first, last = first[: first.rindex(", ") + 1], last[last.index(", ") + 2 :]
     return f"{first} ... {last}"
+
+
+def in_reading_order(values: Iterable[Value]) -> list[Value]:
+    """Values of any kinds, sorted for people: numbers by size, tuples by their parts, the rest as it is written."""
+    return sorted(values, key=_place)
+
+
+def _place(value: object) -> tuple[int, object]:
+    if isinstance(value, int | float) and value == value:  # not NaN, which has no place among numbers
+        return 0, value
+    return (1, [_place(part) for part in value]) if isinstance(value, tuple) else (2, repr(value))
 
 
 def named(op: Operation, describe: Callable[[Operation], str]) -> str:

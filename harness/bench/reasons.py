@@ -34,9 +34,7 @@ def measured(*, quick: bool, rounds: int, told: Callable[[str], None]) -> Iterat
         name = f"{model}, {shape.operations:,} calls"
         told(f"the reason of a violation: {name}")
         valid, last = violated(model, shape)
-        runs = [[_timed(model, valid + last, explain=explain) for explain in (False, True)] for _ in range(rounds)]
-        alone_s, both_s = (statistics.median(seconds for seconds, _ in each) for each in zip(*runs, strict=True))
-        core = runs[0][1][1].core
+        alone_s, both_s, core = _in_turns(model, valid + last, rounds)
         if len(core) > DRAWN_MOST or all(op.index < last[0].index for op in core):
             raise MeasurementFailed(f"{model}: the reason names {[op.index for op in core]}")
         detail = f"the check takes {alone_s * 1000:.0f} ms, with the reason {both_s * 1000:.0f}; it names {len(core)}"
@@ -50,15 +48,18 @@ def of_recorded(corpora: Sequence[Corpus], *, rounds: int, told: Callable[[str],
     if not invalid:
         return
     told("the reason of a violation: the logs of etcd")
-
-    def all_s(explain: bool) -> float:
-        return sum(_timed(corpus.task.model, corpus.operations, explain=explain)[0] for corpus in invalid)
-
-    runs = [(all_s(False), all_s(True)) for _ in range(rounds)]
-    alone_s, both_s = map(statistics.median, zip(*runs, strict=True))
+    each = [_in_turns(corpus.task.model, corpus.operations, rounds) for corpus in invalid]
+    alone_s, both_s = sum(alone_s for alone_s, _, _ in each), sum(both_s for _, both_s, _ in each)
     detail = f"a check takes {alone_s / len(invalid) * 1000:.1f} ms, with the reason {both_s / len(invalid) * 1000:.1f}"
     ratio = max(0.0, both_s - alone_s) / alone_s
     yield Figure(f"{len(invalid)} etcd logs, explanation / check", ratio, "", bound=AT_MOST, detail=detail)
+
+
+def _in_turns(model: str, operations: Sequence[Operation], rounds: int) -> tuple[float, float, tuple[Operation, ...]]:
+    """The median seconds of a check without the reason and with it, and the operations that it names."""
+    runs = [[_timed(model, operations, explain=explain) for explain in (False, True)] for _ in range(rounds)]
+    alone_s, both_s = (statistics.median(seconds for seconds, _ in each) for each in zip(*runs, strict=True))
+    return alone_s, both_s, runs[0][1][1].core
 
 
 def _timed(model: str, operations: Sequence[Operation], *, explain: bool) -> tuple[float, Result]:

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from linearizability.fast import Contradiction
 from linearizability.fast_paths.deadlines import TooLate
 from linearizability.fast_paths.instants import end
 from linearizability.fast_paths.passages import Gathered, Passage, Verbs, value_of
@@ -29,6 +30,9 @@ from linearizability.search.core import irreducible_core
 SHORT = 30
 """The most operations of a history that is explained by the general means: their number is that of the operations to be
 read, at worst."""
+
+ARRIVALS_NAMED = 3
+"""The most values of which a sentence tells where they were put in."""
 
 
 class NoOrder(NamedTuple):
@@ -47,6 +51,16 @@ def too_late(gathered: Gathered, late: TooLate, name: str, verbs: Verbs) -> NoOr
         return NoOrder([passage], [shown], f"{words} found the {name} empty")
     other = next(other for other in gathered.passages if shown in other.operations())
     return NoOrder([passage, other], [], f"{words} returned {other.value!r}")
+
+
+def with_arrivals(found: Contradiction, history: Sequence[Operation], verbs: Verbs) -> Contradiction:
+    """The same, and its sentence tells where each value was put in if that operation is not among those named: an order
+    is wrong only by when the values came."""
+    values = {value_of(op, verbs) for op in found.operations if op.input[0] != "empty"}
+    drawn = {op.index for op in found.operations}
+    puts = [op for op in history if op.input[0] == verbs.puts and op.input[1] in values and op.index not in drawn]
+    arrivals = [f"; {op.input[1]!r} was {verbs.was_put} by operation {op.index}" for op in puts[:ARRIVALS_NAMED]]
+    return replace(found, words=found.words + "".join(arrivals))
 
 
 def is_short(history: Sequence[Operation]) -> bool:

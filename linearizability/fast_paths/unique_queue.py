@@ -37,7 +37,7 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
-from linearizability.fast_paths.by_themselves import named, reduced
+from linearizability.fast_paths.by_themselves import named, reduced, with_arrivals
 from linearizability.fast_paths.carried_out import Fifo, carried_out
 from linearizability.fast_paths.deadlines import soonest
 from linearizability.fast_paths.instants import (
@@ -125,7 +125,8 @@ def _reduced(
 ) -> Contradiction:
     """The contradiction among all operations on the values of the ``suspects``, reduced to the necessary ones."""
     core, is_minimal = reduced(model, operations, suspects, VERBS)
-    return replace(told, operations=core, is_minimal=is_minimal)
+    found = replace(told, operations=core, is_minimal=is_minimal)
+    return with_arrivals(found, operations, VERBS) if told.words == IN_ANOTHER_ORDER else found
 
 
 def _is_invalid(operations: list[Operation]) -> bool:
@@ -137,7 +138,7 @@ def _still_there(operations: Sequence[Operation], pair: Sequence[Passage], told:
     first, later = pair
     core = named(operations, pair, [], VERBS, _is_invalid)
     words = f"{IN_ANOTHER_ORDER}: {first.value!r} came before {later.value!r}, and no dequeue can have taken it in time"
-    return replace(told, operations=core, words=words)
+    return with_arrivals(replace(told, operations=core, words=words), operations, VERBS)
 
 
 def pair_of(passages: Sequence[Passage]) -> tuple[Passage, Passage] | None:

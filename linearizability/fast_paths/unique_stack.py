@@ -39,7 +39,7 @@ from typing import Any, NamedTuple
 
 from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
 from linearizability.fast_paths import nested
-from linearizability.fast_paths.by_themselves import NoOrder, named, reduced, too_late
+from linearizability.fast_paths.by_themselves import NoOrder, named, reduced, too_late, with_arrivals
 from linearizability.fast_paths.carried_out import Lifo, carried_out
 from linearizability.fast_paths.deadlines import Demand, TooLate, completed, completions, due
 from linearizability.fast_paths.instants import Refused, end
@@ -75,7 +75,8 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
     if gathered is None:
         return None
     if gathered.fault is not None:
-        return _refused(model, operations, gathered.fault.suspects, gathered.fault.words)
+        fault = _reduced(model, operations, gathered.fault.suspects, gathered.fault.words)
+        return FastResult(Verdict.INVALID, METHOD, contradiction=fault)
     found = decide(gathered, tick)
     if found is None:
         return None
@@ -88,10 +89,11 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
             few, empty[0], "stack", lambda few, op: named(operations, few, [op], VERBS, _is_invalid)
         )
     elif not any(map(is_open, few)):
-        return _refused(model, operations, [op for passage in few for op in passage.operations()], words)
+        contradiction = _reduced(model, operations, [op for passage in few for op in passage.operations()], words)
     contradiction = contradiction or Contradiction(named(operations, few, empty, VERBS, _is_invalid), words)
     if not contradiction.operations:
         return FastResult(Verdict.INVALID, METHOD)
+    contradiction = contradiction if empty else with_arrivals(contradiction, operations, VERBS)
     return FastResult(Verdict.INVALID, METHOD, contradiction=replace(contradiction, offending=None))
 
 
@@ -187,13 +189,13 @@ def _is_invalid(operations: list[Operation]) -> bool:
     return gathered is not None and (gathered.fault is not None or isinstance(decide(gathered, lambda: None), NoOrder))
 
 
-def _refused(
+def _reduced(
     model: Model[Any], operations: Sequence[Operation], suspects: Sequence[Operation], words: str
-) -> FastResult:
+) -> Contradiction:
     """The contradiction among all operations on the values of the ``suspects``, reduced to the necessary ones."""
     core, is_minimal = reduced(model, operations, suspects, VERBS)
     # An earlier return may be in another contradiction: to find the first one would take many more checks.
-    return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(core, words, is_minimal=is_minimal))
+    return Contradiction(core, words, is_minimal=is_minimal)
 
 
 class AtLevel(NamedTuple):

@@ -114,3 +114,7 @@ class BoundedQueue(Collection[Bounded]):
         if operation.input[0] == "capacity":
             return f"capacity {operation.output!r}"
         return super().describe_operation(operation)
+
+    def describe_state(self, state: Bounded) -> str:
+        room = f"at least {max(state.most, 1)}" if state.capacity is None else state.capacity
+        return f"{list(state.values)!r} with room for {room} in all"

@@ -85,6 +85,12 @@ class FencedLock(Model[Lease]):
             return f"{asked}, refused{perhaps}"
         return f"{asked}: token {operation.output}{perhaps}" if f == "acquire" else asked + perhaps
 
+    def describe_state(self, state: Lease) -> str:
+        token = f"token {state.latest}" if state.is_seen else f"a token of at least {state.latest} that nobody saw"
+        if state.in_force:
+            return f"held with {token}"
+        return "free" if state == Lease() else f"free, after {token}"
+
 
 class ExpiringLease(FencedLock):
     name = "lease"

@@ -21,6 +21,7 @@ from linearizability.models.register import as_value, request
 from linearizability.models.replies import is_word, refuse_unknown
 from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.values import class_key
+from linearizability.words import in_reading_order
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 """The registers that are not null, with their values."""
@@ -96,6 +97,9 @@ class MultiRegister(Model[Values]):
             for f, key, value in operation.input[1]
         ]
         return ", ".join(words) + (", perhaps" if operation.outcome is not Outcome.OK else "")
+
+    def describe_state(self, state: Values) -> str:
+        return ", ".join(f"{key!r}: {value!r}" for key, value in in_reading_order(state)) or "null in all registers"
 
     def describe_partition(self, label: Hashable) -> str:
         return f"the registers around {label!r}"

@@ -19,6 +19,7 @@ from linearizability.fast_paths import unique_ranks
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.models.collection import Collection
 from linearizability.values import PLAIN, ByContent
+from linearizability.words import in_reading_order
 
 Counted: TypeAlias = frozenset[tuple[Hashable, int]]
 
@@ -58,7 +59,7 @@ class UnorderedQueue(Collection[Counted]):
         return 0
 
     def describe_state(self, state: Counted) -> str:
-        return repr(sorted(sorted((value for value, _ in state), key=repr), key=self.rank))
+        return repr(sorted(in_reading_order(value for value, _ in state), key=self.rank))
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         ranked = unique_ranks.Ranked(f"unique-{self.name}", "queue", self.rank)

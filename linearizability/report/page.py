@@ -12,7 +12,6 @@ The time that the check took is not on the page: the same history and the same v
 
 from __future__ import annotations
 
-import re
 from collections.abc import Hashable, Mapping
 from typing import Any
 
@@ -160,12 +159,8 @@ def contradiction(model: Model[Any], recording: Recording, result: Result, comma
     return drawn + (_reproduction(made, result, command) if made is not None else "")
 
 
-def _without_numbers(reason: str) -> str:
-    return re.sub(r"\d+", "", reason)
-
-
 def _reproduction(made: Reproduction, result: Result, command: str) -> str:
-    is_other = made.shows is result.anomaly is None and _without_numbers(made.reason) != _without_numbers(result.reason)
+    is_other = made.shows is result.anomaly is None and not made.is_same
     words = f"A history of {plural(made.operations, 'operation')} with this contradiction."
     if is_other:
         words = (

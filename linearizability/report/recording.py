@@ -32,6 +32,7 @@ from linearizability.report.bands import Fault, FaultPairing, Leadership, leader
 from linearizability.report.clock import NANOSECONDS, NS_PER_S, clock_of
 from linearizability.report.marks import Ending
 from linearizability.report.text import shortened, visible
+from linearizability.words import in_reading_order
 
 WORDS = 120
 """The most columns of one value that are shown and searched: a page of 100,000 operations stays loadable."""
@@ -237,7 +238,7 @@ def spelled(value: Any, depth: int = 4) -> str:
             "{" + ", ".join(f"{spelled(k, 1)}: {spelled(v, depth - 1)}" for k, v in list(value.items())[:WORDS]) + "}"
         )
     if isinstance(value, set | frozenset):
-        return spelled(sorted(value, key=repr), depth)
+        return spelled(in_reading_order(value), depth)
     if isinstance(value, Sequence) and not isinstance(value, bytes):
         if len(value) <= 2 * ENDS + 1:
             return "[" + ", ".join(spelled(item, depth - 1) for item in value) + "]"

@@ -4,10 +4,14 @@ Theory of operation
 -------------------
 The operations of a core cannot all be true, so a history of only these is a violation too: without the others there are
 only fewer ways to explain them. But it may be a different violation: if nobody sent the first nineteen of twenty
-messages, a read that missed the last one is first of all a read of messages that nobody wrote. So two histories are
-tried: the core alone; then the core among all operations called before its end, from which as many as possible are
-removed: first all that only read, then a half, a quarter, an eighth ... at a time. The result is the first history that
-shows the same class, or the core alone if none does within ``WORK_MAX``.
+messages, a read that missed the last one is first of all a read of messages that nobody wrote. A violation is the same
+if it has the same class; without a class, if its reason names all operations of the core, and the last reply among them
+would be possible without the others.
+
+These histories are tried: the core alone; the core with updates that name the values of its replies, such as the write
+of a value that was read too late; the core among all updates called before its end. As many others as possible are
+removed: a half, a quarter, an eighth ... at a time. The result is the first history that shows the same violation, or
+the core alone if none does within ``WORK_MAX``.
 
 Every result has been written as JSON lines, read again, checked, and found to be invalid. (The lines cannot express
 everything: neither that an operation is ok without a recorded reply, nor the reply that one of unknown outcome would
@@ -19,7 +23,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
@@ -29,9 +33,10 @@ from typing import Any
 
 from linearizability.checker import check
 from linearizability.formats import jsonl
-from linearizability.history import UNKNOWN, CheckError, History, Operation, Outcome, Process
+from linearizability.history import UNKNOWN, CheckError, History, Operation, Outcome, Process, by_call
 from linearizability.model import INITIAL, Model
 from linearizability.report.recording import name_of
+from linearizability.search.core import optional
 from linearizability.verdict import Result, Verdict
 
 CONFIGURATIONS = 20_000
@@ -43,6 +48,9 @@ WORK_MAX = 20_000
 OPERATIONS_MAX = 200
 """The most operations of a reproduction: nobody copies a longer one."""
 
+SOURCES_TRIED = 8
+"""Updates that name a value of a reply and are tried one by one: the last may be about another key."""
+
 ENDINGS = {Outcome.OK: "ok", Outcome.FAIL: "fail", Outcome.UNKNOWN: "info"}
 
 
@@ -51,13 +59,14 @@ class Reproduction:
     """``lines``: a history as JSON lines; ``operations`` how many it has. ``shows``: the class of its violation.
 
     ``is_renumbered``: its indices are not those of the history, which then are in its records as ``was``.
-    ``reason``: what a check of it says."""
+    ``reason``: what a check of it says. ``is_same``: whether that is the violation of the history."""
 
     lines: str
     operations: int
     shows: str | None
     is_renumbered: bool
     reason: str = ""
+    is_same: bool = True
 
 
 class _Unwritable(Exception):
@@ -70,34 +79,68 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
     recorded = [op for op in history.operations if op.index in core]
     if not recorded or len(recorded) > OPERATIONS_MAX:
         return None
-    trials = _Trials(model)
+    trials = _Trials(model, core, result.anomaly)
     alone: Reproduction | None = None
     with suppress(_Unwritable):
         alone = trials.of(recorded)
-        if alone is not None and alone.shows == result.anomaly:
+        if alone is not None and alone.is_same:
             return alone
         end = max(max(op.call, op.ret or 0) for op in recorded)
-        past = [op for op in history.operations if op.call <= end]
-        return _without_the_rest(trials, past, core, result.anomaly) or alone
+        updates = [
+            op for op in history.operations if op.call <= end and op.index not in core and not trials.only_reads(op)
+        ]
+        for others in (*_sources(recorded, updates), updates):
+            if (made := _without_the_rest(trials, sorted([*recorded, *others], key=by_call))) is not None:
+                return made
     return alone
 
 
-def _without_the_rest(
-    trials: _Trials, past: Sequence[Operation], core: set[int], wanted: str | None
-) -> Reproduction | None:
-    """The core with as few others as possible that together show the ``wanted`` class; None if that takes too many."""
+def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> list[list[Operation]]:
+    """Where the values in the replies of the core may come from: some of the last updates that name one, each by
+    itself; then the last one for each value."""
+    values = {value for op in core for value in _scalars(op.output)}
+    lately: list[list[Operation]] = []
+    last: list[Operation] = []
+    missing = set(values)
+    for op in reversed(updates):
+        if not missing and (len(lately) == SOURCES_TRIED or not values):
+            break
+        named = values.intersection(_scalars(op.input))
+        if named and len(lately) < SOURCES_TRIED:
+            lately.append([op])
+        if named & missing:
+            missing -= named
+            last.append(op)
+    return [*lately, last] if len(last) > 1 else lately
+
+
+def _scalars(value: Any) -> Iterator[str | int | float]:
+    """The texts and numbers in a value."""
+    todo = [value]
+    while todo:
+        value = todo.pop()
+        if type(value) in (str, int, float):
+            yield value
+        elif isinstance(value, dict):
+            todo.extend(value.values())
+        elif isinstance(value, list | tuple | set | frozenset):
+            todo.extend(value)
+
+
+def _without_the_rest(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None:
+    """The core with as few of the others as possible that show the same violation; None if all of them do not, or if
+    it takes too many."""
 
     def shown(operations: Sequence[Operation]) -> Reproduction | None:
         made = trials.of(operations)
-        return made if made is not None and made.shows == wanted else None
+        return made if made is not None and made.is_same else None
 
-    kept = [op for op in past if op.index in core or not trials.only_reads(op)]
     best = shown(kept)
     size = (len(kept) + 1) // 2 if best is not None else 0
     while size:
         at = 0
         while at < len(kept) and len(kept) - size <= trials.left:  # such a trial is still within the work allowed
-            rest = [op for n, op in enumerate(kept) if not at <= n < at + size or op.index in core]
+            rest = [op for n, op in enumerate(kept) if not at <= n < at + size or op.index in trials.core]
             made = shown(rest) if len(rest) < len(kept) else None
             if made is not None:
                 kept, best = rest, made
@@ -114,8 +157,11 @@ HALF_A_CHARACTER = re.compile("[\ud800-\udfff]")
 class _Trials:
     """Writes histories, reads them again and checks them, within ``WORK_MAX``."""
 
-    def __init__(self, model: Model[Any]) -> None:
+    def __init__(self, model: Model[Any], core: set[int], anomaly: str | None) -> None:
+        """``core`` and ``anomaly`` are the indices and the class of the violation that is to be shown."""
         self.model = model
+        self.core = core
+        self.anomaly = anomaly
         self.left = WORK_MAX
 
     def only_reads(self, op: Operation) -> bool:
@@ -141,7 +187,26 @@ class _Trials:
                 return None
         if result.verdict is not Verdict.INVALID:
             return None
-        return Reproduction(lines, len(operations), result.anomaly, is_renumbered, result.reason)
+        given = sorted((op for op in operations if op.outcome is not Outcome.FAIL), key=by_call)
+        core = [new for new, old in zip(again, given, strict=True) if old.index in self.core]
+        is_same = result.anomaly == self.anomaly and (self.anomaly is not None or self._rests_on(core, again, result))
+        return Reproduction(lines, len(operations), result.anomaly, is_renumbered, result.reason, is_same)
+
+    def _rests_on(self, core: Sequence[Operation], operations: Sequence[Operation], result: Result) -> bool:
+        """Whether the violation names all of the core, and is gone if only its last reply is held to be true."""
+        if not {op.index for op in core} <= {op.index for op in result.core}:
+            return False
+        certain = sorted((op for op in core if op.outcome is Outcome.OK), key=lambda op: op.ret or 0)
+        earlier = {op.index for op in certain[:-1]}
+        if not earlier:
+            return True
+        self.left -= len(operations)
+        relaxed = [optional(op) if op.index in earlier else op for op in operations]
+        try:
+            found = check(self.model, relaxed, max_configurations=CONFIGURATIONS, max_bytes=None, explain=False)
+        except Exception:  # a model that was written for histories in which every call has its reply
+            return True
+        return found.verdict is Verdict.VALID
 
 
 def written(operations: Sequence[Operation]) -> tuple[str, bool]:

@@ -22,6 +22,9 @@ from linearizability.wrapped import Copying
 STEPS_LISTED = 200
 """The last steps are listed, and only these: what came long before is seldom of interest."""
 
+STEPS_OPEN = 10
+"""The last of them are shown at first, so that the impossible one is in sight."""
+
 STATES_NAMED = 3
 """The most states in one row, if the model is not deterministic."""
 
@@ -31,18 +34,28 @@ def listed(model: Model[Any], result: Result) -> str:
     offending, order = result.offending, result.explained_order
     if offending is None or not order:
         return ""
-    rows = "".join(
+    rows = [
         _row(model, op, "; ".join(described(copying, state) for state in states[:STATES_NAMED]))
         for copying, op, states in _replayed(model, order)[-STEPS_LISTED:]
-    )
-    left_out = len(order) - STEPS_LISTED
-    note = f'<p class="note">{count(left_out)} earlier steps are left out.</p>' if left_out > 0 else ""
+    ]
+    earlier = ""
+    if len(rows) > STEPS_OPEN:
+        left_out = len(order) - len(rows)
+        note = f'<p class="note">{count(left_out)} more before these are left out.</p>' if left_out else ""
+        folded = plural(len(rows) - STEPS_OPEN, "earlier step")
+        earlier = f"<details><summary>{folded}</summary>{note}{_table(rows[:-STEPS_OPEN])}</details>"
+    last = _table([*rows[-STEPS_OPEN:], _row(model, offending, "impossible here")])
     return (
         f"<details><summary>Step by step: an order that explains every reply before #{offending.index} "
-        f"({plural(len(order), 'operation')})</summary>{note}"
+        f"({plural(len(order), 'operation')})</summary>{earlier}{last}</details>"
+    )
+
+
+def _table(rows: Sequence[str]) -> str:
+    return (
         '<div class="scroll"><table class="steps-taken"><thead><tr><th scope="col">operation</th>'
         '<th scope="col">request and reply</th><th scope="col">state afterwards</th></tr></thead>'
-        f"<tbody>{rows}{_row(model, offending, 'impossible here')}</tbody></table></div></details>"
+        f"<tbody>{''.join(rows)}</tbody></table></div>"
     )
 
 

@@ -28,7 +28,9 @@ A trial that runs into its bound proves nothing and counts as "not invalid". The
 but perhaps not a minimal one, and is reported so.
 
 *A quick core* (``quick_core``) may cost only so much. Nothing but a small core is of use then, and where the first
-return that no order explains is known, the search begins with its operation.
+return that no order explains is known, the search begins with its operation. If an order is known after which its reply
+is possible, no trial is needed of the operations in that order. The next member of the core mostly follows right behind
+them, so the prefixes that are tried first grow from there, by doubling steps.
 """
 
 from __future__ import annotations
@@ -112,13 +114,15 @@ def quick_core(
     limits: Limits,
     spend: int,
     likely: Operation | None = None,
+    possible: Sequence[Operation] | None = None,
 ) -> Core | None:
     """The core of one invalid partition, if it can be found quickly. It is a contradiction whatever else happened.
 
     No order explains the history up to the return of ``offending``; ``is_first`` tells that this is the first such
     return. ``spend`` bounds the work: a configuration counts 2, an operation of a trial 1. ``likely``: the operation
-    that most likely belongs to the core; if a trial with it is too hard, no other is begun. Raises ``Exhausted`` only
-    at the deadline or the memory cap of ``limits``.
+    that most likely belongs to the core; if a trial with it is too hard, no other is begun. ``possible``: an order
+    after which the offending reply is possible. Raises ``Exhausted`` only at the deadline or the memory cap of
+    ``limits``.
     """
     recorded = {op.index: op for op in operations}
     trials = _Trials(model, until(operations, offending), _relaxation(model), limits, spend)
@@ -126,12 +130,14 @@ def quick_core(
     known = [op for op in trials.past if op.index == offending.index] if is_first else []
     if not is_first:
         trials.most = LEAST_PER_QUICK_TRIAL // 2  # the past may be too hard to search, and more trials are needed
+    if possible is not None:
+        trials.take_as_possible([*possible, offending])
     if likely is not None:
         trials.is_invalid([*known, likely])
         if trials.gave_up:
             return None
         trials.left = spend
-    found = _best_of_both_directions(trials, True, known, likely)
+    found = _best_of_both_directions(trials, True, known)
     limits.tick()
     if found is None:
         return None
@@ -226,6 +232,21 @@ class _Trials:
         self._steps = _KnownSteps(model, limits.tick)
         self._relaxed = {op.index: relaxed(op) for op in past}
 
+    def take_as_possible(self, order: Sequence[Operation]) -> None:
+        """These operations can all be true: they are an order, in which none of the uncertain ones has to be."""
+        uncertain = [op for op in self.past if op.outcome is not Outcome.OK]
+        self._valid.append(frozenset(op.index for op in (*order, *uncertain)))
+
+    def known_possible(self, held: Sequence[Operation], more: Sequence[Operation]) -> int:
+        """The length of the longest prefix of ``more`` that is known to be possible together with ``held``."""
+        strict = {op.index for op in held}
+        lengths = (
+            next((place for place, op in enumerate(more) if op.index not in explained), len(more))
+            for explained in self._valid
+            if strict <= explained
+        )
+        return max(lengths, default=0)
+
     def is_invalid(self, held: Sequence[Operation]) -> bool:
         """Whether it is proved that these operations cannot all be true.
 
@@ -255,7 +276,7 @@ class _Trials:
 
 
 def _best_of_both_directions(
-    trials: _Trials, proved: bool, known: Sequence[Operation] = (), likely: Operation | None = None
+    trials: _Trials, proved: bool, known: Sequence[Operation] = ()
 ) -> tuple[tuple[Operation, ...], bool] | None:
     """The smaller of the cores found forwards and backwards in time, and whether it is minimal; None if there is
     none, because the relaxed history is valid or time is out. The rest is as for ``_shrink``."""
@@ -266,7 +287,7 @@ def _best_of_both_directions(
     certain = [op for op in forwards if op.outcome is Outcome.OK]
     backwards = [*reversed(certain), *forwards[len(certain) :]]
     for candidates in (forwards, backwards):
-        found, is_minimal = _shrink(trials, candidates, proved, known, likely)
+        found, is_minimal = _shrink(trials, candidates, proved, known)
         if found is not None and (best is None or len(found) < len(best[0])):
             best = tuple(found), is_minimal
         if best is None or len(best[0]) <= SMALL_CORE:
@@ -276,15 +297,11 @@ def _best_of_both_directions(
 
 
 def _shrink(
-    trials: _Trials,
-    candidates: list[Operation],
-    proved: bool,
-    known: Sequence[Operation] = (),
-    likely: Operation | None = None,
+    trials: _Trials, candidates: list[Operation], proved: bool, known: Sequence[Operation] = ()
 ) -> tuple[list[Operation] | None, bool]:
     """One pass of the algorithm above. Returns a core, or None if even all candidates are no contradiction, and
     whether it is minimal. ``proved``: all candidates together are known to be a contradiction. ``known``: operations
-    that belong to every core. ``likely``: the bisection begins with the prefixes that end with it, and before it."""
+    that belong to every core."""
     trials.gave_up = False
     core = list(known)
     pool = candidates
@@ -293,15 +310,12 @@ def _shrink(
             return None, False
         proved = True
         # From here on the core and the pool together are a proved contradiction.
-        for place, op in enumerate(pool):
-            if likely is not None and op.index == likely.index:
-                trials.is_invalid([*core, *pool[:place]])  # mostly not, and then it answers the next question too
         while pool and not trials.is_invalid(core):
-            enough_not = 0
-            guesses = [n + more for n, op in enumerate(pool) if likely and op.index == likely.index for more in (0, 1)]
+            enough_not = trials.known_possible(core, pool)
+            stride = 1 if enough_not and len(core) == len(known) else len(pool)
             while len(pool) - enough_not > 1:
-                guesses = [guess for guess in guesses if enough_not < guess < len(pool)]
-                middle = guesses.pop() if guesses else (enough_not + len(pool)) // 2
+                middle = min(enough_not + stride, (enough_not + len(pool)) // 2)
+                stride *= 2
                 if trials.is_invalid([*core, *pool[:middle]]):
                     pool = pool[:middle]
                 else:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from linearizability import Model, Operation, Outcome, Verdict, check
+from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
 from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find
 from linearizability.search.frontier import returns_of
@@ -242,3 +242,27 @@ def test_a_long_list_is_cut_between_its_values() -> None:
     values = list(range(1_000, 1_100))
     before, after = shortened(repr(values)).split(" ... ")
     assert {int(number) for number in f"{before}{after}".strip("[]").split(",")} < set(values)
+
+
+@pytest.mark.parametrize(
+    ("name", "calls", "words"),
+    [
+        ("set", [("add", 10, None), ("add", "a", None), ("add", 9, None), ("add", 9.5, None)], "[9, 9.5, 10, 'a']"),
+        ("unordered-queue", [("enqueue", 10, None), ("enqueue", 9, None)], "[9, 10]"),
+        ("multi-register", [], "null in all registers"),
+        ("multi-register", [("txn", [["w", 10, "a"], ["w", 9, "b"]], None)], "9: 'b', 10: 'a'"),
+        ("fenced-lock", [], "free"),
+        ("fenced-lock", [("acquire", None, 7)], "held with token 7"),
+        ("fenced-lock", [("acquire", None, 7), ("release", 7, True)], "free, after token 7"),
+        ("lease", [("acquire", None, UNKNOWN)], "held with a token of at least 1 that nobody saw"),
+        ("bounded-queue", [("enqueue", 1, None), ("enqueue", 2, None)], "[1, 2] with room for at least 2 in all"),
+        ("bounded-queue", [("enqueue", 1, None), ("enqueue", 2, False)], "[1] with room for 1 in all"),
+    ],
+)
+def test_states_are_told_in_words_and_numbers_by_size(name, calls, words):
+    model = find(name)
+    state = model.init()
+    for n, (f, value, reply) in enumerate(calls):
+        ((op,),) = model.partition([Operation(n, 0, n, n, (f, value), reply)]).values()
+        (state,) = model.step(state, op.input, op.output)
+    assert model.describe_state(state) == words

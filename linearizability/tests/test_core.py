@@ -17,7 +17,7 @@ from linearizability.limits import Limits
 from linearizability.models import find
 from linearizability.search import ENGINES
 from linearizability.search.core import irreducible_core
-from linearizability.search.just_in_time import MOVES_AT_ONCE
+from linearizability.search.just_in_time import MOVES_AT_ONCE, Search
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import SUBJECTS, draw
 
@@ -208,3 +208,14 @@ def test_replies_that_are_lists_have_a_reason_too() -> None:
     calls += [(("cas", [49, value]), [49, value]) for value in (50, 51)]
     operations = [Operation(n, 0, 2 * n, 2 * n + 1, input, output) for n, (input, output) in enumerate(calls)]
     assert [op.index for op in check(find("cas-register"), operations).core] == [49, 50, 51]
+
+
+def test_no_trial_is_spent_on_operations_that_an_order_has_explained(monkeypatch):
+    """Twenty writes are read in turn; then the last but one is read again."""
+    calls = [call for n in range(20) for call in ((("write", n), None), (("read", None), n))] + [(("read", None), 18)]
+    operations = [Operation(n, 0, 2 * n, 2 * n + 1, *call) for n, call in enumerate(calls)]
+    searches = []
+    monkeypatch.setattr("linearizability.search.core.Search", lambda *given: searches.append(1) or Search(*given))
+    result = check(find("cas-register"), operations, fast=False)
+    assert ([op.index for op in result.core], result.core_is_minimal) == ([38, 40], True)
+    assert len(searches) == 1

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from harness.bench.long_histories import Shape, log_history
+from harness.bench.violations import MODELS, violated
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, formats, models
-from linearizability.history import History
 from linearizability.log.tests import histories as logs
 from linearizability.model import beginning_of
 from linearizability.models import find
@@ -178,10 +178,53 @@ def test_valid_histories_have_none() -> None:
     assert of(models.find("log"), STALE_LOG[:2])[0] is None
 
 
+def after_each_other(calls) -> tuple[Operation, ...]:
+    return tuple(done(2 * n, n % 3, 2 * n, 2 * n + 1, *call) for n, call in enumerate(calls))
+
+
+@pytest.mark.parametrize("name", MODELS)
+def test_the_reproduction_of_a_long_history_blames_the_same_operations(tmp_path, name) -> None:
+    valid, last = violated(name, Shape(300, clients=3, unknown=0.0))
+    made, result = of(find(name), (*valid, *last))
+    again = check(find(name), read_back(made, tmp_path))
+    assert {(op.call, op.ret) for op in result.core} <= {(op.call, op.ret) for op in again.core}
+    assert made.is_same
+    assert made.operations <= len(result.core) + 1
+
+
+@pytest.mark.parametrize(("name", "puts", "takes"), [("queue", "enqueue", "dequeue"), ("stack", "push", "pop")])
+def test_the_call_that_put_a_value_in_is_found_however_long_the_history(tmp_path, monkeypatch, name, puts, takes):
+    monkeypatch.setattr("linearizability.report.reproduction.WORK_MAX", 50)
+    rounds = [call for n in range(100) for call in ((puts, n, None), (takes, None, n))]
+    wrong = "b" if name == "queue" else "a"
+    made, result = of(
+        find(name), after_each_other([*rounds, (puts, "a", None), (puts, "b", None), (takes, None, wrong)])
+    )
+    assert f"'{wrong}' was {'enqueued' if name == 'queue' else 'pushed'} by operation 40" in result.reason
+    assert made.is_same
+    assert [op.input for op in read_back(made, tmp_path)] == [(puts, "a"), (puts, "b"), (takes, None)]
+
+
 def test_the_page_says_if_the_operations_alone_are_refused_for_another_reason() -> None:
-    calls = [(("add", amount), None) for amount in (2, 3, 5, 7, 11, 13)] + [(("read", None), 40)]
-    history = History("sums", tuple(Operation(2 * n, n, 2 * n, 2 * n + 1, *call) for n, call in enumerate(calls)))
-    model = find("counter")
-    assert "so its check says something else" in render(model, history, check(model, history.operations))
-    alone = History("one", history.operations[-1:])
-    assert "with this contradiction." in render(model, alone, check(model, alone.operations))
+    model = find("kv")
+
+    def page_of(appends: int) -> str:
+        texts = [f"{n}," for n in range(appends)]
+        calls = [("append", {"key": "x", "value": text}, None) for text in texts]
+        recorded = history(after_each_other([*calls, ("get", "x", "".join(texts[:-1]))]))
+        return render(model, recorded, check(model, recorded.operations))
+
+    assert "so its check says something else" in page_of(OPERATIONS_MAX + 1)
+    assert "with this contradiction." in page_of(3)
+
+
+def test_a_model_that_takes_every_reply_for_granted_gets_its_reproduction() -> None:
+    class Tickets(Model):
+        def init(self):
+            return 0
+
+        def step(self, state, input, output):
+            return [output] if output > state else []
+
+    made, result = of(Tickets(), after_each_other([("take", None, 2), ("take", None, 1)]))
+    assert (len(result.core), made.operations, made.is_same) == (2, 2, True)

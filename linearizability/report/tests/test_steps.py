@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from linearizability.report.tests.fixtures import checked, done, history, page_of, without_script
 
 
@@ -17,3 +19,15 @@ def test_the_order_before_a_violation_can_be_followed_step_by_step() -> None:
 
 def test_a_valid_history_has_no_such_steps() -> None:
     assert "Step by step" not in page_of("mutex", history([done(0, 0, 0, 5, "acquire", None, None)]))
+
+
+def test_of_a_long_order_the_impossible_step_is_in_sight_and_the_earlier_ones_unfold() -> None:
+    calls = [(f, None, None) for f in ["acquire", "release"] * 150 + ["acquire"] * 2]
+    text = page_of("mutex", history([done(n, 0, 10 * n, 10 * n + 5, *call) for n, call in enumerate(calls)]))
+    checked(text)
+    folded, last = without_script(text).partition("Step by step: ")[2].split("</details>")[:2]
+    assert "<summary>190 earlier steps</summary>" in folded
+    assert "101 more before these are left out" in folded
+    assert re.findall(r"#(\d+) · process", folded + last) == [str(n) for n in range(101, 302)]
+    assert last.count("· process") == 11
+    assert "impossible here" in last
