@@ -182,8 +182,7 @@ def _core(model: Model[Any], bad: Violation, before: Before | None, limits: Limi
     is_read = model.only_reads(offending.input, offending.output)
     least = LEAST_SPENT_ON_READS if is_read and before.is_short else LEAST_SPENT
     if len(operations) * TRIALS <= least:
-        possible = before.order[: before.order.index(before.since)] if before.since is not None else None
-        found = quick_core(model, operations, offending, True, limits, least, before.since, possible)
+        found = quick_core(model, operations, offending, True, limits, least, before)
         return found if found is not None and found.is_minimal and len(found.operations) <= DRAWN_MOST else None
     if before.since is None:
         return None

@@ -37,7 +37,7 @@ from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.search.frontier import Frontier, followed
 from linearizability.search.just_in_time import MOVES_AT_ONCE, Search
-from linearizability.search.steps import Steps
+from linearizability.search.steps import KnownSteps, Steps
 from linearizability.verdict import Verdict
 
 BEHIND_MOST = 3
@@ -61,6 +61,7 @@ class Before(NamedTuple):
     order in which the operations take effect.
     ``is_short``: whether ``behind`` leads to the state by itself.
     ``since``: the call after which the reply was never possible again in ``order``; None if it never was.
+    ``steps``: those that were computed on the way, for further searches.
     """
 
     offending: Operation
@@ -70,6 +71,7 @@ class Before(NamedTuple):
     behind: tuple[Operation, ...]
     is_short: bool
     since: Operation | None
+    steps: Steps | None = None
 
 
 def state_before(
@@ -94,7 +96,7 @@ def state_before(
     states: tuple[Hashable, ...] = ()
     order: Sequence[Operation] | None = None
     bound = limits.within(spend)
-    frontier = Frontier(model, bound)
+    frontier = Frontier(model, bound, steps=None if briefly else KnownSteps(model, limits.tick))
     with suppress(Exhausted):
         offending = followed(frontier, operations, bound if briefly else None) or offending
         states, order = tuple(frontier.states()), frontier.order()
@@ -144,7 +146,8 @@ def retold(
     reached = replay.steps.states[path[-1][0]]
     since = _since(replay, order, path, offending)
     behind = _behind(replay, order, path, offending, since)
-    return Before(offending, tuple(order), states, reached, tuple(behind), replay.of(behind)[0] == path[-1], since)
+    is_short = replay.of(behind)[0] == path[-1]
+    return Before(offending, tuple(order), states, reached, tuple(behind), is_short, since, replay.steps)
 
 
 def _fast_order(

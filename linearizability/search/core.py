@@ -42,8 +42,9 @@ from typing import Any
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
+from linearizability.search.before import Before
 from linearizability.search.just_in_time import MOVES_AT_ONCE, Search
-from linearizability.search.steps import Steps
+from linearizability.search.steps import KnownSteps, Steps
 from linearizability.verdict import Verdict
 
 CONFIGURATIONS_PER_TRIAL = 20_000
@@ -113,27 +114,23 @@ def quick_core(
     is_first: bool,
     limits: Limits,
     spend: int,
-    likely: Operation | None = None,
-    possible: Sequence[Operation] | None = None,
+    before: Before | None = None,
 ) -> Core | None:
     """The core of one invalid partition, if it can be found quickly. It is a contradiction whatever else happened.
 
     No order explains the history up to the return of ``offending``; ``is_first`` tells that this is the first such
-    return. ``spend`` bounds the work: a configuration counts 2, an operation of a trial 1. ``likely``: the operation
-    that most likely belongs to the core; if a trial with it is too hard, no other is begun. ``possible``: an order
-    after which the offending reply is possible. Raises ``Exhausted`` only at the deadline or the memory cap of
-    ``limits``.
+    return. ``spend`` bounds the work: a configuration counts 2, an operation of a trial 1. ``before``: the state before
+    that return, if it is known. Raises ``Exhausted`` only at the deadline or the memory cap of ``limits``.
     """
     recorded = {op.index: op for op in operations}
-    trials = _Trials(model, until(operations, offending), _relaxation(model), limits, spend)
+    trials = _Trials(model, until(operations, offending), _relaxation(model), limits, spend, before and before.steps)
     # Without the first return that no order explains there is an order, so that operation belongs to every core.
     known = [op for op in trials.past if op.index == offending.index] if is_first else []
     if not is_first:
         trials.most = LEAST_PER_QUICK_TRIAL // 2  # the past may be too hard to search, and more trials are needed
-    if possible is not None:
-        trials.take_as_possible([*possible, offending])
-    if likely is not None:
-        trials.is_invalid([*known, likely])
+    if before is not None and before.since is not None:
+        trials.take_as_possible([*before.order[: before.order.index(before.since)], offending])
+        trials.is_invalid([*known, before.since])  # the most likely core; if even this is too hard, so is the rest
         if trials.gave_up:
             return None
         trials.left = spend
@@ -194,20 +191,6 @@ def _removed(op: Operation) -> None:
     return None
 
 
-class _KnownSteps(Steps):
-    """For searches that meet the same operations again and again. Their owner keeps these alive."""
-
-    def __init__(self, model: Model[Any], tick: Callable[[], None]) -> None:
-        super().__init__(model, tick)
-        self._classes: dict[int, int] = {}
-
-    def class_of(self, op: Operation) -> int:
-        found = self._classes.get(id(op))
-        if found is None:
-            found = self._classes[id(op)] = super().class_of(op)
-        return found
-
-
 class _Trials:
     """Asks, of one partition, whether some of its operations suffice for a contradiction."""
 
@@ -218,8 +201,9 @@ class _Trials:
         relaxed: Callable[[Operation], Operation | None],
         limits: Limits,
         spend: int | None = None,
+        steps: Steps | None = None,
     ) -> None:
-        """``spend`` bounds the work of a quick core; see there."""
+        """``spend`` bounds the work of a quick core; see there. ``steps``: those of an earlier search."""
         self.model = model
         self.past = past
         self.limits = limits
@@ -229,7 +213,7 @@ class _Trials:
         self._weight = 0 if spend is None else 1
         self._invalid: list[frozenset[int]] = []  # the operations held in earlier trials, by their verdict
         self._valid: list[frozenset[int]] = []
-        self._steps = _KnownSteps(model, limits.tick)
+        self._steps = steps or KnownSteps(model, limits.tick)
         self._relaxed = {op.index: relaxed(op) for op in past}
 
     def take_as_possible(self, order: Sequence[Operation]) -> None:
@@ -287,7 +271,7 @@ def _best_of_both_directions(
     certain = [op for op in forwards if op.outcome is Outcome.OK]
     backwards = [*reversed(certain), *forwards[len(certain) :]]
     for candidates in (forwards, backwards):
-        found, is_minimal = _shrink(trials, candidates, proved, known)
+        found, is_minimal = _shrink(trials, candidates, proved, known, best and len(best[0]))
         if found is not None and (best is None or len(found) < len(best[0])):
             best = tuple(found), is_minimal
         if best is None or len(best[0]) <= SMALL_CORE:
@@ -297,11 +281,15 @@ def _best_of_both_directions(
 
 
 def _shrink(
-    trials: _Trials, candidates: list[Operation], proved: bool, known: Sequence[Operation] = ()
+    trials: _Trials,
+    candidates: list[Operation],
+    proved: bool,
+    known: Sequence[Operation] = (),
+    below: int | None = None,
 ) -> tuple[list[Operation] | None, bool]:
     """One pass of the algorithm above. Returns a core, or None if even all candidates are no contradiction, and
     whether it is minimal. ``proved``: all candidates together are known to be a contradiction. ``known``: operations
-    that belong to every core."""
+    that belong to every core. ``below``: a core of this size is of no use, and None is returned instead."""
     trials.gave_up = False
     core = list(known)
     pool = candidates
@@ -311,6 +299,8 @@ def _shrink(
         proved = True
         # From here on the core and the pool together are a proved contradiction.
         while pool and not trials.is_invalid(core):
+            if below is not None and len(core) + 1 >= below:
+                return None, False
             enough_not = trials.known_possible(core, pool)
             stride = 1 if enough_not and len(core) == len(known) else len(pool)
             while len(pool) - enough_not > 1:

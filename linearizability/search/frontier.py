@@ -82,8 +82,8 @@ class Frontier:
     """The configurations of one partition after the events so far. Events come in the order of their instants, calls
     before returns at the same instant; every operation comes with its final outcome and reply."""
 
-    def __init__(self, model: Model[Any], limits: Limits, *, is_lazy: bool = False) -> None:
-        self.steps = Steps(model, limits.tick)
+    def __init__(self, model: Model[Any], limits: Limits, *, is_lazy: bool = False, steps: Steps | None = None) -> None:
+        self.steps = steps or Steps(model, limits.tick)
         self._is_lazy = is_lazy
         self._only_reads = model.only_reads
         self._claim: Callable[[], None] = limits.claim

@@ -130,3 +130,19 @@ class Steps:
                 )
         self.table[class_number][state_number] = answer
         return answer
+
+
+class KnownSteps(Steps):
+    """For an explanation, whose searches meet the same operations again and again."""
+
+    def __init__(self, model: Model[Any], tick: Callable[[], None]) -> None:
+        super().__init__(model, tick)
+        self._classes: dict[int, int] = {}
+        self._met: list[Operation] = []  # kept alive, so that no other one gets the same ``id``
+
+    def class_of(self, op: Operation) -> int:
+        found = self._classes.get(id(op))
+        if found is None:
+            found = self._classes[id(op)] = Steps.class_of(self, op)
+            self._met.append(op)
+        return found
