@@ -23,6 +23,7 @@ import sys
 import tempfile
 import time
 import tomllib
+import uuid
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -62,7 +63,7 @@ password for it. These nodes have no state machine of somebody else."""
 PASSWORD = "correct horse"
 FRIENDS = 6
 ATTEMPTS = 10
-"""Of one request that is refused for the moment."""
+"""Of one request that is refused for the moment, or whose outcome is unknown."""
 
 
 class Known(NamedTuple):
@@ -151,14 +152,16 @@ def carried_out(events: Path) -> set[str]:
 
 
 def ask(url: str, method: str, path: str, headers: dict[str, str], body: object = None) -> httpx2.Response:
-    """The answer. A refusal that says when to come back is waited out: the tool may have used up the log-ins of this
-    address, or have made another node the leader."""
+    """The answer. The request is repeated as the API says: the tool may have used up the log-ins of this address, or
+    have made another node the leader."""
+    if method == "POST":
+        headers = headers | {wire.TXN_HEADER: uuid.uuid4().hex}
     with httpx2.Client(trust_env=False, timeout=60) as client:
         for _ in range(ATTEMPTS):
             response = client.request(method, url + path, headers=headers, json=body)
-            if "Retry-After" not in response.headers:
+            if response.status_code not in (429, 503, 504):
                 break
-            time.sleep(int(response.headers["Retry-After"]))
+            time.sleep(int(response.headers.get("Retry-After", 0)))
     return response
 
 
