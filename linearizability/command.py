@@ -270,9 +270,8 @@ def _in_words(model: Model[Any], recorded: History, result: Result, explain: boo
     if end is not None:
         words.append(ENDINGS[end])
     if explain and result.core:
-        words.append(
-            "what cannot all be true:" if result.core_is_minimal else "what cannot all be true (there may be less):"
-        )
+        heading = "what cannot all be true" + ("" if result.core_is_minimal else " (there may be less)")
+        words.append("the reply, and the calls behind the state:" if result.core_is_of_state else f"{heading}:")
         words += ["", *contradiction_text(model, recorded, result)]
     return words
 

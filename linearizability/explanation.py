@@ -82,6 +82,7 @@ class Finding(NamedTuple):
     anomaly: str | None = None
     clock_error: int | None = None
     before: Before | None = None
+    core_is_of_state: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +168,7 @@ def of_state(model: Model[Any], before: Before, bad: Violation) -> Finding:
     """The reason that the state before gives."""
     core = tuple(sorted((*before.behind, before.offending), key=by_call))
     words = model.explain(core) or _story(model, before, bad)
-    return Finding(words, core, True, model.classify(core), before=before)
+    return Finding(words, core, True, model.classify(core), before=before, core_is_of_state=True)
 
 
 def _core(model: Model[Any], bad: Violation, before: Before | None, limits: Limits) -> Core | None:

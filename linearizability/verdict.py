@@ -59,6 +59,8 @@ class Result:
     ``operations`` is the number checked (without ``fail`` ones), ``seconds`` the time it took.
     ``core``: if invalid, operations that cannot all be true, as the model's ``partition`` gave them, in the order of
     their calls: by themselves, or together with everything that others were told; ``reason`` says which.
+    ``core_is_of_state``: they are rather the offending operation and the calls behind the state before it, which need
+    not contradict each other.
     ``core_is_minimal`` tells whether none of them can be left out.
     ``explained_order``: if invalid, an order that explains every reply before the first that no order explains
     (``offending``), in the invalid partition; empty if it was not found, or not looked for in a long history.
@@ -83,6 +85,7 @@ class Result:
     progress: str = ""
     explained_order: tuple[Operation, ...] = ()
     states: tuple[Any, ...] = ()
+    core_is_of_state: bool = False
 
     @property
     def offending(self) -> Operation | None:

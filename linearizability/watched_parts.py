@@ -189,6 +189,7 @@ class Parts:
             partitions=(part,),
             core=found.core,
             core_is_minimal=found.core_is_minimal,
+            core_is_of_state=found.core_is_of_state,
             anomaly=found.anomaly,
             reason=found.words,
             explained_order=before.order,

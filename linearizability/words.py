@@ -27,13 +27,15 @@ def shortened(words: str) -> str:
 
 def in_reading_order(values: Iterable[Value]) -> list[Value]:
     """Values of any kinds, sorted for people: numbers by size, tuples by their parts, the rest as it is written."""
-    return sorted(values, key=_place)
+    return sorted(
+        values, key=lambda value: [*map(_place, value if isinstance(value, tuple) else (value,)), _place(value)]
+    )
 
 
 def _place(value: object) -> tuple[int, object]:
     if isinstance(value, int | float) and value == value:  # not NaN, which has no place among numbers
         return 0, value
-    return (1, [_place(part) for part in value]) if isinstance(value, tuple) else (2, repr(value))
+    return 1, repr(value)
 
 
 def named(op: Operation, describe: Callable[[Operation], str]) -> str:

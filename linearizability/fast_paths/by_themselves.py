@@ -22,10 +22,11 @@ from linearizability.fast import Contradiction
 from linearizability.fast_paths.deadlines import TooLate
 from linearizability.fast_paths.instants import end
 from linearizability.fast_paths.passages import Gathered, Passage, Verbs, value_of
-from linearizability.history import Operation, Outcome, by_call
+from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.core import irreducible_core
+from linearizability.words import shortened
 
 SHORT = 30
 """The most operations of a history that is explained by the general means: their number is that of the operations to be
@@ -59,7 +60,9 @@ def with_arrivals(found: Contradiction, history: Sequence[Operation], verbs: Ver
     values = {value_of(op, verbs) for op in found.operations if op.input[0] != "empty"}
     drawn = {op.index for op in found.operations}
     puts = [op for op in history if op.input[0] == verbs.puts and op.input[1] in values and op.index not in drawn]
-    arrivals = [f"; {op.input[1]!r} was {verbs.was_put} by operation {op.index}" for op in puts[:ARRIVALS_NAMED]]
+    arrivals = [
+        f"; {shortened(repr(op.input[1]))} was {verbs.was_put} by operation {op.index}" for op in puts[:ARRIVALS_NAMED]
+    ]
     return replace(found, words=found.words + "".join(arrivals))
 
 
@@ -76,6 +79,10 @@ def reduced(
     values = {value_of(op, verbs) for op in suspects}
     related = [op for op in history if op.input[0] != "empty" and value_of(op, verbs) in values]
     last = max((op for op in related if op.outcome is Outcome.OK), key=end)
+    # Takes without an answer may excuse a value: then the take that really got it has to be named, too.
+    lost = [op for op in history if op.input[0] == verbs.takes and op.output is UNKNOWN and op.call <= end(last)]
+    if UNKNOWN not in values:
+        related = sorted([*related, *[op for op in lost if op.ret is None][: len(values)]], key=by_call)
     core = irreducible_core(model, related, last, Limits(time.monotonic))
     return core.operations, core.is_minimal
 

@@ -56,11 +56,13 @@ from linearizability.fast_paths.passages import (
     bare_instants,
     gather,
     not_empty,
+    value_of,
 )
 from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import collector_paused
 from linearizability.model import Model
 from linearizability.verdict import Verdict
+from linearizability.words import shortened
 
 METHOD = "unique-queue"
 
@@ -126,7 +128,14 @@ def _reduced(
     """The contradiction among all operations on the values of the ``suspects``, reduced to the necessary ones."""
     core, is_minimal = reduced(model, operations, suspects, VERBS)
     found = replace(told, operations=core, is_minimal=is_minimal)
-    return with_arrivals(found, operations, VERBS) if told.words == IN_ANOTHER_ORDER else found
+    if told.words != IN_ANOTHER_ORDER:
+        return found
+    values = {value_of(op, VERBS) for op in core}
+    puts = [op for op in operations if op.input[0] == VERBS.puts and op.input[1] in values]
+    if len(puts) == 2 and end(puts[0]) < puts[1].call:
+        first, later = (shortened(repr(op.input[1])) for op in puts)
+        found = replace(found, words=f"{IN_ANOTHER_ORDER}: {first} came before {later}")
+    return with_arrivals(found, operations, VERBS)
 
 
 def _is_invalid(operations: list[Operation]) -> bool:

@@ -34,6 +34,8 @@ FACT_FIRST = (Outcome.OK, Outcome.UNKNOWN, Outcome.PENDING)
 
 REPRODUCTION_FILE = "contradiction.jsonl"
 
+NO_REPRODUCTION = '<p class="note">No short history was found that shows this violation: check the whole one again.</p>'
+
 
 def render(model: Model[Any], history: History, result: Result, command: str = "telegraft check") -> str:
     """The page as one HTML document. ``command`` runs the check; the reproduction quotes it."""
@@ -110,6 +112,8 @@ def headline(result: Result) -> str:
         case Verdict.VALID:
             each = " in each partition" if len(result.partitions) > 1 else ""
             return f"Valid: one order of the operations{each} explains every reply."
+        case Verdict.INVALID if result.core_is_of_state and result.offending is not None and not result.anomaly:
+            return f"Violation. No order of the operations explains the reply to #{result.offending.index}."
         case Verdict.INVALID:
             return document.violated(result.anomaly, len(result.core))
         case _:
@@ -156,7 +160,7 @@ def contradiction(model: Model[Any], recording: Recording, result: Result, comma
     rest += steps.listed(model, result)
     made = reproduction(model, recording.history, result)
     drawn = document.contradiction(recording, rows, result.anomaly, result.reason, rest)
-    return drawn + (_reproduction(made, result, command) if made is not None else "")
+    return drawn + (_reproduction(made, result, command) if made is not None else NO_REPRODUCTION)
 
 
 def _reproduction(made: Reproduction, result: Result, command: str) -> str:

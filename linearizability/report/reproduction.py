@@ -4,14 +4,16 @@ Theory of operation
 -------------------
 The operations of a core cannot all be true, so a history of only these is a violation too: without the others there are
 only fewer ways to explain them. But it may be a different violation: if nobody sent the first nineteen of twenty
-messages, a read that missed the last one is first of all a read of messages that nobody wrote. A violation is the same
-if it has the same class; without a class, if its reason names all operations of the core, and the last reply among them
-would be possible without the others.
+messages, a read that missed the last one is first of all a read of messages that nobody wrote.
 
-These histories are tried: the core alone; the core with updates that name the values of its replies, such as the write
-of a value that was read too late; the core among all updates called before its end. As many others as possible are
-removed: a half, a quarter, an eighth ... at a time. The result is the first history that shows the same violation, or
-the core alone if none does within ``WORK_MAX``.
+A violation is the same if it has the same class. Without a class, its reason has to name an operation of the core
+together with another one, or with the source of one of its values; and each of their replies has to be possible by
+itself, after some of the other calls.
+
+These histories are tried: the core alone; the core with updates that name its values, such as the write of a value that
+was read too late; with the last few updates; with all. As many others as possible are removed: a half, a quarter, an
+eighth ... at a time. The result is the first history that shows the same violation. If none does within ``WORK_MAX``,
+it is the whole past if that is short, and else the core alone.
 
 Every result has been written as JSON lines, read again, checked, and found to be invalid. (The lines cannot express
 everything: neither that an operation is ok without a recorded reply, nor the reply that one of unknown outcome would
@@ -25,31 +27,39 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 from linearizability.checker import check
+from linearizability.explanation import DRAWN_MOST
 from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, CheckError, History, Operation, Outcome, Process, by_call
 from linearizability.model import INITIAL, Model
 from linearizability.report.recording import name_of
-from linearizability.search.core import optional
 from linearizability.verdict import Result, Verdict
 
 CONFIGURATIONS = 20_000
 """The most configurations for each check of a candidate: enough for any history that is small enough to be shown."""
 
 WORK_MAX = 20_000
-"""Operations that may be checked in all while looking for a small history: about a second."""
+"""Operations that may be checked and configurations that may be visited, in all, while looking for a small history:
+about a second."""
+
+EXPLAINING = 3
+"""A reason without a class takes about this many times as long as the verdict."""
 
 OPERATIONS_MAX = 200
 """The most operations of a reproduction: nobody copies a longer one."""
 
 SOURCES_TRIED = 8
-"""Updates that name a value of a reply and are tried one by one: the last may be about another key."""
+"""Updates that name a value of the core and are tried one by one: the last may be about another key."""
+
+LAST_TRIED = (*range(1, 13), 25, 50, 100)
+"""Numbers of the last updates that are tried. The first of them has to be possible from the start: an acquire, not a
+release."""
 
 ENDINGS = {Outcome.OK: "ok", Outcome.FAIL: "fail", Outcome.UNKNOWN: "info"}
 
@@ -86,32 +96,37 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
         if alone is not None and alone.is_same:
             return alone
         end = max(max(op.call, op.ret or 0) for op in recorded)
-        updates = [
-            op for op in history.operations if op.call <= end and op.index not in core and not trials.only_reads(op)
-        ]
-        for others in (*_sources(recorded, updates), updates):
+        past = [op for op in history.operations if op.call <= end]
+        whole = trials.of(past) if len(past) <= OPERATIONS_MAX else None
+        updates = [op for op in past if op.index not in core and not trials.only_reads(op)]
+        lately = (updates[-count:] for count in LAST_TRIED if count < len(updates))
+        last, earlier = _sources(recorded, updates)
+        trials.sources = {op.index for op in last}
+        singly = ([op] for op in (*last[:SOURCES_TRIED], *earlier))
+        for others in (*singly, last, *lately, updates):
             if (made := _without_the_rest(trials, sorted([*recorded, *others], key=by_call))) is not None:
                 return made
+        if whole is not None and whole.shows == result.anomaly:
+            return replace(whole, is_same=True)
     return alone
 
 
-def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> list[list[Operation]]:
-    """Where the values in the replies of the core may come from: some of the last updates that name one, each by
-    itself; then the last one for each value."""
-    values = {value for op in core for value in _scalars(op.output)}
-    lately: list[list[Operation]] = []
+def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> tuple[list[Operation], list[Operation]]:
+    """Where the values of the core may come from: the last update that names each of them, and some earlier ones."""
+    values = {value for op in core for value in _scalars((_value(op), op.output))}
+    earlier: list[Operation] = []
     last: list[Operation] = []
     missing = set(values)
     for op in reversed(updates):
-        if not missing and (len(lately) == SOURCES_TRIED or not values):
+        if not missing and (len(earlier) == SOURCES_TRIED or not values):
             break
-        named = values.intersection(_scalars(op.input))
-        if named and len(lately) < SOURCES_TRIED:
-            lately.append([op])
+        named = values.intersection(_scalars((op.input, op.output)))
         if named & missing:
             missing -= named
             last.append(op)
-    return [*lately, last] if len(last) > 1 else lately
+        elif named and len(earlier) < SOURCES_TRIED:
+            earlier.append(op)
+    return last, earlier
 
 
 def _scalars(value: Any) -> Iterator[str | int | float]:
@@ -162,6 +177,7 @@ class _Trials:
         self.model = model
         self.core = core
         self.anomaly = anomaly
+        self.sources: set[int] = set()  # where its values come from
         self.left = WORK_MAX
 
     def only_reads(self, op: Operation) -> bool:
@@ -175,38 +191,47 @@ class _Trials:
         """These operations as a history, if it is invalid. Raises ``_Unwritable``."""
         if self.left < len(operations):
             return None
-        self.left -= len(operations)
         lines, is_renumbered = written(operations)
         with TemporaryDirectory() as folder:
             path = Path(folder) / "history.jsonl"
             path.write_text(lines, encoding="utf-8")
             try:
                 again = jsonl.read(path).operations
-                result = check(self.model, again, max_configurations=CONFIGURATIONS, max_bytes=None)
+                result = self._checked(again, explain=True)
             except CheckError:
+                self.left -= len(operations)
                 return None
         if result.verdict is not Verdict.INVALID:
             return None
         given = sorted((op for op in operations if op.outcome is not Outcome.FAIL), key=by_call)
-        core = [new for new, old in zip(again, given, strict=True) if old.index in self.core]
-        is_same = result.anomaly == self.anomaly and (self.anomaly is not None or self._rests_on(core, again, result))
+        blamed = {op.index for op in result.core}
+        named = {old.index: new for new, old in zip(again, given, strict=True) if new.index in blamed}
+        is_same = result.anomaly == self.anomaly and (self.anomaly is not None or self._is_between(named, again))
         return Reproduction(lines, len(operations), result.anomaly, is_renumbered, result.reason, is_same)
 
-    def _rests_on(self, core: Sequence[Operation], operations: Sequence[Operation], result: Result) -> bool:
-        """Whether the violation names all of the core, and is gone if only its last reply is held to be true."""
-        if not {op.index for op in core} <= {op.index for op in result.core}:
+    def _is_between(self, named: dict[int, Operation], operations: Sequence[Operation]) -> bool:
+        """Whether a violation is one between operations of the core, and not that one of them is impossible. ``named``:
+        its operations, by their indices in the whole history."""
+        self.left -= EXPLAINING * len(operations)
+        if self.core.isdisjoint(named):
             return False
-        certain = sorted((op for op in core if op.outcome is Outcome.OK), key=lambda op: op.ret or 0)
-        earlier = {op.index for op in certain[:-1]}
-        if not earlier:
-            return True
-        self.left -= len(operations)
-        relaxed = [optional(op) if op.index in earlier else op for op in operations]
+        known = [op for index, op in named.items() if index in self.core or index in self.sources]
+        return len(self.core) == 1 or (
+            len(known) > 1 and all(self._is_possible(op, operations) for op in known[-DRAWN_MOST:])
+        )
+
+    def _is_possible(self, held: Operation, operations: Sequence[Operation]) -> bool:
+        """Whether this reply can be true if each of the other operations happened as recorded, or not at all."""
+        relaxed = [op if op is held else replace(op, outcome=Outcome.UNKNOWN) for op in operations]
         try:
-            found = check(self.model, relaxed, max_configurations=CONFIGURATIONS, max_bytes=None, explain=False)
+            return self._checked(relaxed, explain=False).verdict is not Verdict.INVALID
         except Exception:  # a model that was written for histories in which every call has its reply
             return True
-        return found.verdict is Verdict.VALID
+
+    def _checked(self, operations: Sequence[Operation], *, explain: bool) -> Result:
+        result = check(self.model, operations, max_configurations=CONFIGURATIONS, max_bytes=None, explain=explain)
+        self.left -= len(operations) + sum(part.configurations for part in result.partitions)
+        return result
 
 
 def written(operations: Sequence[Operation]) -> tuple[str, bool]:

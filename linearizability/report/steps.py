@@ -45,6 +45,9 @@ def listed(model: Model[Any], result: Result) -> str:
         folded = plural(len(rows) - STEPS_OPEN, "earlier step")
         earlier = f"<details><summary>{folded}</summary>{note}{_table(rows[:-STEPS_OPEN])}</details>"
     last = _table([*rows[-STEPS_OPEN:], _row(model, offending, "impossible here")])
+    if offending.index not in {op.index for op in result.core}:
+        other = f"#{offending.index} is the first reply that no order explains; the one drawn above is easier to see."
+        last += f'<p class="note">{other}</p>'
     return (
         f"<details><summary>Step by step: an order that explains every reply before #{offending.index} "
         f"({plural(len(order), 'operation')})</summary>{earlier}{last}</details>"

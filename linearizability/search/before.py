@@ -290,7 +290,9 @@ def _behind(
         needed = _without_which(replay, ending, offending)
         if needed:
             return needed
-    return [since if since is not None else updates[-1]]
+    if since is not None:
+        return [since]
+    return [next(order[place] for place in reversed(range(len(order))) if path[place] != path[place + 1])]
 
 
 def _ending(replay: _Replay, updates: Sequence[Operation], wanted: States) -> list[Operation] | None:

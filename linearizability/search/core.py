@@ -124,13 +124,15 @@ def quick_core(
     """
     recorded = {op.index: op for op in operations}
     trials = _Trials(model, until(operations, offending), _relaxation(model), limits, spend, before and before.steps)
-    # Without the first return that no order explains there is an order, so that operation belongs to every core.
-    known = [op for op in trials.past if op.index == offending.index] if is_first else []
+    # Without the first return that no order explains there is an order, so that operation belongs to every core;
+    # unless another one returns at the same instant.
+    last_returns = [op for op in trials.past if op.ret == offending.ret and op.outcome is Outcome.OK]
+    known = last_returns if is_first and [op.index for op in last_returns] == [offending.index] else []
     if not is_first:
         trials.most = LEAST_PER_QUICK_TRIAL // 2  # the past may be too hard to search, and more trials are needed
     if before is not None and before.since is not None:
         trials.take_as_possible([*before.order[: before.order.index(before.since)], offending])
-        trials.is_invalid([*known, before.since])  # the most likely core; if even this is too hard, so is the rest
+        trials.is_invalid([offending, before.since])  # the most likely core; if even this is too hard, so is the rest
         if trials.gave_up:
             return None
         trials.left = spend

@@ -266,3 +266,13 @@ def test_states_are_told_in_words_and_numbers_by_size(name, calls, words):
         ((op,),) = model.partition([Operation(n, 0, n, n, (f, value), reply)]).values()
         (state,) = model.step(state, op.input, op.output)
     assert model.describe_state(state) == words
+
+
+def test_a_state_does_not_come_from_a_call_that_changed_nothing():
+    """Nobody enqueued 999, and the last call before it is one of many refusals."""
+    calls = [("enqueue", n, None) for n in range(5)] + [("enqueue", 5, False)]
+    calls += [call for n in range(60) for call in (("dequeue", None, n), ("enqueue", n + 5, None))]
+    calls += [("enqueue", 65, False), ("dequeue", None, 999)]
+    operations = [Operation(n, 0, 2 * n, 2 * n + 1, (f, value), reply) for n, (f, value, reply) in enumerate(calls)]
+    result = check(find("bounded-queue"), operations)
+    assert [op.input for op in result.core] == [("enqueue", 64), ("dequeue", None)]

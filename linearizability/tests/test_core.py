@@ -219,3 +219,15 @@ def test_no_trial_is_spent_on_operations_that_an_order_has_explained(monkeypatch
     result = check(find("cas-register"), operations, fast=False)
     assert ([op.index for op in result.core], result.core_is_minimal) == ([38, 40], True)
     assert len(searches) == 1
+
+
+def test_of_two_replies_at_one_instant_the_one_that_is_impossible_by_itself_is_the_core():
+    calls = [
+        (3, 4, "dequeue", None, None),
+        (2, 2, "enqueue", 1, None),
+        (3, 4, "dequeue", None, 0),
+        (5, 5, "enqueue", 0, None),
+    ]
+    operations = [Operation(n, n, call, ret, (f, value), reply) for n, (call, ret, f, value, reply) in enumerate(calls)]
+    result = check(find("queue"), operations, fast=False)
+    assert ([op.index for op in result.core], result.core_is_minimal) == ([2], True)

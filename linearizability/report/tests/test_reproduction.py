@@ -228,3 +228,42 @@ def test_a_model_that_takes_every_reply_for_granted_gets_its_reproduction() -> N
 
     made, result = of(Tickets(), after_each_other([("take", None, 2), ("take", None, 1)]))
     assert (len(result.core), made.operations, made.is_same) == (2, 2, True)
+
+
+@pytest.mark.parametrize(
+    ("name", "calls"),
+    [
+        ("counter", [*[("add", 1, None)] * 3, ("read", None, 3), ("read", None, 2)]),
+        ("lease", [("acquire", None, 72), ("acquire", None, 74), ("renew", 72, True)]),
+        ("set", [("add", 3, None), ("remove", 3, None), ("contains", 3, True)]),
+    ],
+)
+def test_each_reply_of_a_reproduction_has_what_it_needs(tmp_path, name, calls) -> None:
+    made, _ = of(find(name), after_each_other(calls))
+    assert made.is_same
+    assert [op.input for op in read_back(made, tmp_path)] == [(f, value) for f, value, _ in calls]
+
+
+@pytest.mark.parametrize(("name", "puts", "takes"), [("queue", "enqueue", "dequeue"), ("stack", "push", "pop")])
+def test_if_a_lost_take_could_excuse_an_order_the_take_that_got_the_value_is_named(tmp_path, name, puts, takes):
+    rounds = [call for n in range(150) for call in ((puts, n, None), (takes, None, n))]
+    wrong = "ba" if name == "queue" else "ab"
+    calls = [*rounds, (puts, "a", None), (puts, "b", None), *((takes, None, value) for value in wrong)]
+    made, result = of(find(name), (lost(-2, 9, -1, takes, None), *after_each_other(calls)))
+    assert [op.output for op in result.core] == list(wrong)
+    assert (made.is_same, made.operations) == (True, 4)
+
+
+def test_the_calls_behind_a_state_are_not_said_to_contradict_the_reply() -> None:
+    model = find("mutex")
+    recorded = history(after_each_other([(f, None, None) for f in ["acquire", "release"] * 150 + ["acquire"] * 2]))
+    result = check(model, recorded.operations)
+    assert result.core_is_of_state
+    text = render(model, recorded, result)
+    assert "No order of the operations explains the reply to #602." in text
+    assert "cannot both be true" not in text
+
+
+def test_the_page_says_if_it_has_no_reproduction() -> None:
+    model, recorded = find("register"), history(after_each_other([("read", {"a"}, 2)]))
+    assert "No short history was found" in render(model, recorded, check(model, recorded.operations))
