@@ -273,7 +273,8 @@ def _before(passage: Passage, left: list[Passage]) -> Passage | None:
     first = min(left, key=lambda other: other.known)
     if first.known < passage.put.call:
         return first
-    first = min(left, key=lambda other: other.gone)
+    others = (other for other in left if other is not passage)  # its own peeks may make it gone before it is asked
+    first = min(others, key=lambda other: other.gone)
     return first if first.gone < passage.asked else None
 
 

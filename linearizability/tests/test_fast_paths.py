@@ -287,3 +287,18 @@ def test_a_queue_names_the_two_values_that_came_out_in_the_wrong_order():
     assert "in another order than they came in" in result.reason
     assert len(result.core) <= 4
     assert result.offending.index == early.index
+
+
+def test_a_value_that_is_peeked_at_twice_is_not_in_its_own_way():
+    calls = [
+        (1, 2, "enqueue", 1, None),
+        (1, 1, "peek", None, 1),
+        (1, 6, "dequeue", None, 1),
+        (2, 3, "enqueue", 2, None),
+        (3, 4, "dequeue", None, 2),
+        (6, 8, "peek", None, 1),
+    ]
+    operations = [Operation(n, n, call, ret, (f, value), reply) for n, (call, ret, f, value, reply) in enumerate(calls)]
+    found = find("queue").fast_check(operations, in_time)
+    assert operations[4] in found.contradiction.operations
+    _judge("unique-queue", operations, found)
