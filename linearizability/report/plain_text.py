@@ -56,7 +56,7 @@ def as_text(rows: Sequence[Row], clock: Clock = NANOSECONDS) -> list[str]:
         for step in order
     ]
     if not order and 1 < len(rows) <= ROWS_MAX:
-        out.append("All of them overlap in time: none had ended when another was asked.")
+        out.append("All of them overlap in time.")
     if len(rows) > ROWS_MAX:
         out.append(f"... and {len(rows) - ROWS_MAX} more operations.")
     return out
