@@ -19,6 +19,7 @@ from hypothesis.stateful import run_state_machine_as_test
 from linearizability import Outcome, Verdict, check, formats, models
 
 PAGE = (Path(__file__).parents[2] / "docs" / "checking_your_own_history.md").read_text(encoding="utf-8")
+FORMATS_PAGE = (Path(__file__).parents[2] / "docs" / "history_formats.md").read_text(encoding="utf-8")
 README = (Path(__file__).parents[1] / "README.md").read_text(encoding="utf-8")
 """What those see who have installed this package alone."""
 
@@ -61,7 +62,8 @@ def test_the_model_of_ones_own_works(tmp_path: Path) -> None:
 
 def test_the_recorded_example_is_valid(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
-    path.write_text("".join(line.strip() + "\n" for line in PAGE.splitlines() if line.startswith('    {"index"')))
+    lines = [line.strip() + "\n" for line in FORMATS_PAGE.splitlines() if line.startswith('    {"index"')]
+    path.write_text("".join(lines))
     history = formats.read(path)
     assert len(history.operations) == 2
     assert check(models.find("register"), history.operations).verdict is Verdict.VALID
@@ -176,5 +178,7 @@ def test_the_readme_of_the_package_is_true(tmp_path: Path) -> None:
 
 
 def test_every_model_and_format_is_named() -> None:
-    for name in (*models.BUILT_IN, *formats.FORMATS):
-        assert f"`{name}`" in PAGE or name == "jsonl", name
+    for name in models.BUILT_IN:
+        assert f"`{name}`" in PAGE, name
+    for name in formats.FORMATS:
+        assert f"`{name}`" in FORMATS_PAGE, name
