@@ -1,0 +1,119 @@
+"""JUnit XML and Markdown reports for CI, shared by every command that gives a verdict.
+
+In JUnit, ``invalid`` is a failure and ``unknown`` is an error, never a skipped test: CI systems show skipped tests as
+passing. Names and reasons may quote user data, so both formats escape them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from xml.etree import ElementTree
+
+from linearizability.verdict import Verdict
+
+JUNIT_HELP = "Also write the result as JUnit XML."
+MARKDOWN_HELP = "Also write the result as Markdown, for a CI job summary."
+
+_UNPRINTABLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
+"""Control characters, and the code points that XML 1.0 or UTF-8 cannot represent."""
+
+_MARKDOWN_SYNTAX = re.compile(r"[\\`*_\[\]<>|&~#$!@:]")
+
+
+@dataclass(frozen=True, slots=True)
+class CheckResult:
+    """The result of one check. ``command`` repeats it; ``reason`` is one line, ``details`` any number of lines."""
+
+    name: str
+    verdict: Verdict
+    seconds: float
+    command: str
+    reason: str = ""
+    details: str = ""
+
+
+def overall_verdict(results: Sequence[CheckResult]) -> Verdict:
+    """``invalid`` if any check is; ``valid`` if there are checks and all are valid; otherwise ``unknown``."""
+    verdicts = {result.verdict for result in results}
+    if Verdict.INVALID in verdicts:
+        return Verdict.INVALID
+    return Verdict.VALID if verdicts == {Verdict.VALID} else Verdict.UNKNOWN
+
+
+def junit_report(title: str, results: Sequence[CheckResult]) -> str:
+    """One test suite with a test case for each check."""
+    totals = {
+        "name": _printable(title),
+        "tests": str(len(results)),
+        "failures": str(sum(result.verdict is Verdict.INVALID for result in results)),
+        "errors": str(sum(result.verdict is Verdict.UNKNOWN for result in results)),
+        "time": f"{sum(result.seconds for result in results):.3f}",
+    }
+    root = ElementTree.Element("testsuites", totals)
+    suite = ElementTree.SubElement(root, "testsuite", totals, skipped="0")
+    for result in results:
+        case = ElementTree.SubElement(
+            suite, "testcase", classname=totals["name"], name=_printable(result.name), time=f"{result.seconds:.3f}"
+        )
+        if result.verdict is Verdict.VALID:
+            body = ElementTree.SubElement(case, "system-out")
+        else:
+            tag = "failure" if result.verdict is Verdict.INVALID else "error"
+            body = ElementTree.SubElement(case, tag, type=str(result.verdict), message=_printable(result.reason))
+        parts = (result.reason, result.details, f"Repeat with: {result.command}")
+        body.text = _printable("\n\n".join(part for part in parts if part))
+    ElementTree.indent(root)
+    return f'<?xml version="1.0" encoding="UTF-8"?>\n{ElementTree.tostring(root, encoding="unicode")}\n'
+
+
+def markdown_report(title: str, results: Sequence[CheckResult]) -> str:
+    """A table of the checks, then the reason and details of each check that is not valid, or of the only one."""
+    lines = [f"## {_text(title)}: {overall_verdict(results)}", "", "| check | result | time | command |"]
+    lines.append("|---|---|--:|---|")
+    for result in results:
+        verdict = result.verdict if result.verdict is Verdict.VALID else f"**{result.verdict}**"
+        command = _one_line(result.command).replace("|", "\\|")
+        ticks = _fence(command, 1)
+        lines.append(f"| {_text(result.name)} | {verdict} | {result.seconds:.1f} s | {ticks} {command} {ticks} |")
+    for result in results:
+        if result.verdict is not Verdict.VALID or len(results) == 1:
+            body = _printable("\n\n".join(part for part in (result.reason, result.details) if part))
+            fence = _fence(body, 3)
+            lines += ["", f"### {_text(result.name)}: {result.verdict}", "", f"{fence}text", body, fence]
+    return "\n".join(lines) + "\n"
+
+
+def write_ci_reports(
+    title: str, results: Sequence[CheckResult], *, junit: Path | None, markdown: Path | None
+) -> list[str]:
+    """Write the requested reports, creating their folders. Returns an error message for each that failed."""
+    errors = []
+    for option, path, render in (("--junit", junit, junit_report), ("--markdown", markdown, markdown_report)):
+        if path is None:
+            continue
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(render(title, results), encoding="utf-8")
+        except OSError as error:
+            errors.append(f"{option} {path} cannot be written: {error.strerror or error}. Choose another path")
+    return errors
+
+
+def _printable(text: str) -> str:
+    return _UNPRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode(), text)
+
+
+def _one_line(text: str) -> str:
+    return _printable(text).replace("\n", "\\n")
+
+
+def _text(text: str) -> str:
+    return _MARKDOWN_SYNTAX.sub(r"\\\g<0>", _one_line(text))
+
+
+def _fence(code: str, minimum: int) -> str:
+    """A run of backticks longer than any in ``code``."""
+    return "`" * max([minimum, *(len(run) + 1 for run in re.findall("`+", code))])
