@@ -90,6 +90,24 @@ async def test_clients_do_everything_in_sessions(quick, autojump_clock):
     assert (lane.log.violation(), lane.deleted.violation) == ("", "")
 
 
+async def test_no_probe_without_a_token_is_sent_before_logins_are_required(quick, autojump_clock):
+    lane = Lane()
+    ann = await lane.log_in()
+    await lane.call("create_user", username="bob", txn_id="t3")  # has not logged in yet
+    for _ in range(40):
+        await lane.call("list_chats", actor=ann)
+    assert lane.log.probes > 5
+    assert (lane.log.without_token, lane.log.violation()) == (0, "")
+
+
+async def test_the_first_operation_after_logins_are_required_probes_without_a_token(quick, autojump_clock):
+    lane = Lane()
+    ann = await lane.log_in()
+    await lane.ask_for_sessions()
+    await lane.call("list_chats", actor=ann)
+    assert (lane.log.without_token, lane.log.violation()) == (1, "")
+
+
 async def test_a_node_that_takes_a_request_without_a_token_is_named(quick, monkeypatch, autojump_clock):
     monkeypatch.setattr(ChatStateMachine, "refuse_caller", lambda *_: None)
     lane = await chatted()

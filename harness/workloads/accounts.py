@@ -44,10 +44,12 @@ class Accounts:
         """By user id, the token of the newest session."""
         self.registered: set[int] = set()
         """The ids of all users that were created."""
+        self.login_required = False
+        """Whether every node has confirmed that it requires a login. Until then a request without a token is legal."""
 
     @property
     def without_session(self) -> list[int]:
-        """The ids of users that have never logged in."""
+        """The ids of users for whom the run holds no token."""
         return sorted(self.registered - self.tokens.keys())
 
     def headers(self, user_id: int) -> Mapping[str, str]:
@@ -79,4 +81,6 @@ async def ask_for_sessions(
                 await trio.sleep(POLL_S)
     except (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected) as error:
         raise SetUpFailed(f"the nodes could not be made to ask for sessions: {error}") from error
+    del accounts.tokens[users[0]]  # so that there is always a user to impersonate without a token
+    accounts.login_required = True
     return users[1:]

@@ -8,8 +8,8 @@ user gets a password and logs in. Now and then it logs in again, ends the earlie
 sessions, too.
 
 Where everybody has to log in (``harness.workloads.accounts``), users are registered with their passwords, and all that
-a client does is in its session. Now and then it *names a user in the header* ``Telegraft-User`` alone, which no node
-may believe.
+a client does is in its session. Once every node has confirmed that it requires a login, a client occasionally *names a
+user in the header* ``Telegraft-User`` alone, which no node may trust.
 
 It also deletes chats on the way: see ``harness.workloads.deletions``.
 
@@ -130,6 +130,8 @@ class InSessions:
             with trio.fail_after(timeout_s):
                 if self._client is None:
                     await self._log_in(int(request.get("actor", 0)))
+                elif self._accounts is not None and self._accounts.login_required and not self._log.without_token:
+                    await self._act_without_token(self._accounts.without_session)  # even the shortest run has one
                 elif self._rng.randrange(LOGGED_IN_ONE_IN) == 0:
                     await self._change_session()
                 elif self._rng.randrange(CHANGED_ONE_IN) == 0:
@@ -185,7 +187,7 @@ class InSessions:
     async def _use_program(self) -> None:
         """Make a token for a program, use it at another node, and end it."""
         assert self._client is not None
-        if self._accounts is not None:
+        if self._accounts is not None and self._accounts.login_required:
             await self._act_without_token(self._accounts.without_session)
         _, through = self._caller.through_any(self._rng, self._client.token)
         token = await through.make_token("a program", scope=self._rng.choice(("read", "write")))
