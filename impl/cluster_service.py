@@ -72,12 +72,14 @@ class ClusterService(Protocol):
         voters: tuple[NodeId, ...],
         *,
         timeout_s: float,
+        force: bool = False,
     ) -> int:
         """Change the group to these members and voters, if its configuration is still that of this entry. Index and
-        term come from the ``ClusterView`` on which the change is based.
+        term come from the ``ClusterView`` on which the change is based. ``force`` skips the check that a quorum of
+        the new voters is reachable.
 
         Returns the index of the new configuration once it is committed. Raises ``NotDone`` (``configuration-changed``,
-        ``change-in-progress``, ``bad-change``, ``not-caught-up`` ...) or ``OutcomeUnknown``.
+        ``change-in-progress``, ``bad-change``, ``not-caught-up``, ``no-quorum`` ...) or ``OutcomeUnknown``.
         """
         ...
 

@@ -45,6 +45,7 @@ class ClusterEndpoints:
             members,
             tuple(sorted(body.voters)),
             timeout_s=CHANGE_TIMEOUT_S,
+            force=body.force,
         )
         return bodies.ClusterChanged(configuration_index=index)
 

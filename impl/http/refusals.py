@@ -140,6 +140,7 @@ REFUSED_CHANGES = frozenset(
         "change-in-progress",
         "bad-change",
         "not-caught-up",
+        "no-quorum",
         "unknown-member",
         "transfer-failed",
         "no-place",

@@ -38,11 +38,14 @@ Say = Callable[[str], None]
 
 
 class Group:
-    """Commands on a group, through one of its nodes. ``say`` reports progress. All raise ``OperatorError``."""
+    """Commands on a group, through one of its nodes. ``say`` reports progress. All raise ``OperatorError``.
 
-    def __init__(self, api: NodeApi, say: Say) -> None:
+    The leader refuses a change that would leave no reachable quorum (reason ``no-quorum``), unless ``force`` is set."""
+
+    def __init__(self, api: NodeApi, say: Say, *, force: bool = False) -> None:
         self.api = api
         self.say = say
+        self.force = force
 
     async def look(self) -> Json:
         return await self.api.group()
@@ -235,6 +238,7 @@ class Group:
                     "expected_term": group["configuration_term"],
                     "members": members,
                     "voters": sorted(voters),
+                    **({"force": True} if self.force else {}),  # earlier releases reject the field
                 },
             )
         except OperatorError as error:

@@ -157,6 +157,9 @@ class ClusterChange(Body):
     expected_term: int = Field(ge=0, le=ID_MAX, description="The `configuration_term` of the group that this changes.")
     members: tuple[MemberBody, ...] = Field(min_length=1, max_length=MEMBERS_MAX)
     voters: tuple[Annotated[int, Field(ge=1, le=MAX_NODE_ID)], ...] = Field(min_length=1, max_length=MEMBERS_MAX)
+    force: bool = Field(
+        False, description="Make the change even if it leaves no reachable quorum, which is refused with `no-quorum`."
+    )
 
 
 class LeadershipTransfer(Body):

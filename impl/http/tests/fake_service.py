@@ -153,7 +153,8 @@ class FakeCluster:
         self._note("cluster")
         return CLUSTER
 
-    async def reconfigure(self, expected_index, expected_term, members, voters, *, timeout_s):
+    async def reconfigure(self, expected_index, expected_term, members, voters, *, timeout_s, force=False):
+        self.forced = force
         self._note((expected_index, expected_term, members, voters))
         return 15
 

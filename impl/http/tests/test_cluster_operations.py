@@ -40,11 +40,20 @@ async def test_a_change_is_passed_on_sorted():
     assert cluster.asked == [(5, 6, members, (2, 3))]
 
 
+@pytest.mark.parametrize(("field", "forced"), [({}, False), ({"force": False}, False), ({"force": True}, True)])
+async def test_a_change_is_forced_only_on_request(field, forced):
+    cluster = FakeCluster()
+    body = json.dumps(CHANGE | field).encode()
+    answer = await call(create_app(FakeService(), cluster=cluster), "POST", "/v1/cluster/changes", body, user=None)
+    assert (answer.status, cluster.forced) == (200, forced)
+
+
 @pytest.mark.parametrize(
     ("error", "status", "type_"),
     [
         (NotDone("configuration-changed", "words"), 409, "change-refused"),
         (NotDone("not-caught-up", "words"), 409, "change-refused"),
+        (NotDone("no-quorum", "words"), 409, "change-refused"),
         (NotDone("no-leader", "words"), 503, "not-done"),
         (OutcomeUnknown("words"), 504, "outcome-unknown"),
     ],
