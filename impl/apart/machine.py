@@ -306,12 +306,13 @@ class MachineApart:
         return StateBeside(self._look(fixed.number))
 
     def _look(self, number: int) -> Channel[Answer] | None:
-        """A connection that sees a fixed state; None if the process has ended."""
+        """A connection that sees a fixed state; None if the process cannot be reached."""
         with suppress(OSError):
             channel = Channel(self._process.dial(), answers)
             with suppress(Ended):  # the next call meets it again
                 channel.send(Look(number))
             return channel
+        self._lose()  # a process that still runs keeps the state's read transaction until the node disconnects
         return None
 
     def condemn(self) -> None:

@@ -17,6 +17,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
@@ -75,6 +76,7 @@ class StateSnapshot:
         """``connection`` sees the state in question and becomes the snapshot's own. ``horizon_ms``: log time before
         which answers have expired."""
         self._connection = connection
+        self._cursor = connection.cursor()
         self._origin = origin
         self._horizon_ms = horizon_ms
         self._lock = threading.Lock()
@@ -82,8 +84,11 @@ class StateSnapshot:
         self._started = False
         self.is_read = False
         """Whether it was read to its end."""
-        self.progress: Final[ProgressRow] = progress_of(connection)
-        self._tables = tables_of(connection)
+        with ExitStack() as on_failure:
+            on_failure.callback(self.close)
+            self.progress: Final[ProgressRow] = progress_of(connection)
+            self._tables = tables_of(connection)
+            on_failure.pop_all()
 
     @classmethod
     def of(cls, database: Database, path: Path | None, origin: Origin, horizon_ms: int) -> StateSnapshot:
@@ -119,6 +124,8 @@ class StateSnapshot:
         with self._lock:
             if not self._ended:
                 self._ended = reason
+                # SQLite defers closing a connection, and keeps its read transaction, while a query is unfinished.
+                self._cursor.close()
                 self._connection.close()
 
     def blocks(self) -> Iterator[bytes]:
@@ -171,16 +178,17 @@ class StateSnapshot:
             yield Rows(count, memoryview(b"".join(pending)))
 
     def _fetched(self, table: LogicalTable) -> Iterator[Rows]:
-        cursor: sqlite3.Cursor | None = None
+        is_started = False
         while True:
             with self._lock:
                 if self._ended:
                     raise SnapshotAbandoned(
                         f"the snapshot of entry {self.applied_index} cannot be read any further: {self._ended}"
                     )
-                if cursor is None:
-                    cursor = self._connection.execute(table.select, {"horizon_ms": self._horizon_ms})
-                fetched = cursor.fetchmany(ROWS_AT_ONCE)
+                if not is_started:
+                    self._cursor.execute(table.select, {"horizon_ms": self._horizon_ms})
+                    is_started = True
+                fetched = self._cursor.fetchmany(ROWS_AT_ONCE)
             if not fetched:
                 return
             yield encode_rows(fetched)

@@ -42,7 +42,7 @@ class Searching:
         with trio.move_on_at(deadline):
             async with self._turn:
                 while True:
-                    state = await self._applying.between_batches(_read_beside)
+                    state = await self._applying.between_batches(_read_beside, _release)
                     if isinstance(state, sqlite3.Error):
                         raise NotDone("search-failed", f"the state cannot be read beside the node's work now: {state}")
                     try:
@@ -72,3 +72,8 @@ def _read_beside(machine: AnyMachine) -> sqlite3.Connection | StateBeside | sqli
         return machine.read_beside()
     except sqlite3.Error as error:
         return error
+
+
+def _release(state: sqlite3.Connection | StateBeside | sqlite3.Error) -> None:
+    if not isinstance(state, sqlite3.Error):
+        state.close()

@@ -158,7 +158,9 @@ class Snapshotting:
         could not be done now."""
         async with self._taking:
             started = trio.current_time()
-            state = await self._applying.between_batches(lambda machine: machine.open_snapshot())
+            state = await self._applying.between_batches(
+                lambda machine: machine.open_snapshot(), lambda unread: unread.close()
+            )
             try:
                 base = self._base_at(state.applied_index)
                 if base is None:

@@ -10,6 +10,7 @@ import stat
 import subprocess
 import sys
 import threading
+from contextlib import closing
 
 import pytest
 
@@ -19,6 +20,7 @@ from impl.apart.process import Process
 from impl.apart.serving import Serving, address_of, listen
 from impl.apart.tests.in_thread import InThread, opened
 from impl.chat.database import StateUnusable
+from impl.chat.snapshot import SnapshotAbandoned
 from impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
 from impl.chat.tests.logs import LENGTH, digest_after, the_log
 from impl.raft.messages import Entry
@@ -200,3 +202,20 @@ def test_a_process_that_somebody_has_started_serves_this_account_alone(tmp_path)
         machine.close()
     finally:
         os.umask(umask)
+
+
+def test_a_snapshot_that_the_node_cannot_connect_to_is_closed(tmp_path, monkeypatch):
+    def no_descriptors():
+        raise OSError("too many open files")
+
+    path = tmp_path / "chat.db"
+    process = InThread(path)
+    with closing(opened(process, path)) as machine:
+        machine.apply(the_log()[:BATCH])
+        with monkeypatch.context() as failing:
+            failing.setattr(process, "dial", no_descriptors)
+            with pytest.raises(SnapshotAbandoned):
+                machine.open_snapshot().write_to(len)
+        machine.apply(the_log()[BATCH:])
+        assert machine.statistics().open_snapshots == 0
+        assert machine.digest() == digest_after(the_log(), LENGTH)

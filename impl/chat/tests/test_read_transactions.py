@@ -1,0 +1,50 @@
+"""A snapshot that ends early ends its read transaction, even while exceptions and iterators still refer to it."""
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from impl.chat import snapshot as snapshots
+from impl.chat.snapshot import SnapshotAbandoned
+from impl.chat.tests.logs import LENGTH, applied, the_log
+from impl.raft.messages import Entry
+
+
+def pinned_pages(machine):
+    """After one more commit: the pages of the -wal file that a read transaction keeps from being checkpointed."""
+    machine.apply([Entry(machine.applied_index + 1, 99, b"")])
+    _, pages, copied = machine.database.conn.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
+    return pages - copied
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    """Its snapshots have a block for each row, so a query is in progress between two blocks."""
+    monkeypatch.setattr(snapshots, "ROWS_AT_ONCE", 1)
+    monkeypatch.setattr(snapshots, "BLOCK_BYTES", 1)
+    with closing(applied(tmp_path / "chat.db", the_log())) as machine:
+        yield machine
+
+
+def test_an_abandoned_snapshot_releases_the_wal_at_once(machine):
+    snapshot = machine.open_snapshot()
+    blocks = snapshot.blocks()
+    next(blocks), next(blocks)
+    assert pinned_pages(machine) > 0
+    snapshot.end("too much was written meanwhile")
+    assert pinned_pages(machine) == 0
+    with pytest.raises(SnapshotAbandoned, match=f"entry {LENGTH}"):
+        next(blocks)
+    assert pinned_pages(machine) == 0
+
+
+@pytest.mark.parametrize("step", ["progress_of", "tables_of", "encode_rows"])
+def test_a_snapshot_that_fails_releases_the_wal(machine, step, monkeypatch):
+    def fail(*_):
+        raise sqlite3.OperationalError("disk I/O error")
+
+    monkeypatch.setattr(snapshots, step, fail)
+    with pytest.raises(sqlite3.OperationalError) as failure:  # keeps the traceback alive
+        machine.open_snapshot().write_to(len)
+    assert pinned_pages(machine) == 0, failure
