@@ -16,6 +16,7 @@ import msgspec
 import typer
 
 from harness.run_params import (
+    ALL_FAULTS,
     FAMILY_NAMES,
     MAX_CLIENTS,
     MAX_DURATION_S,
@@ -33,9 +34,6 @@ if TYPE_CHECKING:
     from harness.run.run import Run
 
 RUNS = Path("runs")
-
-ALL_FAULTS = "all"
-"""Stands for every family that the system under test can have, as does the list of all families."""
 
 SEEDS = 1_000_000
 """Seeds that the command draws by itself are below: short enough to be typed again."""
@@ -138,7 +136,7 @@ def run_command(
             "--faults",
             help=f"Families, separated by commas: {', '.join(FAMILY_NAMES)}; or none. `all` are those that the tested "
             f"system can have: with --system none of disks. Only with --system: {', '.join(ON_REQUEST)}, which `all` "
-            "leaves out.",
+            "leaves out. If a family that you name does not fire, the verdict is unknown.",
         ),
     ] = ALL_FAULTS,
     state_machine: Annotated[
@@ -203,6 +201,7 @@ def run_command(
             chats=chats,
             rate_per_client=rate,
             faults=wanted,
+            named_faults=tuple(name for name in wanted if name in map(str.strip, faults.split(","))),
             trace=trace,
             sessions=sessions or secured or bug in IN_SESSIONS,
             secured=secured,

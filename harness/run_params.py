@@ -23,6 +23,9 @@ clocks, and a short run has room for few faults."""
 FAMILY_NAMES: tuple[FaultFamily, ...] = tuple(name for name in get_args(FaultFamily) if name not in ON_REQUEST)
 """The fault families of Telegraft's own nodes; ``all`` means these."""
 
+ALL_FAULTS = "all"
+"""In ``--faults``: every family that the system under test has by default."""
+
 MIN_DURATION_S = 2.0
 """Shorter runs end before the first fault does."""
 
@@ -61,6 +64,7 @@ class RunParams(BaseModel):
     chats: int = Field(default=4, ge=1, le=64)
     rate_per_client: float = Field(default=25.0, gt=0, le=1000)
     faults: tuple[FaultFamily, ...] = FAMILY_NAMES
+    named_faults: tuple[FaultFamily, ...] = ()  # those that --faults spelled out; see ``required_faults``
     trace: bool = False  # nodes write down their steps, in traces/ of the run folder
     sessions: bool = False  # clients log in, and end sessions on the way
     secured: bool = False  # with ``sessions``: nodes speak TLS, and take no request without a token
@@ -78,6 +82,13 @@ class RunParams(BaseModel):
     def is_demo(self) -> bool:
         """Whether this is what ``telegraft demo`` does, where people may chat meanwhile."""
         return self.name == "demo" and not self.secured
+
+    @property
+    def required_faults(self) -> tuple[FaultFamily, ...]:
+        """The families that must fire for a valid verdict: those chosen by name, as opposed to implied by ``all``."""
+        default = type(self).model_fields["faults"].default
+        implied = default if set(self.faults).issuperset(default) else ()
+        return tuple(name for name in self.faults if name in self.named_faults or name not in implied)
 
     @property
     def planned_s(self) -> float | None:
@@ -122,19 +133,21 @@ class RunParams(BaseModel):
     def replay_command(self, out: Path) -> str:
         """The shell command that starts this run again; its first faults come at the same instants."""
         defaults = RunParams(seed=self.seed)
-        parts = ["telegraft", "demo"] if self.is_demo else ["telegraft", "harness", "run", "--name", self.name]
+        as_demo = self.is_demo and self.faults == defaults.faults and not self.required_faults
+        faults = self.faults if self.required_faults == self.faults else (ALL_FAULTS, *self.required_faults)
+        parts = ["telegraft", "demo"] if as_demo else ["telegraft", "harness", "run", "--name", self.name]
         parts += ["--seed", str(self.seed), "--duration", f"{self.duration_s:g}"]
         if self.nodes != defaults.nodes:
             parts += ["--nodes", str(self.nodes)]
-        if not self.is_demo:
+        if not as_demo:
             parts += ["--clients", str(self.clients)]
             parts += [] if self.kinds else ["--chats", str(self.chats)]
-            parts += ["--rate", f"{self.rate_per_client:g}", "--faults", ",".join(self.faults) or "none"]
+            parts += ["--rate", f"{self.rate_per_client:g}", "--faults", ",".join(faults) or "none"]
         if self.trace:
             parts += ["--trace"]
         if self.secured:
             parts += ["--secured"]
-        elif self.sessions and not self.is_demo:  # there a bug that needs them brings them
+        elif self.sessions and not as_demo:  # there a bug that needs them brings them
             parts += ["--sessions"]
         if self.bug:
             parts += ["--bug", self.bug]

@@ -27,6 +27,8 @@ class Family(ABC):
     name: ClassVar[FaultFamily]
     removes_nodes: ClassVar[bool] = True
     """Whether it takes nodes out of the quorum: at most two such faults overlap."""
+    min_nodes: ClassVar[int] = 1
+    """In a smaller cluster it has no effect: a single node has no peer links."""
 
     @abstractmethod
     def draw(self, rng: random.Random, nodes: int) -> Draw:

@@ -20,6 +20,7 @@ RING_FROM = 5
 
 class PartialPartition(LinkFamily):
     name = "partial-partition"
+    min_nodes = 2
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         kind = rng.choice(("one-link", "bridge", "ring") if nodes >= RING_FROM else ("one-link", "bridge"))

@@ -23,6 +23,7 @@ RESET_SHARE = 0.5
 
 class Partition(LinkFamily):
     name = "partition"
+    min_nodes = 2
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         kind = rng.choice(KINDS)

@@ -12,6 +12,9 @@ Stratified drawing ensures that a kill, a partition and a pause hit the leader, 
 fills the rest. With 30 seconds there are always enough slots, so every family fires and leadership has to move. In some
 of the other slots a second fault of another family starts inside the first; a slot ends before the next begins, so
 never more than two of the first track overlap.
+
+In a short run, slots and disk windows shrink until each requested family has one, but no fault becomes shorter than its
+minimum. The verdict names the families for which there was no room.
 """
 
 from __future__ import annotations
@@ -98,8 +101,9 @@ def draw_schedule(params: RunParams) -> Schedule:
     removing = [name for name in params.faults if FAMILIES[name].removes_nodes]
     placed: list[Placed] = []
     if removing:
-        slots = draw_slots(slot_rng, params.duration_s, params.quorum_fault_s)
-        if params.cuts_off_a_follower and "partition" in removing and len(slots) > 1:
+        cuts_follower = params.cuts_off_a_follower and "partition" in removing
+        slots = draw_slots(slot_rng, params.duration_s, params.quorum_fault_s, len(removing) + cuts_follower)
+        if cuts_follower and (len(slots) > len(removing) or (len(slots) == 2 and "kill" in removing)):
             # First, while every node has clients: after another fault some take long to get theirs back.
             placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
         placed += fill_slots(slot_rng, slots, removing, params.nodes, by_rank=params.cuts_off_a_follower)
@@ -135,8 +139,10 @@ def undisturbed(duration_s: float) -> tuple[float, float]:
     return min(LEAD_IN_S, duration_s / 10), duration_s - min(LEAD_OUT_S, duration_s / 20)
 
 
-def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, float] = FAULT_S) -> list[Slot]:
-    """Slots of these lengths that do not overlap; at least one, however short the run."""
+def draw_slots(
+    rng: random.Random, duration_s: float, fault_s: tuple[float, float] = FAULT_S, wanted: int = 1
+) -> list[Slot]:
+    """Slots of these lengths that do not overlap: at least ``wanted`` if they fit, and one however short the run."""
     begin_s, end_s = undisturbed(duration_s)
     slots: list[Slot] = []
     at_s = begin_s
@@ -147,7 +153,20 @@ def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, floa
         slots.append(Slot(at_s, length_s))
         at_s += length_s + rng.uniform(*BREATH_S)
     room_s = end_s - begin_s
+    fitting = min(wanted, int((room_s + BREATH_S[0]) // (fault_s[0] + BREATH_S[0])))
+    if fitting > max(len(slots), 1):
+        return packed_slots(rng, Slot(begin_s, room_s), fault_s, fitting)
     return slots or [Slot(begin_s, max(room_s * 0.8, fault_s[0] if fault_s[0] <= room_s else 0.0))]
+
+
+def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], count: int) -> list[Slot]:
+    """Exactly ``count`` slots within ``room``: what each fault and gap draws beyond its minimum is scaled to fit."""
+    ranges = ([fault_s, BREATH_S] * count)[:-1]
+    extras_s = [rng.uniform(0, high - low) for low, high in ranges]
+    scale = min(1.0, (room.duration_s - sum(low for low, _ in ranges)) / sum(extras_s))
+    lengths_s = [low + extra_s * scale for (low, _), extra_s in zip(ranges, extras_s, strict=True)]
+    starts_s = itertools.accumulate(lengths_s, initial=room.start_s)
+    return list(map(Slot, starts_s, lengths_s))[::2]
 
 
 def fill_slots(
@@ -198,18 +217,20 @@ def disk_faults(rng: random.Random, params: RunParams) -> list[Placed]:
     if not wanted:
         return []
     rng.shuffle(wanted)
-    slots = one_per_window(rng, params.duration_s, DISK_WINDOW_S, DISK_FAULT_S)
+    slots = one_per_window(rng, params.duration_s, DISK_WINDOW_S, DISK_FAULT_S, len(wanted))
     turns = zip(slots, itertools.cycle(wanted), strict=False)
     return [Placed(slot, name, FAMILIES[name].draw(rng, params.nodes)) for slot, name in turns]
 
 
 def one_per_window(
-    rng: random.Random, duration_s: float, window_s: float, length_s: tuple[float, float]
+    rng: random.Random, duration_s: float, window_s: float, length_s: tuple[float, float], wanted: int = 1
 ) -> Iterator[Slot]:
-    """The disturbed part of the run in equal windows of about this length, and one slot somewhere in each."""
+    """The disturbed part of the run in equal windows of about this length, and one slot somewhere in each. There are at
+    least ``wanted`` windows if each is then still twice as long as the shortest fault."""
     begin_s, end_s = undisturbed(duration_s)
-    windows = max(1, int((end_s - begin_s) // window_s))
-    width_s = (end_s - begin_s) / windows
+    room_s = end_s - begin_s
+    windows = max(1, int(room_s // window_s), min(wanted, int(room_s // (2 * length_s[0]))))
+    width_s = room_s / windows
     for window in range(windows):
         slot_s = min(rng.uniform(*length_s), width_s / 2)
         yield Slot(begin_s + window * width_s + rng.uniform(0, width_s - slot_s), slot_s)

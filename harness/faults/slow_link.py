@@ -14,6 +14,7 @@ DELAYS_MS = (200, 40, 800)
 
 class SlowLink(NodeFamily):
     name = "slow-link"
+    min_nodes = 2
     removes_nodes = False
     kinds = ("one", "minority", "all")
     leader_share = 0.6

@@ -299,10 +299,13 @@ class Run(ABC, Generic[C]):
     def findings(self, judgement: Judgement) -> Findings:
         """Everything that was found."""
         fired = dict.fromkeys(self.params.faults, 0) | (dict(self.nemesis.fired) if self.nemesis is not None else {})
+        effective = self.nemesis.effective if self.nemesis is not None else set()
         return Findings(
             judgement=judgement,
             operations=self.recorder.tallies,
             faults=fired,
+            faults_missed=[name for name in self.params.faults if name not in effective],
+            faults_required=self.params.required_faults,
             leader_changes=self.observer.leader_changes if self.observer is not None else 0,
             split_terms=self.observer.split_terms if self.observer is not None else [],
             crashes=self.crashes,
