@@ -90,9 +90,9 @@ def missed(connection: sqlite3.Connection, progress: Progress, query: CatchUp) -
         connection.execute(
             """
             SELECT chat_id, (SELECT message_id FROM messages WHERE chat_id = members.chat_id ORDER BY seq DESC LIMIT 1)
-            FROM members WHERE user_id = ?1 AND ?2 IN (0, chat_id)
+            FROM members WHERE user_id = :user AND :only_chat IN (0, chat_id)
             """,
-            (query.actor, storable(query.only_chat)),
+            {"user": query.actor, "only_chat": storable(query.only_chat)},
         )
     )
     found = [
@@ -128,10 +128,10 @@ def _first(connection: sqlite3.Connection, chat_id: int, user_id: int, position:
     first, last = connection.execute(
         """
         SELECT coalesce((SELECT max(seq) FROM messages INDEXED BY moves
-                         WHERE chat_id = ?1 AND author = ?2 AND kind != 'text' AND kind = 'join'), 1),
-               (SELECT max(seq) FROM messages WHERE chat_id = ?1)
+                         WHERE chat_id = :chat AND author = :user AND kind != 'text' AND kind = 'join'), 1),
+               (SELECT max(seq) FROM messages WHERE chat_id = :chat)
         """,
-        (chat_id, user_id),
+        {"chat": chat_id, "user": user_id},
     ).fetchone()
     while first < last:
         middle = (first + last) // 2
@@ -151,12 +151,17 @@ def _departures(
         connection.execute(
             f"""
             SELECT {_COLUMNS} FROM messages INDEXED BY departures
-            WHERE author = ?1 AND kind = 'leave' AND message_id > ?2 AND ?3 IN (0, chat_id)
+            WHERE author = :user AND kind = 'leave' AND message_id > :position AND :only_chat IN (0, chat_id)
             UNION ALL SELECT {_COLUMNS} FROM messages INDEXED BY removals
-            WHERE text = ?4 AND kind = 'remove' AND message_id > ?2 AND ?3 IN (0, chat_id)
+            WHERE text = :user_text AND kind = 'remove' AND message_id > :position AND :only_chat IN (0, chat_id)
             ORDER BY message_id
             """,
-            (query.actor, position, storable(query.only_chat), str(query.actor)),
+            {
+                "user": query.actor,
+                "user_text": str(query.actor),
+                "position": position,
+                "only_chat": storable(query.only_chat),
+            },
         )
     ) as rows:
         for row in rows:

@@ -67,10 +67,10 @@ class PeopleRules(PersonalRules):
         """Whether the user may join: a private chat is open to its guests, any other chat to everybody."""
         (may,) = self.database.conn.execute(
             """
-            SELECT NOT EXISTS (SELECT 1 FROM private_chats WHERE chat_id = ?1)
-                OR EXISTS (SELECT 1 FROM guests WHERE chat_id = ?1 AND user_id = ?2)
+            SELECT NOT EXISTS (SELECT 1 FROM private_chats WHERE chat_id = :chat)
+                OR EXISTS (SELECT 1 FROM guests WHERE chat_id = :chat AND user_id = :user)
             """,
-            (chat_id, user_id),
+            {"chat": chat_id, "user": user_id},
         ).fetchone()
         return bool(may)
 
@@ -85,9 +85,9 @@ class PeopleRules(PersonalRules):
         connection.execute(
             """
             INSERT INTO guests (chat_id, user_id)
-            SELECT chat_id, user_id FROM members WHERE chat_id = ?1 UNION VALUES (?1, ?2)
+            SELECT chat_id, user_id FROM members WHERE chat_id = :chat UNION VALUES (:chat, :owner)
             """,
-            (chat_id, self._owner(chat_id)),
+            {"chat": chat_id, "owner": self._owner(chat_id)},
         )
         mark_format_2(connection)
         return self._post(progress, command, standing, new_id, "private", "")
@@ -158,14 +158,16 @@ class PeopleRules(PersonalRules):
             return Rejected("not-a-member", standing.as_of)
         if not self._rank(command.chat_id, command.actor):
             return Rejected("not-allowed", standing.as_of)
-        connection, row = self.database.conn, (command.chat_id, command.text)
+        connection, row = self.database.conn, {"chat": command.chat_id, "text": command.text}
         if command.kind == "name":
-            update = "UPDATE chats SET name = ?2 WHERE chat_id = ?1 AND name != ?2"
+            update = "UPDATE chats SET name = :text WHERE chat_id = :chat AND name != :text"
         elif command.text:
-            update = "INSERT INTO topics VALUES (?1, ?2) ON CONFLICT DO UPDATE SET topic = ?2 WHERE topic != ?2"
+            update = (
+                "INSERT INTO topics VALUES (:chat, :text) ON CONFLICT DO UPDATE SET topic = :text WHERE topic != :text"
+            )
             mark_format_2(connection)
         else:
-            update = "DELETE FROM topics WHERE chat_id = ?1 AND topic != ?2"
+            update = "DELETE FROM topics WHERE chat_id = :chat AND topic != :text"
         if not connection.execute(update, row).rowcount:
             return Unchanged(standing.as_of)
         return self._post(progress, command, standing, new_id, command.kind, command.text)
@@ -190,11 +192,11 @@ class PeopleRules(PersonalRules):
         (owner,) = self.database.conn.execute(
             """
             SELECT coalesce(
-                (SELECT user_id FROM roles WHERE chat_id = ?1 AND role = 'owner'),
-                (SELECT author FROM messages WHERE chat_id = ?1 AND seq = 1 AND kind = 'create'),
+                (SELECT user_id FROM roles WHERE chat_id = :chat AND role = 'owner'),
+                (SELECT author FROM messages WHERE chat_id = :chat AND seq = 1 AND kind = 'create'),
                 0
             )
             """,
-            (chat_id,),
+            {"chat": chat_id},
         ).fetchone()
         return int(owner)

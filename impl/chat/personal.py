@@ -50,10 +50,10 @@ LOOKED_AT: Final = 1000
 
 MENTIONING: Final = """
     FROM mentions JOIN messages USING (message_id)
-    WHERE username = (SELECT username FROM users WHERE user_id = ?1) AND message_id > ?1
-      AND author != ?1 AND instr(text, '@')
+    WHERE username = (SELECT username FROM users WHERE user_id = :user) AND message_id > :user
+      AND author != :user AND instr(text, '@')
 """
-"""Messages of others that mention the user ?1. Messages older than the user meant somebody else; an emptied text
+"""Messages of others that mention ``:user``. Messages older than the user meant somebody else; an emptied text
 mentions nobody."""
 
 
@@ -110,28 +110,29 @@ class PersonalRules(AccountRules):
     def _list_own_chats(self, query: ListOwnChats) -> Rejected | OwnChats:
         if not self._user_exists(query.actor):
             return Rejected("unknown-user", self._progress.users)
+        after, limit = bounds_of(query.page)
         rows = self.database.conn.execute(
             f"""
             WITH mine AS (
                 SELECT chat_id, name, coalesce(markers.seq, 0) AS read,
                        (SELECT max(seq) FROM messages WHERE messages.chat_id = chats.chat_id) AS as_of
                 FROM members JOIN chats USING (chat_id) LEFT JOIN markers USING (user_id, chat_id)
-                WHERE user_id = ?1 AND chat_id > ?2 ORDER BY chat_id LIMIT ?3
+                WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
             )
             SELECT chat_id, name, as_of, read, (
                 SELECT count(*) FROM messages
                 WHERE messages.chat_id = mine.chat_id AND seq > max(read, as_of - {COUNTED})
-                  AND author != ?1 AND kind IN ('text', 'reply') AND NOT {IS_EMPTY}
+                  AND author != :user AND kind IN ('text', 'reply') AND NOT {IS_EMPTY}
             ), (
                 SELECT count(*) FROM (
                     SELECT 1 {MENTIONING} AND mentions.chat_id = mine.chat_id AND mentions.seq > read LIMIT {COUNTED}
                 )
             ), coalesce((SELECT topic FROM topics WHERE topics.chat_id = mine.chat_id), ''),
-            coalesce((SELECT CASE one WHEN ?1 THEN other ELSE one END
+            coalesce((SELECT CASE one WHEN :user THEN other ELSE one END
                               FROM direct_chats WHERE direct_chats.chat_id = mine.chat_id), 0)
             FROM mine
             """,
-            (query.actor, *bounds_of(query.page)),
+            {"user": query.actor, "after": after, "limit": limit},
         )
         return OwnChats(tuple(OwnChat(*row) for row in rows), self._progress.users)
 
@@ -140,11 +141,11 @@ class PersonalRules(AccountRules):
             return Rejected("unknown-user", self._progress.users)
         looked_at = self.database.conn.execute(
             f"""
-            SELECT EXISTS (SELECT 1 FROM members WHERE members.chat_id = messages.chat_id AND user_id = ?1),
+            SELECT EXISTS (SELECT 1 FROM members WHERE members.chat_id = messages.chat_id AND user_id = :user),
                    messages.chat_id, messages.seq, message_id, kind, author, txn_id, text
-            {MENTIONING} AND message_id < ?2 ORDER BY message_id DESC LIMIT {LOOKED_AT}
+            {MENTIONING} AND message_id < :before ORDER BY message_id DESC LIMIT {LOOKED_AT}
             """,
-            (query.actor, min(query.before, ID_MAX)),
+            {"user": query.actor, "before": min(query.before, ID_MAX)},
         ).fetchall()
         limit = max(query.limit, 0)
         readable = (row for row in looked_at if row[0])

@@ -380,15 +380,17 @@ class ChatRules(PeopleRules):
     def _list_chats(self, query: ListChats) -> Reply:
         if not self._user_exists(query.actor):
             return Rejected("unknown-user", self._progress.users)
+        after, limit = bounds_of(query.page)
         rows = self.database.conn.execute(
             """
             SELECT chat_id, name, (SELECT max(seq) FROM messages WHERE messages.chat_id = chats.chat_id),
                    coalesce((SELECT topic FROM topics WHERE topics.chat_id = chats.chat_id), ''),
-                   coalesce((SELECT CASE one WHEN ?1 THEN other ELSE one END
+                   coalesce((SELECT CASE one WHEN :user THEN other ELSE one END
                               FROM direct_chats WHERE direct_chats.chat_id = chats.chat_id), 0)
-            FROM members JOIN chats USING (chat_id) WHERE user_id = ?1 AND chat_id > ?2 ORDER BY chat_id LIMIT ?3
+            FROM members JOIN chats USING (chat_id)
+            WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
             """,
-            (query.actor, *bounds_of(query.page)),
+            {"user": query.actor, "after": after, "limit": limit},
         )
         return Chats(tuple(ChatSummary(*row) for row in rows), self._progress.users)
 
@@ -448,14 +450,14 @@ class ChatRules(PeopleRules):
             """
             SELECT * FROM (
                 SELECT seq, kind = 'leave' FROM messages INDEXED BY moves
-                WHERE chat_id = ?1 AND author = ?2 AND kind != 'text' AND seq <= ?3 ORDER BY seq DESC LIMIT 1
+                WHERE chat_id = :chat AND author = :user AND kind != 'text' AND seq <= :length ORDER BY seq DESC LIMIT 1
             ) UNION ALL SELECT * FROM (
                 SELECT seq, kind = 'remove' FROM messages INDEXED BY moved
-                WHERE chat_id = ?1 AND text = ?4 AND kind IN ('remove', 'direct') AND seq <= ?3
+                WHERE chat_id = :chat AND text = :user_text AND kind IN ('remove', 'direct') AND seq <= :length
                 ORDER BY seq DESC LIMIT 1
             ) ORDER BY seq DESC LIMIT 1
             """,
-            (storable(chat_id), storable(user_id), length, str(user_id)),
+            {"chat": storable(chat_id), "user": storable(user_id), "user_text": str(user_id), "length": length},
         ).fetchone()
         if row is None:
             return 0
@@ -471,11 +473,11 @@ class ChatRules(PeopleRules):
         self._known.write()
         row = self.database.conn.execute(
             """
-            SELECT EXISTS (SELECT 1 FROM users WHERE user_id = ?1),
-                   (SELECT coalesce(max(seq), 0) FROM messages WHERE chat_id = ?2),
-                   EXISTS (SELECT 1 FROM members WHERE chat_id = ?2 AND user_id = ?1)
+            SELECT EXISTS (SELECT 1 FROM users WHERE user_id = :user),
+                   (SELECT coalesce(max(seq), 0) FROM messages WHERE chat_id = :chat),
+                   EXISTS (SELECT 1 FROM members WHERE chat_id = :chat AND user_id = :user)
             """,
-            (storable(user_id), storable(chat_id)),
+            {"user": storable(user_id), "chat": storable(chat_id)},
         ).fetchone()
         exists, as_of, is_member = row
         standing = Standing(exists, as_of, is_member and exists)  # direct chats keep members with closed accounts
