@@ -20,6 +20,8 @@ applied, and this decides every setting:
   a node has it open.
 - ``journal_size_limit=0``: SQLite cuts the ``-wal`` file when it restarts it, so its length says how much there is to
   copy.
+- ``temp_store=MEMORY``: statement journals stay in memory. Recent versions of SQLite keep one for every statement that
+  writes several rows, and in a temporary file it would cost several system calls for each message.
 - ``application_id`` and ``user_version`` in the header name the program and the version of its tables. A file of
   another program or of a newer release is refused before anything is written.
 - If a row cannot be read while the node runs, the node stops, and the file is *condemned*: the next start rebuilds it.
@@ -66,7 +68,7 @@ LATEST_VERSION: Final = 4
 releases do not know these, and refuse the file."""
 
 SQLITE_VERSION_MIN: Final = (3, 37, 0)
-"""The first version with STRICT tables."""
+"""The first version with STRICT tables. ``RETURNING`` and ``ON CONFLICT`` without a target need 3.35."""
 
 LOCK_TIMEOUT_S: Final = 10.0
 """The longest time that a start waits for another program that reads the file, to copy it for example."""
@@ -324,6 +326,15 @@ def make_private(path: str | Path) -> None:
             Path(path).touch(FILE_MODE, exist_ok=False)
 
 
+def check_sqlite_version() -> None:
+    """Raise ``StateUnusable`` if SQLite is too old. It would report an intact database as malformed."""
+    if sqlite3.sqlite_version_info < SQLITE_VERSION_MIN:
+        wanted = ".".join(map(str, SQLITE_VERSION_MIN))
+        raise StateUnusable(
+            f"this Python brings SQLite {sqlite3.sqlite_version}, Telegraft needs {wanted}: use a newer Python"
+        )
+
+
 def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = True) -> Database:  # noqa: B008
     """Open the database at ``path``, creating the file and its tables where there are none; ``":memory:"`` works.
 
@@ -331,11 +342,7 @@ def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = 
     the structure is checked, unless the file is too large. The connection may be used from any thread, one at a time.
     Raises ``StateUnusable``; its subclass ``StateDamaged`` means that the state can be rebuilt.
     """
-    if sqlite3.sqlite_version_info < SQLITE_VERSION_MIN:
-        wanted = ".".join(map(str, SQLITE_VERSION_MIN))
-        raise StateUnusable(
-            f"this Python brings SQLite {sqlite3.sqlite_version}, Telegraft needs {wanted}: use a newer Python"
-        )
+    check_sqlite_version()
     connection: sqlite3.Connection | None = None
     try:
         make_private(path)
@@ -474,6 +481,7 @@ def _prepare(database: Database, path: str | Path, origin: Origin) -> None:
     connection.execute("PRAGMA secure_delete = ON")  # what is deleted is overwritten in the file, too
     connection.execute("PRAGMA journal_size_limit = 0")
     connection.execute("PRAGMA wal_autocheckpoint = 0")
+    connection.execute("PRAGMA temp_store = MEMORY")
     connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
     with database.atomic():
         if is_empty:

@@ -64,8 +64,9 @@ MAX_UNWRITTEN_BYTES: Final = 32 * 1024
 class Insert:
     """Inserts rows into a table.
 
-    ``OR FAIL``: an error rolls back the whole transaction anyway. Without it SQLite prepares to undo the statement
-    alone, and copies each page that it changes into a temporary file: four system calls for a message."""
+    ``OR FAIL``: an error rolls back the whole transaction anyway. Without it SQLite copies each page that the
+    statement changes into a statement journal. SQLite 3.54 does so regardless, which is why the journal is kept in
+    memory (``temp_store`` in ``impl.chat.database``)."""
 
     def __init__(self, table: str, columns: int) -> None:
         row = f"({', '.join('?' * columns)})"

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 
+from impl.chat.database import StateUnusable, check_sqlite_version
 from impl.checksum import HOW_TO_BE_FAST, slowness
 from impl.config import ConfigError, NodeConfig, is_reachable, load_config
 from impl.operate.examination import CertificateReport, Compare, Report, Verdict, examine
@@ -135,6 +136,11 @@ def main(
     compare_state: bool = False,
 ) -> int:
     """``telegraft doctor``. Returns the exit status: 0 healthy, 1 damaged, 2 nothing to look at."""
+    try:
+        check_sqlite_version()
+    except StateUnusable as error:
+        ERROR.say(f"telegraft: {error}")
+        return 2
     if problem := slowness():
         ERROR.say(f"telegraft: {problem}, and so is this examination: {HOW_TO_BE_FAST}.")
     if aside:

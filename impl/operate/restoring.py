@@ -27,7 +27,7 @@ from pathlib import Path
 
 import msgspec
 
-from impl.chat.database import Origin, open_reader
+from impl.chat.database import Origin, StateUnusable, check_sqlite_version, open_reader
 from impl.chat.logical_state import RETENTION_MS
 from impl.chat.prepared_state import prepare_state
 from impl.chat.snapshot import StateSnapshot
@@ -223,10 +223,11 @@ def take_over(disk: Disk, directory: Path, backup: Path, header: Header, identit
 def main(config_path: Path, backup: Path, *, same_name: bool) -> int:
     """``telegraft restore``. Returns the exit status."""
     try:
+        check_sqlite_version()
         config = load_config(config_path)
         made = restore(config, backup, same_name=same_name)
     except Exception as raised:
-        return explain(raised, (CannotRestore, ConfigError, StorageError), (StorageFailed, DiskFull))
+        return explain(raised, (CannotRestore, ConfigError, StateUnusable, StorageError), (StorageFailed, DiskFull))
     others = [voter for voter in made.voters if voter != config.node_id]
     also = f"; do the same for nodes {', '.join(map(str, others))} with the same backup" if others else ""
     done(

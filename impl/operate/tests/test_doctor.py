@@ -389,3 +389,9 @@ def test_certificates_of_a_configuration_are_looked_at(directory, capsys, tmp_pa
 def test_the_report_says_who_is_believed(found, words):
     report = Report("d", **{"needs_sessions": False} | found)
     assert words in next(line for line in lines_of(report) if "access: " in line)
+
+
+def test_an_old_sqlite_is_refused_instead_of_blaming_the_database(directory, monkeypatch, capsys):
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 36, 0))
+    assert main(directory) == 2
+    assert "Telegraft needs 3.37.0" in capsys.readouterr().err

@@ -15,7 +15,7 @@ from impl.network.wire import WIRE_VERSION, Hello
 from impl.node.admission import Admission
 from impl.node.disks import InThread
 from impl.node.opening import DATABASE, open_directory
-from impl.operate.restoring import CannotRestore, restore
+from impl.operate.restoring import CannotRestore, main, restore
 from impl.operate.stopped_backup import save
 from impl.raft.configuration import founding
 from impl.raft.messages import Base, Entry
@@ -222,3 +222,12 @@ async def test_a_member_that_is_restored_twice_is_refused_by_those_who_met_it_th
     with pytest.raises(NotAdmitted):
         await other.admit(shown[1])
     assert other.statistics().refused == {1: 1}
+
+
+def test_an_old_sqlite_is_refused_before_anything_is_written(tmp_path, backup, monkeypatch, capsys):
+    file = tmp_path / "node.toml"
+    file.write_text('cluster="after"\nnode_id=1\ndata_dir="new"\nhttp="127.0.0.1:1"\npeer="127.0.0.1:2"\n')
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 36, 0))
+    assert main(file, backup, same_name=False) == 2
+    assert "Telegraft needs 3.37.0" in capsys.readouterr().err
+    assert not (tmp_path / "new").exists()
