@@ -26,7 +26,7 @@ from pathlib import Path
 from harness.bench.opening import IDENTITY, measured, segments
 from impl.raft.messages import Entry, HardState
 from impl.storage.codec import encode_record, frame_bytes
-from impl.storage.disk import RealDisk
+from impl.storage.disk import RealDisk, RealFile
 from impl.storage.wal import Wal
 
 BATCH = 64
@@ -58,6 +58,7 @@ def append_ratio(directory: Path, *, appends: int = APPENDS) -> dict[str, float]
     size_bytes = frame_bytes(len(encode_record(None, next(batches(APPEND_PAYLOAD, 1)), None, drops=False)))
     blob = bytes(size_bytes)
     bare = os.open(directory / "bare", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    sync = RealFile(bare).sync  # the same system call as the log's; macOS has no fdatasync
     append_s: list[float] = []
     bare_s: list[float] = []
     made = list(batches(APPEND_PAYLOAD, appends))  # beforehand: what is done just before a turn makes that turn slower
@@ -73,7 +74,7 @@ def append_ratio(directory: Path, *, appends: int = APPENDS) -> dict[str, float]
             append_s.append(time.perf_counter() - began)
             began = time.perf_counter()
             os.pwrite(bare, blob, number * size_bytes)
-            os.fdatasync(bare)
+            sync()
             bare_s.append(time.perf_counter() - began)
     finally:
         os.close(bare)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -29,6 +30,17 @@ def test_a_figure_about_entries_that_were_not_committed_is_refused(monkeypatch: 
 def test_every_cell_is_measured() -> None:
     assert core_bench.by_batch((1, 8), runs=1).keys() == {1, 8}
     assert core_bench.by_log_length((10, 100), runs=1).keys() == {10, 100}
+
+
+def test_the_bare_file_is_synced_like_the_log_on_macos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    flushed = set()
+    monkeypatch.setattr("sys.platform", "darwin")
+    monkeypatch.delattr("os.fdatasync", raising=False)
+    monkeypatch.setattr("fcntl.F_FULLFSYNC", 51, raising=False)
+    monkeypatch.setattr("fcntl.fcntl", lambda descriptor, request: flushed.add(os.fstat(descriptor).st_ino))
+    monkeypatch.setattr("impl.storage.disk.RealFile.allocate", lambda file, size_bytes: file.truncate(size_bytes))
+    storage_bench.append_ratio(tmp_path, appends=1)
+    assert (tmp_path / "bare").stat().st_ino in flushed
 
 
 @pytest.mark.long

@@ -144,7 +144,8 @@ class ClientStream(trio.abc.AsyncResource):
         """Close at once, even while a task reads or writes; data that the kernel has not yet sent is discarded."""
         with trio.CancelScope(shield=True):
             if isinstance(self._inner, trio.SocketStream) and self._inner.socket.fileno() != -1:
-                self._inner.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+                with suppress(OSError):  # macOS returns EINVAL once the peer has reset the connection
+                    self._inner.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
             self._forget_file()
             await trio.aclose_forcefully(self._inner)
 

@@ -1,5 +1,6 @@
 """The server on real sockets of the loopback: addresses, ports in use, a client that stops reading."""
 
+import errno
 import os
 import socket
 from contextlib import AsyncExitStack
@@ -226,6 +227,20 @@ async def test_a_client_that_reads_quickly_does_not_hold_up_the_others():
 
 async def live(head, body):
     return Answer(200, b"", b"") if head.target == b"/livez" else None
+
+
+async def test_abort_closes_a_socket_that_rejects_options(monkeypatch):
+    """macOS rejects every option once the peer has reset the connection."""
+
+    def reject(*arguments):
+        raise OSError(errno.EINVAL, "Invalid argument")
+
+    ours, client = socket.socketpair()
+    with client:
+        inner = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
+        monkeypatch.setattr(socket.socket, "setsockopt", reject)
+        await ClientStream(inner, send_timeout_s=1.0).abort()
+        assert ours.fileno() == -1
 
 
 async def test_a_closed_connection_does_not_touch_the_file_that_has_its_number_now():
