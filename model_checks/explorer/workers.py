@@ -18,7 +18,7 @@ counts, depth and counterexample are the same as in one process.
 Processes communicate in pairs, over pipes. The pairs have a fixed order, and the lower worker sends first, so there is
 no deadlock. The first worker is the process that began the search, and the only one to return. At the end it gathers
 the levels of the others, if there is a path to show. A worker that dies closes its pipes, and the search ends with an
-error.
+error. A process with more than one thread cannot fork safely, so there the search continues without workers.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ import multiprocessing
 import os
 import pickle
 import sys
+import threading
 from collections import Counter
 from collections.abc import Sequence
 from multiprocessing.connection import Connection
@@ -57,6 +58,15 @@ def peak_bytes() -> int:
     import resource
 
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else KIBIBYTE)
+
+
+def can_fork() -> bool:
+    """Whether this process can fork safely: a child would inherit the locks of other threads, never to be released."""
+    try:
+        threads = len(os.listdir("/proc/self/task"))  # includes threads that Python did not start
+    except OSError:
+        threads = threading.active_count()
+    return hasattr(os, "fork") and threads == 1
 
 
 class Team:
@@ -181,7 +191,7 @@ class Crews:
             process.join()
 
     def __call__(self, search: BreadthFirst) -> Team | None:
-        if self._workers == 1 or search.distinct < self._worth or not hasattr(os, "fork"):
+        if self._workers == 1 or search.distinct < self._worth or not can_fork():
             return None
         count = self._workers
         context = multiprocessing.get_context("fork")

@@ -9,6 +9,7 @@ import pytest
 from model_checks.explorer.explore import explore
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.result import Result, Verdict
+from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.toys import (
     NO_LEADER,
     SMALL,
@@ -98,6 +99,7 @@ def test_compilations_agree():
 
 
 @pytest.mark.long
+@single_threaded
 def test_workers_agree():
     constants = raft_tla.Constants(servers=2, values=1, max_term=2, max_log=2, max_messages=1)
     for symmetry in (False, True):
@@ -112,6 +114,7 @@ def test_workers_agree():
 
 
 @pytest.mark.long
+@single_threaded
 def test_a_counterexample_is_shortest_and_real():
     found = [
         explore(raft_tla, SMALL, properties=(NO_LEADER,), **how)
@@ -154,6 +157,7 @@ def test_bounds_cut_and_are_not_judged():
         assert {each.bound: each.steps for each in result.cut} == {"most": 16}
 
 
+@single_threaded
 def test_every_kind_of_property_is_judged():
     wrong: dict[str, Property] = {
         "state": Always("state", "", lambda c, state: sum(server.number for server in state.servers) < 5),
@@ -198,6 +202,7 @@ def test_missed_is_unknown():
     assert "nine" in result.reason
 
 
+@single_threaded
 def test_steps_to_be_taken_are_found():
     """A step is what is to be reached: the witness ends with it, and is the same however it was found."""
     wanted = SometimesStep("back from two", "", lambda c, i, a, action, b: i == 2 and a.number == 2 and b.number == 0)

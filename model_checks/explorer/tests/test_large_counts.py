@@ -7,6 +7,7 @@ import pytest
 from model_checks.explorer.explore import explore
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.result import Verdict
+from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.toys import TWO_PHASE, shape
 from model_checks.models import two_phase
 from spec import raft_tla
@@ -24,6 +25,7 @@ def test_seven_resource_managers() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("workers", [1, 2])
+@single_threaded
 def test_three_servers(workers: int) -> None:
     result = explore(raft_tla, THREE_SERVERS, workers=workers)
     assert (*shape(result), result.verdict) == (1_931_973, 22_844_275, 53, Verdict.VALID)
@@ -32,6 +34,7 @@ def test_three_servers(workers: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("workers", [1, 2])
+@single_threaded
 def test_three_servers_with_symmetry(workers: int) -> None:
     result = explore(raft_tla, THREE_SERVERS, symmetry=True, workers=workers)
     assert (*shape(result), result.verdict) == (322_580, 3_813_460, 53, Verdict.VALID)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -14,6 +16,7 @@ from model_checks.explorer.explore import explore
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.result import Path
 from model_checks.explorer.system import ExplorerError
+from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.toys import SMALL, Counting, Edge, Walk, at_two
 from spec import raft_tla
 from spec.language import Always, Disabled, Eventually, Sometimes
@@ -64,6 +67,7 @@ def test_a_weight_of_an_action_that_there_is_none_of_is_refused() -> None:
     explore(Walk(STEPS), None, search="simulation", runs=1, weights={"unheard": 1.0})  # its names are not told
 
 
+@single_threaded
 def test_a_dead_worker_ends_the_search() -> None:
     class Dying(Counting):
         def group_steps(self, constants: Any, group: Any, parts: Any) -> Any:
@@ -78,6 +82,7 @@ def test_a_dead_worker_ends_the_search() -> None:
 BEGAN_IN = os.getpid()
 
 
+@single_threaded
 def test_an_interrupt_that_one_worker_notices_ends_the_search_of_all() -> None:
     limits = Limits(interrupted=lambda: os.getpid() != BEGAN_IN)
     result = explore(Counting(2, 30), None, workers=2, crew_from=50, limits=limits)
@@ -85,11 +90,21 @@ def test_an_interrupt_that_one_worker_notices_ends_the_search_of_all() -> None:
     assert result.stopped == "an interrupt"
 
 
-def test_memory_is_told_of_several_workers(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("model_checks.explorer.explore.ENOUGH_TO_TELL", 100)
-    result = explore(Counting(2, 30), None, workers=2, crew_from=50)
+@single_threaded
+def test_memory_is_told_of_several_workers() -> None:
+    with mock.patch("model_checks.explorer.explore.ENOUGH_TO_TELL", 100):
+        result = explore(Counting(2, 30), None, workers=2, crew_from=50)
     assert result.workers == 2
     assert result.bytes_per_state is not None
+
+
+@single_threaded
+def test_a_process_with_another_thread_searches_without_forking() -> None:
+    forked = explore(Counting(2, 30), None, workers=2, crew_from=50)
+    with ThreadPoolExecutor(1) as pool:
+        alone = pool.submit(explore, Counting(2, 30), None, workers=2, crew_from=50).result()
+    assert (forked.workers, alone.workers) == (2, 1)
+    assert (alone.distinct, alone.verdict) == (forked.distinct, forked.verdict)
 
 
 @pytest.mark.parametrize("limits", [Limits(max_states=10), Limits(max_states=10, memory_bytes=1 << 16)])
@@ -139,6 +154,7 @@ def test_an_action_can_be_refused_by_name_of_its_guard() -> None:
         Walk(STEPS).step(None, 0, Edge("go", 5))
 
 
+@single_threaded
 def test_a_witness_has_a_path() -> None:
     wanted = Sometimes("five", "", lambda c, state: sum(server.number for server in state.servers) == 5)
     for how in ({}, {"grouped": False}, {"workers": 2, "crew_from": 3}, {"limits": Limits(memory_bytes=1 << 16)}):
@@ -152,6 +168,7 @@ PROGRAM = """
 import sys
 from dataclasses import replace
 from model_checks.explorer.explore import explore
+from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.toys import NO_LEADER, SMALL
 from model_checks.models import two_phase
 from spec import raft_tla
