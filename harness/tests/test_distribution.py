@@ -3,6 +3,7 @@
 import subprocess
 import sys
 import venv
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -26,6 +27,14 @@ def test_neither_owns_a_file_of_the_other():
     assert "telegraft_bundled/linearizability/checker.py" in telegraft
     assert "telegraft_bundled.pth" in telegraft
     assert telegraft & library == set()
+
+
+def test_an_editable_install_has_the_folder_that_the_pth_file_names(tmp_path: Path):
+    """Python 3.15 warns at every start about a missing one."""
+    (wheel,) = WheelBuilder(str(ROOT)).build(directory=str(tmp_path), versions=["editable"])
+    with zipfile.ZipFile(wheel) as archive:
+        folder = archive.read("telegraft_bundled.pth").decode().strip()
+        assert any(name.startswith(f"{folder}/") for name in archive.namelist())
 
 
 @pytest.mark.slow

@@ -1,0 +1,76 @@
+"""pyproject.toml declares every imported library, and constraints.txt pins everything that `make setup` installs."""
+
+import ast
+import re
+import sys
+import tomllib
+from collections.abc import Iterable
+from importlib import metadata
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+ROOT = Path(__file__).parents[2]
+SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())
+REQUIRED = SETTINGS["project"]["dependencies"]
+EXTRAS = SETTINGS["project"]["optional-dependencies"]
+PACKAGES = SETTINGS["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
+
+NOT_LIBRARIES = {*sys.stdlib_module_names, *PACKAGES, "telegraft", "conftest", "seldom_needed"}
+"""``seldom_needed`` is a module that a test writes."""
+
+DISTRIBUTIONS = {
+    "argon2": "argon2-cffi",
+    "crosshair": "crosshair-tool",
+    "markdown_it": "markdown-it-py",
+    "nats": "nats-py",
+    "quickjs": "quickjs-ng",
+    "yaml": "pyyaml",
+}
+"""The distribution of each module that has a different name."""
+
+IMPORT = re.compile(r"^ *(?:import|from) (\w+)", re.MULTILINE)
+
+
+def names(requirements: Iterable[str]) -> set[str]:
+    return {canonicalize_name(Requirement(line).name) for line in requirements}
+
+
+def undeclared_imports(source: str, declared: set[str]) -> set[str]:
+    def undeclared(modules: Iterable[str]) -> set[str]:
+        libraries = {module.partition(".")[0] for module in modules} - NOT_LIBRARIES
+        return {module for module in libraries if canonicalize_name(DISTRIBUTIONS.get(module, module)) not in declared}
+
+    if not undeclared(IMPORT.findall(source)):  # parsing every file would take seconds
+        return set()
+    nodes = list(ast.walk(ast.parse(source)))
+    plain = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
+    return undeclared(plain + [node.module for node in nodes if isinstance(node, ast.ImportFrom) and not node.level])
+
+
+@pytest.mark.parametrize("package", PACKAGES)
+def test_every_imported_library_is_declared(package: str) -> None:
+    everything = names(REQUIRED).union(*map(names, EXTRAS.values()))
+    for_sources = names(REQUIRED + EXTRAS["certs"]) if package == "impl" else everything
+    files = sorted((ROOT / package).rglob("*.py"))
+    assert files
+    for file in files:
+        declared = everything if "tests" in file.relative_to(ROOT).parts else for_sources
+        assert undeclared_imports(file.read_text(encoding="utf-8"), declared) == set(), file
+
+
+def test_everything_that_is_installed_for_development_is_pinned() -> None:
+    needed: set[tuple[str, str]] = set()
+    waiting = [Requirement(line) for line in REQUIRED + EXTRAS["dev"]]
+    while waiting:
+        requirement = waiting.pop()
+        name = canonicalize_name(requirement.name)
+        for extra in ("", *requirement.extras):
+            if (name, extra) not in needed:
+                needed.add((name, extra))
+                indirect = map(Requirement, metadata.requires(name) or ())
+                waiting += [each for each in indirect if not each.marker or each.marker.evaluate({"extra": extra})]
+    pinned = names((ROOT / "constraints.txt").read_text().splitlines())
+    assert {name for name, _ in needed} - pinned == set()
