@@ -6,6 +6,7 @@ Linearizability is prefix-closed: a violation exists from some return on, and no
 following a history can stop at the first violation.
 
 The history is read as it grows, and checked while it grows (``watch``). A half-written last line is left out.
+When the file stops growing and something that was written has no verdict yet, the caller is told what it waits for.
 
 Following ends at the first violation, at the end-of-run mark (``formats.reader``), or when the user interrupts it. Then
 everything is checked once more, which gives the verdict. After a violation in a long history the part that shows it
@@ -23,13 +24,16 @@ from typing import Any
 from linearizability import formats
 from linearizability.checker import check
 from linearizability.formats.tail import Tail
-from linearizability.history import History
+from linearizability.history import History, HistoryError
 from linearizability.model import Model
 from linearizability.verdict import Result
 from linearizability.watch import Watch
 
 POLL_S = 0.1
 """Seconds to wait if the file has not grown: too short for a person to notice, and cheap for the computer."""
+
+IDLE_POLLS = 6
+"""Polls without growth after which the recorder counts as idle: half a second, longer than ``watch.PAUSE_S``."""
 
 
 class End(enum.StrEnum):
@@ -50,18 +54,20 @@ def follow(
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
     initial: Any = None,
+    waiting: Callable[[str], None] = lambda reason: None,
 ) -> tuple[History, Result, End]:
     """The history up to its end, the verdict on it, and what ended it.
 
     ``deadline_s`` bounds each check, not the time for which the file is followed; ``initial`` is as for ``check``.
     ``began`` is called when the following begins: from then on ``KeyboardInterrupt`` ends it instead of being raised; a
-    second one, during the last check, is raised. Raises also what ``formats.read`` and ``check`` raise.
+    second one, during the last check, is raised. ``waiting`` gets a line of text whenever a verdict has to wait for
+    more records. Raises also what ``formats.read`` and ``check`` raise.
     """
     with Tail(path, format) as tail:
         watch = Watch(model, deadline_s, clock, initial)
         try:
             began()
-            end = _until_the_end(tail, watch, sleep)
+            end = _until_the_end(tail, watch, sleep, waiting)
         except KeyboardInterrupt:
             end = End.INTERRUPT
         recorded = tail.history() if end is not End.INTERRUPT else _read_again(path, format, tail.taken)
@@ -80,20 +86,21 @@ class _Ended(BaseException):
         self.end = end
 
 
-def _until_the_end(tail: Tail, watch: Watch, sleep: Callable[[float], None]) -> End:
+def _until_the_end(tail: Tail, watch: Watch, sleep: Callable[[float], None], waiting: Callable[[str], None]) -> End:
     def read_on() -> None:
         try:
             tail.grow()
-            end = _read(tail, watch)
+            end = _read(tail, watch, waiting)
         except Exception as error:
             raise _Ended(None) from error
         if end is not None:
             raise _Ended(end)
 
     watch.read_on = read_on
+    idle_polls = 0
     while True:
-        has_grown = tail.grow()
-        if (end := _read(tail, watch)) is not None:
+        idle_polls = 0 if tail.grow() else idle_polls + 1
+        if (end := _read(tail, watch, waiting)) is not None:
             return end
         try:
             if watch.is_due() and watch.is_violated(tail.history):
@@ -102,18 +109,32 @@ def _until_the_end(tail: Tail, watch: Watch, sleep: Callable[[float], None]) -> 
             if ended.end is None:
                 raise ended.__cause__ or ended from None
             return ended.end
-        if not has_grown:
+        if idle_polls == IDLE_POLLS:
+            for reason in filter(None, (watch.check_while_idle(tail.history), tail.awaited())):
+                waiting(reason)
+        elif idle_polls:
             sleep(POLL_S)
 
 
-def _read(tail: Tail, watch: Watch) -> End | None:
+def _read(tail: Tail, watch: Watch, waiting: Callable[[str], None]) -> End | None:
     """Tell the new lines. Returns what ends the following, if anything does."""
-    for line, operations in tail.lines():
-        watch.tell(tail.source, line, operations)
-        if watch.contradiction is not None:
-            return End.VIOLATION
+    was_ordered = not watch.unordered_line
+    try:
+        for line, operations in tail.lines():  # also those after a contradiction: they may be out of order
+            watch.tell(tail.source, line, operations)
+            watch.advance(tail.next_instant)
+    except HistoryError:
+        if watch.contradiction is None:
+            raise
+    if watch.contradiction is not None:
+        return End.VIOLATION
     if tail.is_over:
         return End.MARK
+    if was_ordered and watch.unordered_line:
+        waiting(
+            f"time goes backwards in line {watch.unordered_line}, so a later line could explain any reply: "
+            "the verdict waits for the end-of-run mark or Ctrl-C"
+        )
     return End.VIOLATION if watch.is_refuted() else None
 
 

@@ -12,7 +12,11 @@ get every call and every end, too, and the history is read on for them while a s
 meanwhile waits for the partitions until that search has ended.
 
 Only settled operations are checked. Open calls count as pending, and so do calls that returned at the last instant
-read: the next line may hold a call at the same instant, and intervals are closed.
+read: the next line may hold a call at the same instant, and intervals are closed. In a history without times every
+record has an instant of its own, so a reply is settled as soon as it is read.
+
+All this assumes that records come in the order of their times. Once one does not, a later line may hold a call from any
+time in the past, which could explain any reply. From then on nothing is settled, and only the whole file has a verdict.
 """
 
 from __future__ import annotations
@@ -28,7 +32,7 @@ from linearizability.beginnings import Beginnings
 from linearizability.checker import check, name_of
 from linearizability.explanation import place, placed
 from linearizability.fast import Contradiction
-from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome
+from linearizability.history import UNKNOWN, History, Operation, Outcome
 from linearizability.inherited import online_of
 from linearizability.model import WHOLE, Model
 from linearizability.monitors import METHOD
@@ -58,6 +62,8 @@ SEARCHED_MOST, SEARCHED_MOST_PER_OPERATION = 100_000, 5
 """Configurations that a check may visit while a history grows, and more for each operation. To free more of them takes
 a good part of a second."""
 
+NO_ORDER = "no order of the operations explains all replies"
+
 
 class _TooLate(BaseException):
     """Ends an attempt at a better reason, through all that catches the errors of a model."""
@@ -67,19 +73,22 @@ class Watch:
     """Takes the operations of a growing history as they begin and end.
 
     ``contradiction`` is that of the model's online form, or of a monitor; None until they find one.
+    ``unordered_line`` is the first line whose time is earlier than one before it; 0 if there is none.
     ``read_on`` is called now and then during a search, and may ``tell`` more. To end the search it raises something
     that is no ``Exception``.
     """
 
     def __init__(self, model: Model[Any], deadline_s: float | None, clock: Callable[[], float], initial: Any) -> None:
         self.contradiction: Contradiction | None = None
+        self.unordered_line = 0
         self.read_on: Callable[[], None] = lambda: None
         self._model = model
         self._deadline_s = deadline_s
         self._clock = clock
         self._initial = initial
         self._online = online_of(model) if initial is None else None  # it starts from the model's initial state
-        self._now: int | None = None  # the last instant that was read
+        self._now = -math.inf  # the earliest instant that the next record can have
+        self._unsettled_line = 0  # of the last reply at that instant
         self._returned_now: list[Operation] = []
         self._is_news = False
         self._next_s = clock() + PAUSE_S
@@ -95,35 +104,35 @@ class Watch:
     # --- the operations --------------------------------------------------------------------------------------------
 
     def tell(self, source: str, line: int, operations: Sequence[Operation]) -> None:
-        """Take the operations that one line began or ended. Raises ``HistoryError`` if time goes backwards."""
+        """Take the operations that one line began or ended."""
         for op in operations:
             is_call = op.outcome is Outcome.PENDING
             instant = op.call if is_call else op.ret
+            if instant is not None and instant < self._now and not self.unordered_line:
+                self.unordered_line, self.contradiction = line, None
+            if self.unordered_line:
+                return
             if instant is not None:
-                if self._now is not None and instant < self._now:
-                    raise HistoryError(
-                        f"time goes backwards, from {self._now} to {instant}, so it cannot be followed",
-                        source=source,
-                        line=line,
-                        advice="Check the file without --follow once it is complete",
-                    )
-                if instant != self._now:
-                    self._settle()
-                self._now = instant
+                self.advance(instant)
+            if op.ret is not None:
+                self._unsettled_line = line
             if self._online is not None:
-                (self._online.called if is_call else self._online.ended)(op)
-                self.contradiction = self._online.contradiction
+                if self.contradiction is None:
+                    (self._online.called if is_call else self._online.ended)(op)
+                    self.contradiction = self._online.contradiction
             elif is_call:
                 self._take(op)
             else:
                 self._returned_now.append(op)
 
-    def _settle(self) -> None:
-        """A later instant has come."""
-        for op in self._returned_now:
-            self._take(op)
-        self._is_news |= bool(self._returned_now)
-        self._returned_now.clear()
+    def advance(self, instant: int) -> None:
+        """No record before this instant is to come: settle the replies before it."""
+        if instant > self._now:
+            for op in self._returned_now:
+                self._take(op)
+            self._is_news |= bool(self._returned_now)
+            self._returned_now.clear()
+            self._now, self._unsettled_line = instant, 0
 
     def _take(self, op: Operation) -> None:
         """An operation is called, or has ended."""
@@ -137,7 +146,7 @@ class Watch:
     def is_refuted(self) -> bool:
         """Whether there is a ``contradiction``. The monitors are asked if it is time for that."""
         began_s = self._clock()
-        if self.contradiction is None and began_s >= self._next_look_s:
+        if self.contradiction is None and not self.unordered_line and began_s >= self._next_look_s:
             alarm = self._monitors.alarm()
             if alarm is not None:
                 words = placed(alarm.contradiction.words, place(self._model, alarm.label))
@@ -157,7 +166,7 @@ class Watch:
 
     def is_due(self) -> bool:
         """Whether it is time to check, and something is new."""
-        return self._online is None and self._is_news and self._clock() >= self._next_s
+        return self._online is None and not self.unordered_line and self._is_news and self._clock() >= self._next_s
 
     def is_violated(self, recorded: Callable[[], History | None]) -> bool:
         """Check the settled operations; returns whether they are invalid. ``recorded`` gives the history so far."""
@@ -172,7 +181,30 @@ class Watch:
             self._parts.catch_up()
         ended_s = self._clock()
         self._next_s = ended_s + max(PAUSE_S, ended_s - began_s)
-        return found
+        return found and not self.unordered_line  # lines were read during the search
+
+    def check_while_idle(self, recorded: Callable[[], History | None]) -> str:
+        """Check the replies that are held back, because no more lines come. Returns what their verdict waits for; "" if
+        they are valid so far, or if they give a ``contradiction`` that no later record can explain."""
+        is_settled = not (self._unsettled_line or self.unordered_line)
+        if is_settled and self._online is None:  # an online form holds back the last reply in any case
+            return ""
+        history, found = recorded(), None
+        operations = history.operations if history is not None else ()
+        with self._briefly(len(operations)):
+            found = self._bounded(self._model, operations, initial=self._initial, explain=False)
+        verdict = found.verdict if found is not None else Verdict.UNKNOWN
+        if is_settled and verdict is Verdict.INVALID:
+            self.contradiction = Contradiction((), NO_ORDER)
+        if is_settled or verdict is Verdict.VALID or not operations:
+            return ""
+        state = "invalid so far" if verdict is Verdict.INVALID else "undecided so far"
+        if self.unordered_line:
+            return f"{state}, but the times are out of order: waiting for the end-of-run mark or Ctrl-C"
+        return (
+            f"{state}, but a call at time {self._now} could still explain the reply in line {self._unsettled_line}: "
+            "waiting for a record with a later time, the end-of-run mark or Ctrl-C"
+        )
 
     def _bounded(self, model: Model[Any], operations: Sequence[Operation], **options: Any) -> Result:
         """A ``check`` within the bounds for a history that grows, during which it is read on."""
@@ -237,5 +269,5 @@ class Watch:
             core_is_minimal=known is not None and known.is_minimal,
             anomaly=known.anomaly if known is not None else None,
             clock_error=known.clock_error if known is not None else None,
-            reason=known.words if known is not None else "no order of the operations explains all replies",
+            reason=known.words if known is not None else NO_ORDER,
         )

@@ -125,7 +125,7 @@ class Scanner:
         self._keys = keys
         self._stack: list[_Frame] = []
         self._around: str | None = None  # the list or vector that holds all forms, once it has begun
-        self._is_closed = False
+        self.is_closed = False
         self._handed_out = 0
         self._rest = ""  # a string that continues in the next line
         self._rest_line = 0
@@ -133,7 +133,7 @@ class Scanner:
 
     def take(self, line: int, text: str) -> list[Form]:
         """The forms that this piece completes. Raises ``HistoryError`` for text that is not EDN."""
-        if not (self._stack or self._rest or self._is_closed) and (begin := PLAIN.match(text)):
+        if not (self._stack or self._rest or self.is_closed) and (begin := PLAIN.match(text)):
             found = self._plain.of(text[begin.end() :])
             if found is not None:
                 self._handed_out += 1
@@ -150,7 +150,11 @@ class Scanner:
 
     def value(self, line: int, text: str, *, is_alone: bool) -> Any:
         """The value at the beginning of a text, and if ``is_alone`` the only one there. Raises ``HistoryError``."""
+        plain = self._plain.of(f"{{0 {text}}}")
+        if plain is not None and len(plain) == 1:
+            return plain[0]
         self._handed_out = 1  # a vector is a value here
+        self._stack, self._rest = [], ""  # of a text before this one
         forms = self._taken(line, text, 2 if is_alone else 1)
         if len(forms) != 1:
             raise self.refusal(line, f"not one value: {text.strip()[:SHOWN_CHARACTERS]!r}")
@@ -181,7 +185,7 @@ class Scanner:
         opened = self._rest_line or (self._stack[0].line if self._stack else 0)
         if self._rest or self._stack:
             raise self.refusal(opened, "the record that begins here has no end", "The file was cut off: record again")
-        if self._around is not None and not self._is_closed:
+        if self._around is not None and not self.is_closed:
             raise self.refusal(0, "the vector of records has no end", "The file was cut off: record again")
 
     def refusal(self, line: int, fault: str, advice: str = "Mend the line, or record again") -> HistoryError:
@@ -190,7 +194,7 @@ class Scanner:
     def _token(self, kind: str, token: str, line: int, forms: list[Form]) -> None:
         if kind == "nothing":
             return
-        if self._is_closed:
+        if self.is_closed:
             raise self.refusal(line, "something stands behind the vector of records", "Two files may have been joined")
         if kind == "open":
             if not self._stack and self._around is None and not self._handed_out and token in "[(":
@@ -224,7 +228,7 @@ class Scanner:
         if not self._stack:
             if self._around is None or CLOSED_BY[self._around] != token:
                 raise self.refusal(line, f"{token!r} closes nothing")
-            self._is_closed = True
+            self.is_closed = True
             return
         frame = self._stack.pop()
         expected = CLOSED_BY.get(frame.opened)

@@ -6,12 +6,12 @@
 
 Theory of operation
 -------------------
-The instant of an operation is the number of its line; the time in the line is ignored. Lines of other shapes are other
-log messages and are skipped. The first operation determines the layout of the file; ``history.txt`` holds nothing but
-operations.
+The order of the lines is the order of events; the time of day in a line is ignored. The logger may have any name
+(``jepsen.util``, ``jepsen.print``, ...). Other log messages are skipped, but a damaged operation is refused, and so is
+any other line of ``history.txt``. The first operation determines the layout of the file.
 
-Today's layouts hold the records of ``history.edn`` with the same meaning (``jepsen_edn``). An error after the value is
-skipped. In the early logs operations end differently:
+The operations are the records of ``history.edn``, with the same meaning (``records``). An error after the value is
+skipped. In the early logs the line number is both index and instant, and operations end differently:
 
 * ``:ok`` as everywhere; that of a write or a cas repeats the request.
 * ``:fail :cas`` *asserts* that the value was not the expected one: it is an operation that happened, and found a
@@ -28,31 +28,33 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from linearizability.formats import jepsen_edn
-from linearizability.formats.edn import Form, Keyword, Scanner
-from linearizability.formats.pairing import NOT_REPEATED, Pairing
+from linearizability.formats.edn import Keyword, Scanner
+from linearizability.formats.jepsen_edn import NOTATION
 from linearizability.formats.reader import read_with
-from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome
+from linearizability.formats.records import SHOWN_CHARACTERS, RecordReader
+from linearizability.history import UNKNOWN, History, HistoryError, Operation
 from linearizability.values import MISMATCH
 
 NAME = "jepsen-log"
 
-OF_EARLY = re.compile(r"^INFO\s+jepsen\.util - ")
-"""The beginning of all operations in the early logs. Those of the nemesis are skipped."""
+EARLY = re.compile(r"INFO\s+jepsen\.util - ")
 
-EARLY = re.compile(OF_EARLY.pattern + r"(\d+)\s+:(invoke|ok|fail|info)\s+:(\w+)\s+(.*?)\s*$")
-TODAY = re.compile(
-    r"^(?:.*\bjepsen\.util\b[\s:-]*\s)?\s*(\d+|:[\w.-]+)\s+:(invoke|ok|fail|info)\s+:([^\s,()\[\]{}\";]+)\s+(\S.*)$"
+OPERATION = re.compile(
+    r"""
+    (?P<prefix> | .*?\s(?=\S+\ *\t:\w+\ *\t) | .*?\w\.[A-Za-z][\w$-]*\]?[\s:-]*\s )  # none; any, before tabs; a logger
+    \s* (\d+|:[\w./-]+) \s+ :(invoke|ok|fail|info) \s+ :([^\s,()\[\]{}";]+) \s+ (\S.*)$
+    """,
+    re.VERBOSE,
 )
+LIKE_OPERATION = re.compile(r"\t:(?:invoke|ok|fail|info) *\t|\s\d+ *\t:\S* *\t|jepsen\.(?:util|print)[\s:-]+\d+\s+:")
 
-LIKE_TODAY = re.compile(r"\bjepsen\.util\b.*\t:(?:invoke|ok|fail|info)\t")
-
-SHOWN_CHARACTERS = 60
+MESSAGE = re.compile(r"\b(?:INFO|WARN)\b.*\bjepsen\.[a-z]")
+"""Any message of Jepsen: the setup of a test can fill the whole head of the file."""
 
 
 def recognises(head: str) -> bool:
     """Whether a file that begins like this is of this format."""
-    return any(EARLY.match(line) or TODAY.match(line) for line in head.splitlines())
+    return any(MESSAGE.search(line) or OPERATION.match(line) for line in head.splitlines())
 
 
 def read(path: str | Path) -> History:
@@ -60,92 +62,62 @@ def read(path: str | Path) -> History:
     return read_with(Reader, path)
 
 
-class Reader:
-    """Takes a file line by line; see ``reader``. There is no end-of-run mark in the early logs."""
+class Reader(RecordReader):
+    """Takes a file line by line; see ``reader``."""
 
     def __init__(self, source: str) -> None:
-        self.source = source
-        self.is_over = False
-        self._pairing = Pairing(source)
-        self._records = 0
-        self._today: jepsen_edn.Reader | None = None
+        super().__init__(source, NAME, NOTATION)
+        self._scanner = Scanner(source)
+        self._is_early = False
         self._is_bare = False  # whether the file holds nothing but operations
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
-        early = EARLY.match(text) if self._today is None else None
-        if early is not None:
-            self._records += 1
-            return (self._early(line, int(early[1]), *early.groups()[1:]),)
-        if self._records or OF_EARLY.match(text):
+        match = OPERATION.match(text)
+        if match is None or (self._is_bare and match["prefix"]):
+            if (self._is_bare and text.strip()) or LIKE_OPERATION.search(text):
+                raise self.refusal(
+                    line,
+                    f"not an operation: {text.strip()[-SHOWN_CHARACTERS:]!r}",
+                    "Expected a process, :invoke, :ok, :fail or :info, a name and a value, with tabs between them",
+                )
             return ()
-        today = TODAY.match(text)
-        if today is None:
-            self._require_none(line, text)
-            return ()
-        if self._today is None:
-            self._today = jepsen_edn.Reader(self.source)
-            self._is_bare = "jepsen.util" not in text
-        process, kind, f, words = today.groups()
-        is_client = process.isdigit()
-        if "\t" in text:
-            words = words.partition("\t")[0]
-        record = {
-            "process": int(process) if is_client else Keyword(process[1:]),
-            "type": kind,
-            "f": f,
-            "value": Scanner(self.source).value(line, words, is_alone="\t" in text) if is_client else words,
-        }
-        operation = self._today.record(Form(line, record))
-        self.is_over = self._today.is_over
-        return () if operation is None else (operation,)
-
-    def _require_none(self, line: int, text: str) -> None:
-        """Raises ``HistoryError`` for a line that should be an operation: in ``history.txt`` all are."""
-        is_damaged = bool(self._is_bare and text.strip()) or LIKE_TODAY.search(text) is not None
-        if is_damaged:
-            raise HistoryError(
-                f"not an operation: {text.strip()[:SHOWN_CHARACTERS]!r}",
-                source=self.source,
-                line=line,
-                advice="Expected a process, :invoke, :ok, :fail or :info, a name and a value, with tabs between them",
-            )
-
-    def _early(self, line: int, process: int, kind: str, f: str, words: str) -> Operation:
-        complete = self._pairing.complete
-        if kind == "invoke":
-            return self._pairing.invoke(line, line, line, process, f, (f, _value(words, self.source, line)))
-        if kind == "ok":
-            value = _value(words, self.source, line)
-            return complete(line, line, process, f, Outcome.OK, value, NOT_REPEATED if f == "read" else value)
-        if kind == "info":
-            return complete(line, line, process, f, Outcome.UNKNOWN, UNKNOWN)
-        if f == "cas":
-            return complete(line, line, process, f, Outcome.OK, MISMATCH)
-        if f == "read":
-            return complete(line, line, process, f, Outcome.OK, UNKNOWN)
-        return complete(line, line, process, f, Outcome.FAIL, UNKNOWN)
+        prefix, process, kind, f, words = match.groups()
+        if not self._count:
+            self._is_early, self._is_bare = EARLY.match(prefix) is not None, not prefix
+        is_client = not process.startswith(":")
+        words = words.partition("\t")[0].rstrip()
+        try:
+            value = self._scanner.value(line, words, is_alone="\t" in text)
+        except HistoryError:
+            if is_client and kind in ("invoke", "ok"):
+                raise
+            value = words  # no verdict depends on it
+        record = {"process": int(process) if is_client else Keyword(process[1:]), "type": kind, "f": f, "value": value}
+        if not self._is_early:
+            return self.add(line, record)
+        found = self.add(line, _from_early(line, record) if is_client else record | {"index": line, "time": line})
+        self.next_instant = line + 1
+        return found
 
     def finish(self) -> None:
         """A line is a record, so none is incomplete. Raises ``HistoryError`` if the file had no operation."""
-        if self._records == 0 and self._today is None:
-            raise HistoryError(
+        if not self._count:
+            raise self.refusal(
+                0,
                 "no line is of the kind 'INFO  jepsen.util - 3 :invoke :read nil' or '3 :invoke :read nil'",
-                source=self.source,
-                advice="If it is a history of another format, leave --format out or name that one",
+                "If it is a history of another format, name that one with --format",
             )
 
     def history(self) -> History:
-        if self._today is not None:
-            return replace(self._today.history(), format=NAME)
-        return self._pairing.history(self._records, NAME, counts_lines=True)
+        return replace(super().history(), counts_lines=True)
 
 
-def _value(text: str, source: str, line: int) -> Any:
-    if text == "nil":
-        return None
-    pair = re.fullmatch(r"\[(-?\d+) (-?\d+)\]", text)
-    if pair is not None:
-        return int(pair[1]), int(pair[2])
-    if re.fullmatch(r"-?\d+", text):
-        return int(text)
-    raise HistoryError(f"cannot read the value {text!r}", source=source, line=line, advice="Known are nil, 1, [1 2]")
+def _from_early(line: int, record: dict[str, Any]) -> dict[str, Any]:
+    """Translate a client's record of an early log, in place."""
+    record["index"] = record["time"] = line
+    kind, f = record["type"], record["f"]
+    if kind == "ok" and f in ("write", "cas"):
+        record["value"] = {"request": record["value"], "reply": record["value"]}
+    elif kind == "fail" and f in ("cas", "read"):
+        record["type"], record["value"] = "ok", MISMATCH if f == "cas" else UNKNOWN
+    return record

@@ -31,7 +31,7 @@ class Objects:
 
     def __init__(self, source: str) -> None:
         self.source = source
-        self._is_array = self._is_begun = self._is_closed = False
+        self._is_array = self._is_begun = self.is_closed = False
         self._depth = 0  # of brackets within the object that is open
         self._parts: list[str] = []
         self._line = 0  # where that object began
@@ -57,7 +57,7 @@ class Objects:
 
     def finish(self) -> None:
         """The text ends here. Raises ``HistoryError`` if something is not complete."""
-        if self._depth or (self._is_array and not self._is_closed):
+        if self._depth or (self._is_array and not self.is_closed):
             fault = "the record that begins here has no end" if self._depth else "the list of records has no end"
             advice = "The file was cut off: record again"
             raise HistoryError(fault, source=self.source, line=self._line if self._depth else 0, advice=advice)
@@ -65,13 +65,13 @@ class Objects:
     def _between(self, line: int, text: str, place: int, token: re.Match[str]) -> int:
         """Take a token outside of all objects. Returns the place from which to continue."""
         self._require_nothing(line, text[place : token.start()])
-        if token[0] == "{" and not self._is_closed:
+        if token[0] == "{" and not self.is_closed:
             self._depth, self._line, self._is_begun = 1, line, True
             return token.start()
         if token[0] == "[" and not self._is_begun:
             self._is_array = self._is_begun = True
-        elif token[0] == "]" and self._is_array and not self._is_closed:
-            self._is_closed = True
+        elif token[0] == "]" and self._is_array and not self.is_closed:
+            self.is_closed = True
         else:
             self._refuse(line, text[token.start() :])
         return token.end()
@@ -81,7 +81,7 @@ class Objects:
             self._refuse(line, text)
 
     def _refuse(self, line: int, text: str) -> None:
-        where = "behind the list of records" if self._is_closed else "where a record should begin"
+        where = "behind the list of records" if self.is_closed else "where a record should begin"
         shown = BETWEEN.sub("", text, count=1).rstrip()[:SHOWN_CHARACTERS]
         raise HistoryError(
             f"this stands {where}: {shown!r}",

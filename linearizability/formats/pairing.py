@@ -10,7 +10,7 @@ different request. A call still open at the end of the file is *pending*: its cl
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Final
 
 from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome, Process, Record
@@ -111,8 +111,8 @@ class Pairing:
                 advice="Take both instants from one monotonic clock, in the task that makes the call",
             )
         self._ended[process] = _Ended(line, time)
-        ret = None if outcome is Outcome.UNKNOWN else time
-        operation = replace(call.operation, ret=ret, output=output, outcome=outcome)
+        begun, ret = call.operation, None if outcome is Outcome.UNKNOWN else time
+        operation = Operation(begun.index, process, begun.call, ret, begun.input, output, outcome)
         (self._failed if outcome is Outcome.FAIL else self._done).append(operation)
         return operation
 

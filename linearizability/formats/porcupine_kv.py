@@ -16,14 +16,14 @@ from pathlib import Path
 
 from linearizability.formats.pairing import Pairing
 from linearizability.formats.reader import read_with
-from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome
+from linearizability.formats.records import OUTCOMES
+from linearizability.history import UNKNOWN, History, HistoryError, Operation
 
 NAME = "porcupine-kv"
 
 LINE = re.compile(
     r'^\{:process (\d+), :type :(invoke|ok|fail|info), :f :(get|put|append), :key "([^"]*)", :value (nil|"([^"]*)")\}$'
 )
-OUTCOMES = {"ok": Outcome.OK, "fail": Outcome.FAIL, "info": Outcome.UNKNOWN}
 
 
 def recognises(head: str) -> bool:
@@ -42,6 +42,7 @@ class Reader:
     def __init__(self, source: str) -> None:
         self.source = source
         self.is_over = False
+        self.next_instant = 0
         self._pairing = Pairing(source)
         self._records = 0
 
@@ -50,6 +51,7 @@ class Reader:
         if not text:
             return ()
         self._records += 1
+        self.next_instant = line + 1
         match = LINE.match(text)
         if match is None:
             raise HistoryError(

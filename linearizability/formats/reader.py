@@ -27,9 +27,14 @@ END_OF_RUN = "end-of-run"
 
 
 class Reader(Protocol):
-    """Reads one file. ``is_over`` tells whether the end-of-run mark was read."""
+    """Reads one file.
+
+    ``is_over``: no record can follow, because the end-of-run mark or the end of the list of all records was read.
+    ``next_instant``: the earliest instant of the next record, if the records are in the order of their times.
+    """
 
     is_over: bool
+    next_instant: int
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
         """Take one line. Returns the operations that began (pending) or ended with it, in that order.

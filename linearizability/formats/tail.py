@@ -42,8 +42,21 @@ class Tail:
 
     @property
     def is_over(self) -> bool:
-        """Whether the end-of-run mark was read."""
+        """Whether no record can follow."""
         return self._reader is not None and self._reader.is_over
+
+    @property
+    def next_instant(self) -> int:
+        """The earliest instant of the next record, if the records are in the order of their times."""
+        return self._reader.next_instant if self._reader is not None else 0
+
+    def awaited(self) -> str:
+        """Why some of the bytes that were read are not yet records, in words; "" if nothing is held back."""
+        if not self._waiting.strip():
+            return ""
+        if self._reader is None and b"\n" in self._waiting:
+            return "the format is not recognised yet: waiting for the first record"
+        return f"line {self._line + 1} is not read yet: waiting for its newline"
 
     def grow(self) -> bool:
         """Read the newly written bytes, at most ``BYTES_AT_ONCE``. Returns whether there was anything.

@@ -155,7 +155,7 @@ def test_nothing_to_check_is_unknown_and_the_reason_is_said_once(run: Run, tmp_p
     ("text", "arguments", "said"),
     [
         (None, ["--model", "register"], "cannot be read: No such file"),
-        ("{}\n", ["--model", "register"], "history.jsonl, line 1: the record has no 'index'"),
+        ("{}\n", ["--model", "register"], "history.jsonl, line 1: the record has no 'process'"),
         ("?\n", ["--model", "register"], "not recognised as any of the formats"),
         ("?\n", ["--model", "register", "--format", "xml"], "no format is called 'xml'"),
         ("{}\n", ["--model", "nonesuch"], "Known models: "),

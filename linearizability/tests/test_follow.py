@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
@@ -17,12 +17,13 @@ from typing import Any
 import pytest
 
 from linearizability import HistoryError, Model, Operation, Outcome, Verdict, check, formats
-from linearizability.follow import End, follow
+from linearizability.follow import IDLE_POLLS, POLL_S, End, follow
 from linearizability.formats.reader import CLUSTER, END_OF_RUN
 from linearizability.history import UNKNOWN
 from linearizability.log.tests import histories as logs
 from linearizability.models import find
 from linearizability.tests.histories import SUBJECTS, draw
+from linearizability.tests.layouts import LAYOUTS, json_lines
 from linearizability.watch import PAUSE_S
 
 MARK = {"process": CLUSTER, "type": "info", "f": END_OF_RUN, "value": None}
@@ -53,6 +54,7 @@ class Recording:
         self.step_s = step_s
         self.pieces = list(pieces)
         self.written = 0
+        self.said: list[str] = []
 
     def clock(self) -> float:
         return self.now_s
@@ -67,7 +69,7 @@ class Recording:
         self.written += 1
 
     def followed(self, model: Model[Any], format: str | None = None) -> tuple[Verdict, End]:
-        _, result, end = follow(model, self.path, format, clock=self.clock, sleep=self.sleep)
+        _, result, end = follow(model, self.path, format, clock=self.clock, sleep=self.sleep, waiting=self.said.append)
         return result.verdict, end
 
 
@@ -195,6 +197,116 @@ def test_every_format_is_followed(tmp_path: Path) -> None:
         assert [op.outcome for op in found.operations] == [Outcome.OK, Outcome.PENDING]
 
 
+IDLE = [""] * 2 * IDLE_POLLS
+
+LOST_WRITES = {
+    "register": [("write", 1, 1), ("read", None, 2)],
+    "queue": [("enqueue", 1, None), ("dequeue", None, None)],
+    "log": [("append", "a", 1), ("size", None, 0)],
+    "logs": [("append", ["x", "a"], 1), ("size", ["x", None], 0)],
+}
+"""For each model, two calls in sequence of which the second has an impossible reply."""
+
+
+def lost_write(name: str, *, is_timed: bool) -> list[dict[str, Any]]:
+    records = [
+        {"process": 0, "type": kind, "f": f, "value": value}
+        for f, request, reply in LOST_WRITES[name]
+        for kind, value in (("invoke", request), ("ok", reply))
+    ]
+    return [record | {"time": 10 * n} for n, record in enumerate(records)] if is_timed else records
+
+
+@pytest.mark.parametrize("name", LOST_WRITES)
+@pytest.mark.parametrize("layout", ["json lines", "edn", "history.txt", "jepsen.log"])
+def test_without_times_a_violation_in_the_last_line_ends_it(name: str, layout: str, tmp_path: Path) -> None:
+    recording = Recording(tmp_path / "history", [LAYOUTS[layout](lost_write(name, is_timed=False)), *IDLE], POLL_S)
+    assert recording.followed(find(name)) == (Verdict.INVALID, End.VIOLATION)
+    assert recording.said == []
+
+
+def test_a_violation_in_the_last_line_of_porcupine_or_an_early_log_ends_it(tmp_path: Path) -> None:
+    early = "INFO  jepsen.util - 0\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:read\t3\n"
+    get = '{{:process 0, :type :{}, :f :get, :key "k", :value {}}}\n'.format
+    for name, text in (("register", early), ("kv", get("invoke", "nil") + get("ok", '"3"'))):
+        assert Recording(tmp_path / name, [text, *IDLE]).followed(find(name)) == (Verdict.INVALID, End.VIOLATION)
+
+
+@pytest.mark.parametrize("name", LOST_WRITES)
+@pytest.mark.parametrize("layout", ["json lines", "edn"])
+def test_with_times_it_says_what_the_last_line_waits_for(name: str, layout: str, tmp_path: Path) -> None:
+    """Any later record ends the wait, also one that is not an operation."""
+    spell, later = LAYOUTS[layout], {"process": "nemesis", "type": "info", "f": "heal", "time": 31}
+    pieces = [spell(lost_write(name, is_timed=True)), *IDLE, spell([later]), *IDLE]
+    recording = Recording(tmp_path / "history", pieces, POLL_S)
+    assert recording.followed(find(name)) == (Verdict.INVALID, End.VIOLATION)
+    assert recording.written > len(IDLE) + 1
+    assert recording.said == [
+        "invalid so far, but a call at time 30 could still explain the reply in line 4: "
+        "waiting for a record with a later time, the end-of-run mark or Ctrl-C"
+    ]
+
+
+def test_a_call_at_the_same_instant_explains_the_last_line(tmp_path: Path) -> None:
+    write = {"process": 1, "type": "invoke", "f": "write", "value": 2, "time": 30}
+    pieces = [json_lines(lost_write("register", is_timed=True)), *IDLE, json_lines([write]), *IDLE]
+    recording = Recording(tmp_path / "history", pieces)
+    assert recording.followed(find("register")) == (Verdict.VALID, End.INTERRUPT)
+    assert len(recording.said) == 1
+
+
+def test_an_idle_valid_history_prints_nothing(tmp_path: Path) -> None:
+    recording = Recording(tmp_path / "history", [*register_lines(2, 2), *IDLE])
+    assert (recording.followed(find("register")), recording.said) == ((Verdict.VALID, End.INTERRUPT), [])
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("".join(register_lines(1)).rstrip(), "line 6 is not read yet: waiting for its newline"),
+        ("starting up\n", "the format is not recognised yet: waiting for the first record"),
+    ],
+)
+def test_it_says_why_text_is_not_read(text: str, said: str, tmp_path: Path) -> None:
+    recording = Recording(tmp_path / "history", [text, *IDLE])
+    with suppress(HistoryError):  # at the interrupt, for the file of no format
+        recording.followed(find("register"))
+    assert recording.said == [said]
+
+
+@pytest.mark.parametrize("layout", ["json array", "edn vector"])
+def test_the_end_of_the_list_of_records_ends_it(layout: str, tmp_path: Path) -> None:
+    recording = Recording(tmp_path / "history", [LAYOUTS[layout](lost_write("register", is_timed=True))])
+    assert recording.followed(find("register")) == (Verdict.INVALID, End.MARK)
+
+
+@pytest.mark.parametrize("name", AT_ONCE)
+def test_unordered_times_give_the_verdict_of_the_whole_file(name: str, tmp_path: Path) -> None:
+    """Each client's lines are written together, so that most prefixes lack calls that explain their replies."""
+    model, seen = find(name), set()
+    for seed in range(40):
+        *records, mark = map(json.loads, lines_of(operations := drawn(name, seed)))
+        records.sort(key=lambda record: -record["process"])
+        times = [record["time"] for record in records]
+        first = next((n for n in range(1, len(times)) if times[n] < times[n - 1]), None)
+        if first is None:
+            continue
+        lines = [json_lines([record | {"index": None}]) for record in (*records, mark)]
+        recording = Recording(tmp_path / "history", ["".join(lines[: first + 1]), *lines[first + 1 :]])
+        verdict, end = recording.followed(model)
+        assert (verdict, end) == (check(model, operations).verdict, End.MARK), seed
+        assert recording.said == [] or recording.said[0].startswith(f"time goes backwards in line {first + 1}"), seed
+        seen.add(verdict)
+    assert {Verdict.VALID, Verdict.INVALID} <= seen
+
+
+def test_with_unordered_times_it_reports_a_violation_and_waits(tmp_path: Path) -> None:
+    early = {"process": 1, "type": "invoke", "f": "read", "time": 29}
+    recording = Recording(tmp_path / "history", [json_lines([*lost_write("register", is_timed=True), early]), *IDLE])
+    assert recording.followed(find("register")) == (Verdict.INVALID, End.INTERRUPT)
+    assert [line.partition(",")[0] for line in recording.said] == ["time goes backwards in line 5", "invalid so far"]
+
+
 def test_checks_take_at_most_half_of_the_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A check that takes 5 s is not made again before 5 s have passed."""
     calls = [Operation(n, n, 2 * n, 2 * n + 1, ("generate", None), n) for n in range(30)]
@@ -217,13 +329,8 @@ def test_what_cannot_be_followed_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "history"
     register = find("register")
     damaged = Recording(path, [*register_lines(2)[:2], "{}\n"])
-    with pytest.raises(HistoryError, match="line 3: the record has no 'index'"):
+    with pytest.raises(HistoryError, match="line 3: the record has no 'process'"):
         damaged.followed(register)
-    backwards = Recording(
-        path, [f"{{:process {p}, :type :invoke, :f :read, :time {t}}}\n" for p, t in ((0, 5), (1, 4))]
-    )
-    with pytest.raises(HistoryError, match=r"line 2: time goes backwards, from 5 to 4.*without --follow"):
-        backwards.followed(register)
     with pytest.raises(HistoryError, match="not recognised as any"):
         Recording(path, ["?" * 70_000 + "\n"]).followed(register)
     with pytest.raises(HistoryError, match="the file is empty"):

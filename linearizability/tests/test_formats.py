@@ -70,16 +70,17 @@ GOOD = record(0, 1, "invoke")
         ("[1, 2]\n", "this is a list"),
         ("[\n", "a list begins here"),
         ('{"index": ' + "[" * 100_000 + "\n", "not JSON"),
-        ({"index": 1}, "the record has no 'time', 'process'"),
+        ({"index": 1}, "the record has no 'process', 'type', 'f'"),
         (record(1, 1, "ok") | {"index": "1"}, "'index' is \"1\""),
         (record(1, 1, "ok") | {"index": True}, "'index' is true"),
         (record(1, 1, "ok") | {"time": 1.5}, "'time' is 1.5"),
-        (record(1, 1, "ok") | {"time": -1}, "'time' is -1"),
+        (record(1, 1, "ok") | {"time": -2}, "'time' is -2"),
+        (record(1, 1, "ok") | {"time": -1}, "the record has no 'time'"),
         (record(1, 1, "ok") | {"process": "client"}, "'process' is \"client\""),
         (record(1, 1, "ok") | {"process": None}, "'process' is null"),
         (record(1, 1, "okay"), "'type' is \"okay\""),
         (record(1, 1, "ok") | {"f": ""}, "'f' is \"\""),
-        (record(1, "nemesis", "invoke"), "a record of process nemesis has the type 'invoke'"),
+        (record(1, "1", "info"), "'process' is \"1\""),
         (record(1, 1, "ok", "read"), "the call it has open since line 1 is 'write'"),
         (json.dumps(record(1, 1, "ok"))[:30], "the last line has no end"),
         (json.dumps(record(1, 1, "ok"))[:-1], "the last line has no end"),
@@ -177,8 +178,8 @@ def test_jepsen_log(tmp_path: Path) -> None:
     ]
     path.write_text(JEPSEN.replace("jepsen.core - Nodes are up", "jepsen.util - :nemesis\t:info\t:start\tnil"))
     assert formats.read(path).operations == history.operations
-    path.write_text(JEPSEN.replace("[1 2]", "[1 2 3]"))
-    with pytest.raises(HistoryError, match=r"line 3: cannot read the value '\[1 2 3\]'"):
+    path.write_text(JEPSEN.replace("[1 2]", "[1 2"))
+    with pytest.raises(HistoryError, match=r"line 3: not one value: '\[1 2'"):
         formats.read(path)
 
 
@@ -198,6 +199,10 @@ TODAY = """0\t:invoke\t:write\t[:a 0x1f]
         "",
         "2024-03-30 15:28:17,400{GMT}\tINFO\t[jepsen worker 2] jepsen.util: ",
         "INFO [2019-07-01 12:00:00,123] jepsen worker 4 - jepsen.util ",
+        "2026-02-11 10:01:02,003{GMT}\tINFO\t[jepsen worker 2] jepsen.print: ",
+        "INFO [2026-02-11 10:01:02,003] jepsen worker 4 - jepsen.generator.interpreter ",
+        "INFO  jepsen.print - ",
+        "control | 10:01:02 INFO ops: ",
     ],
 )
 def test_the_layouts_of_jepsen_today(tmp_path, before):
@@ -218,12 +223,16 @@ def test_the_layouts_of_jepsen_today(tmp_path, before):
         formats.read(path)
 
 
-@pytest.mark.parametrize("before", ["", "2024-03-30 15:28:17,400{GMT}\tINFO\t[jepsen worker 2] jepsen.util: "])
+@pytest.mark.parametrize(
+    "before", ["", "INFO  jepsen.util - ", "15:28:17\tINFO\t[worker 2] jepsen.util: ", "INFO [worker 2] jepsen.print: "]
+)
 @pytest.mark.parametrize(
     ("damaged", "said"),
     [
         ("n/a\t:ok\t:write\t1", "not an operation"),
         ("0\t:ok\t\t1", "not an operation"),
+        ("0\t:okay\t:write\t1", "not an operation"),
+        ("0\t:ok\t:write", "not an operation"),
         ("0\t:ok\t:write\t1 2", "not one value: '1 2'"),
         ("0\t:ok\t:write\t[1", "not one value"),
     ],
@@ -234,6 +243,18 @@ def test_no_operation_of_jepsen_is_passed_over(tmp_path, before, damaged, said):
     path.write_text(f"{before}0\t:invoke\t:write\t1\n\n{before}{damaged}\n")
     with pytest.raises(HistoryError, match=f"line 3: {said}"):
         formats.read(path)
+
+
+def test_a_log_with_a_long_setup_and_spaces_for_tabs(tmp_path):
+    setup = "10:00:00 INFO [main] jepsen.db: n1.example replied {:process 0 :type :ok :f :start :value 1}\n" * 1_000
+    operations = (
+        "10:00:01 INFO [w] my.test: 4   :invoke :add  1\n10:00:02 INFO [w] my.test: 4   :fail   :add  1 :full\n"
+    )
+    path = tmp_path / "jepsen.log"
+    path.write_text(setup + operations)
+    assert len(setup) > formats.HEAD_BYTES
+    found = formats.read(path)
+    assert ([op.input for op in found.failed], found.operations, found.faults) == ([("add", 1)], (), ())
 
 
 RECORDS = [record(0, 1, "invoke", value={"a": ["[", "\\"]}), record(1, "clocks", "info", "skew"), record(2, 1, "ok")]
@@ -266,7 +287,7 @@ def test_records_need_not_stand_one_in_each_line(tmp_path, text):
         (json.dumps(RECORDS) + "\n" + json.dumps(RECORDS), r"line 2: this stands behind the list of records"),
         (json.dumps([*RECORDS, 7]), r"line 1: this stands where a record should begin: '7'"),
         (json.dumps([RECORDS]), r"line 1: this stands where a record should begin"),
-        ("[\n" + json.dumps(RECORDS[0]) + ",\n" + '{"index": 1}]', "line 3: the record has no 'time'"),
+        ("[\n" + json.dumps(RECORDS[0]) + ",\n" + '{"index": 1}]', "line 3: the record has no 'process'"),
     ],
 )
 def test_what_is_no_list_of_records_is_refused(tmp_path, text, said):
