@@ -188,9 +188,15 @@ async def test_a_node_that_has_applied_nothing_answers_stale_reads(tmp_path, aut
 
 def test_the_clock_of_leases_goes_on_while_the_machine_is_suspended(monkeypatch):
     """Where the system has such a clock."""
-    clocks = {time.CLOCK_MONOTONIC: 5_000_000, getattr(time, "CLOCK_BOOTTIME", None): 7_999_999}
+    clocks = {time.CLOCK_MONOTONIC: 5_000_000, getattr(time, "CLOCK_BOOTTIME", 7): 7_999_999}
     monkeypatch.setattr(time, "clock_gettime_ns", clocks.get)
     assert monotonic_ms() == (7 if sys.platform == "linux" else 5)
+
+
+def test_the_lease_clock_works_without_clock_boottime(monkeypatch):
+    before = monotonic_ms()
+    monkeypatch.delattr(time, "CLOCK_BOOTTIME", raising=False)
+    assert monotonic_ms() >= before
 
 
 async def test_a_node_works_on_threads_of_its_own_and_leaves_none_behind(tmp_path):
