@@ -4,7 +4,14 @@
 with a snapshot, a log and ``chat.db``; ``chat.backup`` was taken on the way. ``expected.json``: what the API answered
 at the end. ``run/``: a recorded run of the harness, with traces of a group in virtual time. ``format_2`` has accounts,
 sessions, roles, direct chats, read markers, profiles, messages about others, and rows of a custom state machine.
-A new format gets a folder of its own beside it, and every test here runs on each.
+
+``format_2_70af380`` was written by commit 70af380. It requires logins, and adds administrators, program tokens, closed
+accounts, deleted chats and texts, batches and a search index. Nodes 2 and 3 have chat operations both in a snapshot
+and in the log after it. ``requests`` in ``expected.json`` are recorded HTTP responses, without ``as_of`` and error
+messages. ``run.tar.xz`` is a ``--sessions --trace`` run of real processes. Left out: lock files, ``log.reserve-*``, the
+option ``state_machine`` (``PROGRAM``), and the data directories of the run.
+
+Each release gets a folder of its own, and every test here runs on each.
 """
 
 import json
@@ -20,15 +27,27 @@ from typer.testing import CliRunner
 
 from harness.run.runs import load_params
 from harness.simulation.memory_cluster import MemoryCluster, ask
-from impl.chat.commands import ListChats, ListMembers, ListOwnChats, ListSessions, LookUpUsers, Page, ReadMessages
+from impl.chat.commands import (
+    ListChats,
+    ListMembers,
+    ListOwnChats,
+    ListSessions,
+    LookUpUsers,
+    Page,
+    QueryInSession,
+    ReadMessages,
+)
 from impl.cli import build
 from impl.config import load_config
+from impl.http.app import create_app
+from impl.http.tests.asgi import call
 from impl.node import Node
 from impl.operate.restoring import restore
 from impl.storage.disk import RealDisk
 
 RELEASED = sorted((Path(__file__).parent / "released").iterdir())
-RUNS = [folder / "run" for folder in RELEASED if (folder / "run").exists()]
+PROGRAM = Path(__file__).parents[2] / "docs" / "examples" / "kv.py"
+RUNS = [run for folder in RELEASED for run in folder.glob("run*")]
 
 
 @pytest.fixture(params=RELEASED, ids=lambda folder: folder.name)
@@ -53,36 +72,62 @@ class StoredGroup(MemoryCluster):
         return self.config(node_id).data_dir / "chat.db"
 
 
+def includes(found, wanted) -> bool:
+    """Whether two JSON values are equal, except for fields that only ``found`` has."""
+    if isinstance(found, dict) and isinstance(wanted, dict):
+        return all(key in found and includes(found[key], value) for key, value in wanted.items())
+    if isinstance(found, list) and isinstance(wanted, list):
+        return len(found) == len(wanted) and all(map(includes, found, wanted))
+    return found == wanted
+
+
+def unpack(archive: Path, folder: Path) -> None:
+    with tarfile.open(archive) as opened:
+        opened.extractall(folder, filter="data")
+
+
 async def differences(node: Node, expected) -> list[str]:
     """What this node answers otherwise than ``expected.json`` says."""
+
+    async def query(question):
+        if expected.get("login_required"):
+            name = next(name for name, user_id in expected["users"].items() if user_id == question.actor)
+            question = QueryInSession(expected["sessions"][name][0][0], question)
+        return await ask(node, question)
+
     found = []
     for chat_id, wanted in expected["chats"].items():
         chat, reader = int(chat_id), wanted["members"][0]
-        messages = await ask(node, ReadMessages(reader, chat, 0, 250))
+        messages = await query(ReadMessages(reader, chat, 0, 250))
         told = [[m.seq, m.message_id, m.kind, m.author, m.txn_id, m.text] for m in messages.items]
-        names = {one.chat_id: one.name for one in (await ask(node, ListChats(reader))).items}
-        members = (await ask(node, ListMembers(reader, chat))).user_ids
+        names = {one.chat_id: one.name for one in (await query(ListChats(reader))).items}
+        members = (await query(ListMembers(reader, chat))).user_ids
         if (told, names[chat], list(members)) != (wanted["messages"], wanted["name"], wanted["members"]):
             found.append(f"chat {chat}: {told[-1]}, {names[chat]}, {members}")
     for name, sessions in expected.get("sessions", {}).items():
-        living = (await ask(node, ListSessions(expected["users"][name]))).items
+        living = (await query(ListSessions(expected["users"][name]))).items
         if [[session.session_id, session.label] for session in living] != sessions:
             found.append(f"the sessions of {name}: {living}")
     for name, chats in expected.get("own_chats", {}).items():
-        mine = (await ask(node, ListOwnChats(expected["users"][name], Page(0, 100)))).items
+        mine = (await query(ListOwnChats(expected["users"][name], Page(0, 100)))).items
         if [[one.chat_id, one.name, one.read, one.mentions, one.topic, one.user_id] for one in mine] != chats:
             found.append(f"the chats of {name}: {mine}")
     if people := expected.get("people"):
-        known = (await ask(node, LookUpUsers(people[0][0], tuple(user_id for user_id, *_ in people)))).items
+        known = (await query(LookUpUsers(people[0][0], tuple(user_id for user_id, *_ in people)))).items
         if [[user.user_id, user.username, user.name, user.about] for user in known] != people:
             found.append(f"the users: {known}")
+    app = create_app(node)
+    for request in expected.get("requests", ()):
+        headers = {"Authorization": f"Bearer {expected['tokens'][request['token']]}"} if request["token"] else {}
+        answer = await call(app, "GET", request["path"], user=None, headers=headers)
+        if answer.status != request["status"] or not includes(answer.json, request["body"]):
+            found.append(f"{request['path']} as {request['token']}: {answer.status} {answer.json}")
     return found
 
 
 async def test_the_directories_of_a_group(released: Path, tmp_path: Path, autojump_clock: trio.testing.MockClock):
     expected = json.loads((released / "expected.json").read_text())
-    with tarfile.open(released / "group.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(released / "group.tar.xz", tmp_path)
     async with StoredGroup(tmp_path / "group").running() as group:
         await group.leader()
         for node in group.nodes.values():
@@ -94,6 +139,18 @@ async def test_the_directories_of_a_group(released: Path, tmp_path: Path, autoju
     with closing(sqlite3.connect(group.config(1).data_dir / "chat.db")) as state:
         rows = {key: json.loads(value) for key, value in state.execute("SELECT key, value FROM custom_rows")}
     assert rows == expected.get("rows", {})
+
+
+@pytest.mark.long
+async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Path, autojump_clock):
+    """Node 2 rebuilds its database. Every row must equal those that the release wrote for the other nodes."""
+    unpack(released / "group.tar.xz", tmp_path)
+    home = tmp_path / "group" / "node-2"
+    (home / "data" / "chat.db").unlink()
+    (home / "node.toml").write_text(f"state_machine = {json.dumps(str(PROGRAM))}\n" + (home / "node.toml").read_text())
+    async with StoredGroup(tmp_path / "group").running() as group:
+        await group.settled()
+        assert len(set(group.digests().values())) == 1
 
 
 async def test_a_backup(released: Path, tmp_path: Path, autojump_clock: trio.testing.MockClock):
@@ -113,7 +170,10 @@ async def test_a_backup(released: Path, tmp_path: Path, autojump_clock: trio.tes
 @pytest.mark.parametrize("run", RUNS, ids=lambda run: run.parent.name)
 def test_a_recorded_run(run: Path, tmp_path: Path):
     folder = tmp_path / "run"
-    shutil.copytree(run, folder)
+    if run.is_dir():
+        shutil.copytree(run, folder)
+    else:
+        unpack(run, tmp_path)
     assert load_params(folder).seed == 3
     assert not (folder / "report.html").exists()
     for command in (
