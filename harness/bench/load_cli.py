@@ -214,7 +214,9 @@ class Progress:
         self._said_s = now_s
         at_s, count = tally.over_time[-1]
         p50_ms = tally.times.percentile(0.5) / 1000
-        words = f"{at_s:.0f} of {self._seconds:g} s, {count / at_s:,.0f}/s, p50 {p50_ms:.1f} ms"
+        words = (
+            f"{min(round(at_s), self._seconds):g} of {self._seconds:g} s, {count / at_s:,.0f}/s, p50 {p50_ms:.1f} ms"
+        )
         self._say(f"{system}, {_words(step)}: {words}", "")
 
     def ended(self, system: str, run: LoadRun) -> LoadRun:

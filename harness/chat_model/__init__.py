@@ -24,6 +24,7 @@ other histories, and with them most violations, go to the search, where each ste
     contradictions  a few operations that cannot all be true, whatever the others did
     across          the same between logs: ids and time
     explanation     classes of anomaly and reasons in words
+    counting        how many violations of each class the rules find
 
 *Exactness.* ``whole`` can only find a history ``valid``, and shows the order; ``one_chat`` can only find it
 ``invalid``, and shows operations that cannot all be true. In all other cases, a history that the specification explains

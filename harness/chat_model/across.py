@@ -257,7 +257,7 @@ def _broken_in_time(windows: Sequence[_Window]) -> Nogood | None:
     assert high is not None
     anomaly = "order-across-chats"
     if any(is_refused(call.reply, "unknown-user") for call in (other.call, *other.because_of)):
-        anomaly = "wrong-rejection"
+        anomaly = "wrong-rejection" if other.is_empty else "stale-read"  # stale: right in an older state
     elif low.log == high.log:
         anomaly = "read-from-the-future"
     made = (Made(c.index) for c in (one.call, other.call, *other.because_of))

@@ -27,6 +27,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import Any, TypeAlias
 
 from harness.chat_model.commands import COMMANDS, MEMBERSHIP, About
@@ -52,31 +53,41 @@ def beside_the_logs(operations: Sequence[Operation]) -> tuple[Contradiction | No
 
     Raises ``HistoryError`` for a damaged record of a look-up, or of the creation of a user.
     """
-    wrong, operations = without_deleted_texts(operations)
+    wrong, operations = contradictions_beside_the_logs(operations)
+    return next(wrong, None), operations
+
+
+def contradictions_beside_the_logs(
+    operations: Sequence[Operation],
+) -> tuple[Iterator[Contradiction], Sequence[Operation]]:
+    """Like ``beside_the_logs``, with all contradictions."""
+    texts, operations = without_deleted_texts(operations)
+    wrong: Iterator[Contradiction] = iter(texts)
     look_ups = [op for op in operations if isinstance(op.input, tuple) and op.input[0] in LOOK_UPS]
     if look_ups:
         operations = [op for op in operations if op.input[0] not in LOOK_UPS]
-        wrong = wrong or _wrong_look_up(look_ups, operations)
+        wrong = chain(wrong, _wrong_look_ups(look_ups, operations))
     refused = refusals(operations)
     found = {op.index: op for op in operations if reply(op).get("type") == "chat_found"}
     if not refused and not found:
         return wrong, operations
     uses = Counter([op.input[1].get("txn_id") for op in operations if isinstance(op.input[1], dict)])
-    wrong = wrong or next(_wrong_refusals(operations, refused, uses), None) or _two_direct_chats(operations)
+    wrong = chain(wrong, _wrong_refusals(operations, refused, uses), _two_direct_chats(operations))
     return wrong, _without(operations, {**refused, **found}, uses)
 
 
 # --- look-ups ----------------------------------------------------------------------------------------------------
 
 
-def _wrong_look_up(look_ups: Sequence[Operation], others: Sequence[Operation]) -> Contradiction | None:
-    """The first contradiction between a look-up and another operation, by the look-up's call; None if there is none."""
+def _wrong_look_ups(look_ups: Sequence[Operation], others: Sequence[Operation]) -> Iterator[Contradiction]:
+    """The contradictions between a look-up and another operation, in the order of the look-ups' calls."""
     decoder = Decoder()
     answered = [decoder.call(op) for op in look_ups if op.outcome is Outcome.OK and op.output is not UNKNOWN]
     if not answered:
-        return None
+        return
     directory = _Directory([decoder.call(op) for op in others if op.input[0] in CREATIONS], answered)
-    return next((found for call in answered for found in directory.contradictions(call)), None)
+    for call in answered:
+        yield from directory.contradictions(call)
 
 
 class _Directory:
@@ -158,8 +169,8 @@ def _returned(call: Call) -> float:
 # --- direct chats ------------------------------------------------------------------------------------------------
 
 
-def _two_direct_chats(operations: Sequence[Operation]) -> Contradiction | None:
-    """Two operations that were told different direct chats of the same people; None if there are none."""
+def _two_direct_chats(operations: Sequence[Operation]) -> Iterator[Contradiction]:
+    """Pairs of operations that were told different direct chats of the same people."""
     first: dict[frozenset[Any], Operation] = {}
     for op in operations:
         if op.input[0] == "open_direct" and "chat_id" in reply(op):
@@ -167,8 +178,7 @@ def _two_direct_chats(operations: Sequence[Operation]) -> Contradiction | None:
             other = first.setdefault(people, op)
             if reply(other)["chat_id"] != reply(op)["chat_id"]:
                 words = "the same people have two direct chats"
-                return of_calls("diverged", words, SUBJECT, *map(Decoder().call, (other, op)))
-    return None
+                yield of_calls("diverged", words, SUBJECT, *map(Decoder().call, (other, op)))
 
 
 # --- refusals ----------------------------------------------------------------------------------------------------
@@ -224,7 +234,7 @@ def _without(
 def _wrong_refusals(
     operations: Sequence[Operation], hidden: Mapping[int, Operation], uses: Counter[str | None]
 ) -> Iterator[Contradiction]:
-    """Each refusal that contradicts an earlier answer."""
+    """Each refusal that contradicts an earlier answer. It was decided on an older state: a stale read."""
     refused = {caller(op) for op in hidden.values()}
     members: defaultdict[Caller, list[Operation]] = defaultdict(list)  # operations that show a membership
     leaves: defaultdict[Caller, list[Operation]] = defaultdict(list)  # removals, too
@@ -253,16 +263,16 @@ def _wrong_refusals(
         chat, user = caller(op)
         if reply(op).get("reason") == "unknown-user":
             shown = created.get(user)
-            words = f"user {user} had been created before it was refused as unknown"
+            words = f"user {user} was rejected as unknown after it had been created"
         elif reply(op).get("reason") in (None, "not-a-member"):
             shown = _last_before(op, members[chat, user])
-            words = f"user {user} was a member of the chat and had not left it"
+            words = f"user {user} was treated as a non-member, but had joined before and had not left"
             if shown is not None and any(_may_lie_between(shown, leave, op) for leave in leaves[chat, user]):
                 continue
         else:
             continue
         if shown is not None and shown.ret is not None and shown.ret < op.call:
-            yield of_calls("wrong-rejection", words, f"chat {chat}", decoder.call(shown), decoder.call(op))
+            yield of_calls("stale-read", words, f"chat {chat}", decoder.call(shown), decoder.call(op))
 
 
 def reply(op: Operation) -> Mapping[str, Any]:

@@ -37,7 +37,7 @@ from harness.chat_model.commands import (
     is_reuse,
     made_by,
 )
-from harness.chat_model.records import Call
+from harness.chat_model.records import Call, reply_record
 from spec import chat as spec
 
 
@@ -122,7 +122,7 @@ def flaw_of(command: spec.Command, reply: spec.Reply, repeated: bool) -> Flaw | 
     if isinstance(reply, spec.Rejected):
         return _flaw_of_refusal(command, reply, repeated)
     if not isinstance(reply, kind.replies):
-        return Flaw("impossible-reply", f"a {kind.name} cannot be answered by {type(reply).__name__}")
+        return Flaw("impossible-reply", f"a {kind.name} cannot be answered with {reply_record(reply)['type']}")
     if isinstance(reply, spec.Posted) and (reply.seq < 2 or reply.as_of != reply.seq):
         return Flaw(
             "impossible-reply",

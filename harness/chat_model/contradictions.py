@@ -153,7 +153,7 @@ def _disagreements(evidence: Evidence) -> Iterator[Nogood]:
     acknowledged = {e for call, claim in evidence.claimed if not call.is_query for e in claim.shows}
     for position, entries in sorted(evidence.variants.items()):
         for one, other in itertools.combinations(sorted(entries), 2):
-            lost = (one in acknowledged) != (other in acknowledged)
+            lost = one in acknowledged or other in acknowledged
             yield Nogood(
                 frozenset({Shows(evidence.key, one), Shows(evidence.key, other)}),
                 "lost-write" if lost else "diverged",
@@ -176,8 +176,8 @@ def _duplicates(evidence: Evidence, answers_expire: bool) -> Iterator[Nogood]:
                 yield Nogood(
                     frozenset({Shows(evidence.key, one), Shows(evidence.key, other)}),
                     "duplicate",
-                    f"transaction {one.txn_id!r} was carried out twice: it left {_noun(evidence)} {one.seq} "
-                    f"and {_noun(evidence)} {other.seq}",
+                    f"transaction {one.txn_id!r} was applied twice, as {_noun(evidence)} {one.seq} "
+                    f"and as {_noun(evidence)} {other.seq}",
                 )
 
 
@@ -251,8 +251,7 @@ def _answers(evidence: Evidence, scopes: Scopes, answers_expire: bool) -> Iterat
                 yield Nogood(
                     frozenset({Made(one.index), Made(other.index)}),
                     "duplicate" if twice and type(one.reply) is type(other.reply) else "answer-changed",
-                    "both operations use one transaction, so one of them must have got the other's answer, "
-                    "or have been refused with transaction-reused",
+                    "two requests with the same transaction id got different responses",
                 )
         for call in answered:
             if call.reply is not None and is_reuse(call.reply) and all(c.command == call.command for c in calls):
@@ -391,7 +390,7 @@ def _noun(evidence: Evidence) -> str:
 
 def _words(entry: spec.Message) -> str:
     said = f" {entry.text!r}" if entry.text else ""
-    return f"{entry.kind} by {entry.author}{said}, id {entry.message_id}"
+    return f"{entry.kind} by user {entry.author}{said}, id {entry.message_id}"
 
 
 class Asserted(NamedTuple):
@@ -492,7 +491,7 @@ def find(log: int, claimed: Sequence[Claimed], found: Sequence[Nogood], subject:
             if makes_it:
                 candidates.append(Contradiction(makes_it, nogood))
     broken = first_window_broken(claimed)
-    if broken is not None:
+    if broken is not None and not _was_lost(log, broken[0], candidates):
         pair = tuple(Assertion(c.call, c.claim, frozenset(), (), subject) for c in broken)
         candidates.append(Contradiction(pair, None, *pair))
     if not candidates:
@@ -506,6 +505,12 @@ def find(log: int, claimed: Sequence[Claimed], found: Sequence[Nogood], subject:
         Assertion(a.call, Claim(), a.statements & first.nogood.statements, alone, subject) for a in first.assertions
     ]
     return irreducible(without_times)
+
+
+def _was_lost(log: int, write: Claimed, found: Iterable[Contradiction]) -> bool:
+    """Whether the entry of a write was replaced later: a read that misses it then shows a lost write."""
+    lost = {s for c in found if c.nogood is not None and c.nogood.anomaly == "lost-write" for s in c.nogood.statements}
+    return not write.call.is_query and any(Shows(log, entry) in lost for entry in write.claim.shows)
 
 
 def cover(nogood: Nogood, makers: dict[Statement, list[Assertion]]) -> tuple[Assertion, ...]:

@@ -36,17 +36,17 @@ WITHOUT_RULES = "react"
 """The kind of message that every member may send about every message, deleted or not."""
 
 
-def without_deleted_texts(operations: Sequence[Operation]) -> tuple[Contradiction | None, Sequence[Operation]]:
-    """A contradiction in the texts of deleted messages, or None; and the history without these texts, the same sequence
+def without_deleted_texts(operations: Sequence[Operation]) -> tuple[list[Contradiction], Sequence[Operation]]:
+    """The contradictions in the texts of deleted messages; and the history without these texts, the same sequence
     if nothing was deleted."""
     deletions = _deletions(operations)
     if not deletions:
-        return None, operations
+        return [], operations
     try:
         texts = _Texts(operations, deletions)
-        return next(texts.wrong(), None), list(texts.emptied())
+        return list(texts.wrong()), list(texts.emptied())
     except NOT_AS_RECORDED:
-        return None, operations  # the decoder reports the damage
+        return [], operations  # the decoder reports the damage
 
 
 def _deletions(operations: Sequence[Operation]) -> Mapping[Place, list[Operation]]:

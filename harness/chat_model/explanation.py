@@ -81,8 +81,9 @@ def reason(core: Sequence[Operation]) -> str | None:
         return f"no order of the operations in {_subject(core[0])} explains: {named}"
     subject = found.assertions[0].subject
     if found.nogood is not None:
-        named = "; ".join(describe(op) for op in core)
-        return f"{found.nogood.anomaly} in {subject}: {found.nogood.words}. Shown by {named}"
+        named = ", ".join(name(op.input.call) for op in core[:CORE_SIZE_NAMED])
+        more = ", ..." if len(core) > CORE_SIZE_NAMED else ""
+        return f"{found.nogood.anomaly} in {subject}: {found.nogood.words} ({named}{more})"
     assert found.earlier is not None
     assert found.later is not None
     return f"{_anomaly_in_time(found)} in {subject}: {_words_in_time(found.earlier, found.later)}"
@@ -135,16 +136,21 @@ def _subject(operation: Operation) -> str:
     return "the directory"
 
 
-def _leaves_entry(assertion: Assertion) -> bool:
-    return type(assertion.call.reply) in NEW_ID
+def _leaves_entry(call: Call) -> bool:
+    return type(call.reply) in NEW_ID
 
 
 def _anomaly_in_time(found: Contradiction) -> str:
     assert found.earlier is not None
     assert found.later is not None
-    if _leaves_entry(found.later):
-        return "order-inverted" if _leaves_entry(found.earlier) else "read-from-the-future"
-    return "stale-read" if _leaves_entry(found.earlier) else "time-travel"
+    return anomaly_in_time(found.earlier.call, found.later.call)
+
+
+def anomaly_in_time(earlier: Call, later: Call) -> str:
+    """The class of the violation if ``later`` met a shorter log than ``earlier``, which preceded it."""
+    if _leaves_entry(later):
+        return "order-inverted" if _leaves_entry(earlier) else "read-from-the-future"
+    return "stale-read" if _leaves_entry(earlier) else "time-travel"
 
 
 def _words_in_time(earlier: Assertion, later: Assertion) -> str:
@@ -153,11 +159,11 @@ def _words_in_time(earlier: Assertion, later: Assertion) -> str:
     assert later.claim.most is not None
     noun = "user" if earlier.subject == "the directory" else "message"
     late_ms = (then.call - first.ret) / NS_PER_MS
-    if _leaves_entry(earlier):
+    if _leaves_entry(earlier.call):
         known = f"{name(earlier.call)} ({noun} {earlier.claim.least}) was acknowledged at {seconds(first.ret)}"
     else:
         known = f"{name(earlier.call)} had seen {noun} {earlier.claim.least} when it returned at {seconds(first.ret)}"
-    if _leaves_entry(later):
+    if _leaves_entry(later.call):
         place = f"which became {noun} {later.claim.least}"
         return f"{known}; {name(later.call)}, {place}, began only at {seconds(then.call)}, {late_ms:.3f} ms later"
     if isinstance(later.call.reply, spec.Chats) and later.claim.least == 0:
@@ -165,5 +171,5 @@ def _words_in_time(earlier: Assertion, later: Assertion) -> str:
     elif isinstance(later.call.reply, spec.Rejected):
         saw = f"was rejected ({later.call.reply.reason}) as of {noun} {later.claim.most}"
     else:
-        saw = f"saw {later.subject} only up to {noun} {later.claim.most}"
+        saw = f"saw only up to {noun} {later.claim.most}"
     return f"{known}; {name(later.call)}, which began at {seconds(then.call)}, {saw}: {late_ms:.3f} ms stale"

@@ -36,7 +36,7 @@ import bisect
 import functools
 import itertools
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from harness.chat_model.claims import NOTHING, Claim, claim_about
@@ -144,24 +144,21 @@ def first_window_broken(claimed: Sequence[Claimed]) -> tuple[Claimed, Claimed] |
     are consistent exactly if each pair is. Of several pairs, the one that was noticed first is returned; its earlier
     operation is the first that told of p.
     """
+    return min(windows_broken(claimed), key=lambda pair: _noticed(pair[1]), default=None)
+
+
+def windows_broken(claimed: Sequence[Claimed]) -> Iterator[tuple[Claimed, Claimed]]:
+    """Such a pair for every operation that can be the later one."""
     calls = sorted((c for c in claimed if c.claim.most is not None), key=lambda c: c.call.operation.call)
     returns = sorted(
         (c for c in claimed if c.claim.least > 0 and c.call.operation.ret is not None),
         key=lambda c: c.call.operation.ret or 0,
     )
-    floor, at = 0, 0
-    broken: Claimed | None = None
+    floors = list(itertools.accumulate((c.claim.least for c in returns), max))
     for later in calls:
-        op, most = later.call.operation, later.claim.most or 0
-        while at < len(returns) and (returns[at].call.operation.ret or 0) < op.call:
-            floor = max(floor, returns[at].claim.least)
-            at += 1
-        if most < floor and (broken is None or _noticed(later) < _noticed(broken)):
-            broken = later
-    if broken is None:
-        return None
-    most = broken.claim.most or 0
-    return next(c for c in returns if c.claim.least > most), broken
+        first = bisect.bisect_right(floors, later.claim.most or 0)  # the first return that told of a longer log
+        if first < len(returns) and returns[first].call.operation.precedes(later.call.operation):
+            yield returns[first], later
 
 
 def _noticed(claimed: Claimed) -> tuple[int, int]:

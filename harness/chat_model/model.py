@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from harness.chat_model import explanation, one_chat
+from harness.chat_model import counting, explanation, one_chat
 from harness.chat_model.beside import beside_the_logs
 from harness.chat_model.commands import QUERIES
 from harness.chat_model.contradictions import Asserted, Assertion
@@ -66,6 +66,9 @@ class ChatModel(Model[State]):
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         return logs_of(beside_the_logs(operations)[1])
+
+    def count_violations(self, operations: Sequence[Operation]) -> Mapping[str, int]:
+        return counting.count_violations(operations)
 
     def is_read_only(self, input: Any) -> bool:
         if isinstance(input, tuple):  # as it was recorded: reports leave out queries

@@ -6,9 +6,9 @@ page loads nothing, works from disk, and the same inputs give the same bytes. Ne
 the checker's.
 
 How it is made: ``data`` reads the folder, ``words`` puts operations into sentences, ``contradiction`` has the few
-operations that cannot all be true, ``node_logs`` what the nodes wrote meanwhile, ``next_steps`` says where to look for
-the cause, ``tables`` and ``page`` write the rest of the document, ``payload`` packs what the scripts draw. All else is
-that of ``linearizability.report``.
+operations that cannot all be true, ``violation`` the headline, ``node_logs`` what the nodes wrote meanwhile,
+``next_steps`` says where to look for the cause, ``tables`` and ``page`` write the rest of the document, ``payload``
+packs what the scripts draw. All else is that of ``linearizability.report``.
 """
 
 from __future__ import annotations

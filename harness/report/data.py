@@ -93,6 +93,8 @@ class Verdict(BaseModel):
     reason: str | None = None
     lost: str = ""  # acknowledged writes that are gone: their number, then who had acknowledged them
     violation: str | None = Field(default=None, alias="class")
+    anomaly: str = ""  # more specific than the class, where the model has no classes
+    violations: dict[str, int] = Field(default_factory=dict)  # lower bounds, by class
     history_verdict: str | None = None  # on the replies alone
     core: list[int] = Field(default_factory=list)
     replay: str | None = None

@@ -26,6 +26,7 @@ from pathlib import Path
 from harness import log_times
 from harness.log_times import Growth
 from harness.report.data import RecordedRun, ReportError
+from harness.report.tables import plain
 from linearizability.history import Operation
 from linearizability.report.clock import NS_PER_S
 from linearizability.report.document import section
@@ -135,8 +136,8 @@ def words_of(line: str) -> str:
         return line
     if not isinstance(record, dict):
         return line
-    message = next((str(record.pop(name)) for name in MESSAGES if name in record), "")
-    fields = (f"{name}={value}" for name, value in record.items() if name not in TIMES)
+    message = next((plain(record.pop(name)) for name in MESSAGES if name in record), "")
+    fields = (f"{name}={plain(value)}" for name, value in record.items() if name not in TIMES)
     return " ".join([message, *fields]).strip()
 
 

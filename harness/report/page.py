@@ -11,15 +11,17 @@ from __future__ import annotations
 
 import json
 from collections import Counter
+from typing import Any
 
 from harness.chat_model import chat_model
-from harness.report import contradiction, payload, tables
+from harness.report import contradiction, payload, tables, violation
 from harness.report.data import RecordedRun
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
 from linearizability.history import CheckError, validated
 from linearizability.report import document
-from linearizability.report.document import section, sentence
+from linearizability.report.document import section
+from linearizability.report.headline import faults_at, split_reason
 from linearizability.report.staircase import Stairs, chosen
 from linearizability.report.tables import faults
 from linearizability.report.text import count, duration, plural
@@ -67,14 +69,18 @@ def headline(run: RecordedRun) -> str:
             despite = f", despite {plural(len(run.faults), 'fault')}" if run.faults else ""
             return f"Valid: every reply can be explained by one order of all operations{despite}."
         case "invalid" if run.verdict.history_verdict == "valid":
-            what = f": {document.class_words(run.verdict.violation)}" if run.verdict.violation else ""
-            return f"Violation{what}. The replies alone can be explained."
-        case "invalid" if run.verdict.lost:
-            return f"Violation: {run.verdict.lost.partition(';')[0]}."
+            return f"Violation: {violation.title(_record(run))}. The replies alone can be explained."
         case "invalid":
-            return document.violated(run.verdict.violation, len(run.core))
+            return f"Violation: {violation.title(_record(run))}."
         case _:
             return "Unknown: the run shows neither that every reply was right, nor that one was wrong."
+
+
+def _record(run: RecordedRun) -> dict[str, Any]:
+    """verdict.json, with the faults taken from the history: earlier releases did not store them."""
+    context = faults_at(run.faults, run.core, run.origin).sentence if run.core else ""
+    fired = run.verdict.faults or Counter(fault.family for fault in run.faults)
+    return run.verdict.model_dump(by_alias=True) | {"fault_context": context, "faults": fired}
 
 
 def banner(run: RecordedRun) -> str:
@@ -112,7 +118,8 @@ def statements(run: RecordedRun) -> list[str]:
     kept: list[str] = []
     causes = (said(verdict.liveness), *verdict.crashes, *verdict.problems, said(verdict.progress))
     busy = verdict.machine.busy if verdict.verdict == "unknown" else ""
-    for words in (verdict.reason, *verdict.adapter.hints, busy, *causes):
+    reasons = violation.statements(_record(run)) if verdict.verdict == "invalid" else [verdict.reason]
+    for words in (*reasons, *verdict.adapter.hints, busy, *causes):
         if words and not any(words in earlier for earlier in kept):
             kept.append(words)
     return kept
@@ -129,5 +136,6 @@ def contradictions(run: RecordedRun) -> str:
     """The operations that contradict each other; nothing when the verdict names none."""
     if not run.core:
         return ""
-    reason = run.names.put_into(sentence(run.verdict.reason or ""))
-    return document.contradiction(run, contradiction.rows(run), run.verdict.violation, reason)
+    reason, lost = run.verdict.reason or "", run.verdict.lost
+    details = reason.removeprefix(f"{lost}: ") if lost else split_reason(reason, run.verdict.violation)[1]
+    return document.contradiction(run, contradiction.rows(run), run.names.put_into(details))

@@ -80,7 +80,7 @@ def params(values: Mapping[str, Any]) -> str:
     if not values:
         return ""
     rows = "".join(
-        f'<tr><th scope="row">{escaped(str(key))}</th><td class="words mono">{escaped(_plain(value))}</td></tr>'
+        f'<tr><th scope="row">{escaped(str(key))}</th><td class="words mono">{escaped(plain(value))}</td></tr>'
         for key, value in values.items()
     )
     return (
@@ -89,5 +89,6 @@ def params(values: Mapping[str, Any]) -> str:
     )
 
 
-def _plain(value: object) -> str:
+def plain(value: object) -> str:
+    """A text as it is, any other value as JSON."""
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

@@ -38,21 +38,26 @@ class Names:
     def __init__(self, operations: Iterable[Operation]) -> None:
         self.users: dict[str, str] = {}
         self.chats: dict[str, str] = {}
+        self.direct: dict[str, tuple[object, object]] = {}  # direct chats have no name: their two users
         for op in operations:
             told = reply(op)
             if told.get("type") == "user_created":
                 self.users.setdefault(str(told.get("user_id")), _text(request(op).get("username")))
+            elif op.input[0] == "open_direct" and "chat_id" in told:
+                self.direct.setdefault(str(told["chat_id"]), (request(op).get("actor"), request(op).get("user_id")))
             elif told.get("type") == "chat_created":
-                self.chats.setdefault(str(told.get("chat_id")), _text(request(op).get("name")))
+                self.chats.setdefault(str(told.get("chat_id")), _text(request(op).get("name") or ""))
             elif told.get("type") == "chats":
                 for item in _items(told):
-                    self.chats.setdefault(str(item.get("chat_id")), _text(item.get("name")))
+                    self.chats.setdefault(str(item.get("chat_id")), _text(item.get("name") or ""))
         self._shared = {name for name, times in Counter(self.chats.values()).items() if times > 1}
 
     def user(self, user_id: object) -> str:
         return self.users.get(str(user_id)) or f"user {_tail(user_id)}"
 
     def chat(self, chat_id: object) -> str:
+        if users := self.direct.get(str(chat_id)):
+            return f"the direct chat of {' and '.join(map(self.user, users))}"
         name = self.chats.get(str(chat_id))
         if not name:
             return f"chat {_tail(chat_id)}"
@@ -62,8 +67,9 @@ class Names:
         """``text`` with ``chat <id>`` and ``user <id>`` under their names, where those are known."""
 
         def named(match: re.Match[str]) -> str:
-            known = self.chats if match[1] == "chat" else self.users
-            return (self.chat if match[1] == "chat" else self.user)(match[2]) if known.get(match[2]) else match[0]
+            if match[1] == "user":
+                return self.users.get(match[2]) or match[0]
+            return self.chat(match[2]) if match[2] in self.direct or self.chats.get(match[2]) else match[0]
 
         return _MENTIONED.sub(named, text)
 
@@ -89,6 +95,8 @@ def asked(op: Operation, names: Names) -> str:
             return f"create user “{_text(asked.get('username'))}”"
         case "create_chat":
             return f"{actor} creates chat “{_text(asked.get('name'))}”"
+        case "open_direct":
+            return f"{actor} opens a direct chat with {names.user(asked.get('user_id'))}"
         case "join":
             return f"{actor} joins {chat}"
         case "leave":
@@ -140,6 +148,7 @@ def _messages(reply: Mapping[str, Any], names: Names) -> str:
 _REPLIES: Mapping[str, Callable[[Mapping[str, Any], Names], str]] = {
     "user_created": lambda reply, names: f"created as user {reply.get('user_id')}",
     "chat_created": lambda reply, names: f"created as chat {reply.get('chat_id')}",
+    "chat_found": lambda reply, names: f"exists as chat {reply.get('chat_id')}",
     "posted": lambda reply, names: f"message {reply.get('seq')}",
     "unchanged": lambda reply, names: f"already so (log at {reply.get('as_of')})",
     "messages": _messages,
@@ -154,11 +163,11 @@ _REPLIES: Mapping[str, Callable[[Mapping[str, Any], Names], str]] = {
 
 
 def _text(value: object) -> str:
-    return visible(shortened(str(value), TEXT_COLUMNS))
+    return visible(shortened(value if isinstance(value, str) else _json(value), TEXT_COLUMNS))
 
 
 def _tail(value: object) -> str:
-    digits = str(value)
+    digits = _text(value)
     return visible(digits if len(digits) <= TAIL_DIGITS else "…" + digits[-TAIL_DIGITS:])
 
 

@@ -66,6 +66,15 @@ class View:
         """The time since the workload began; 0 before."""
         return 0.0 if self.workload_began is None else trio.current_time() - self.workload_began
 
+    @property
+    def progress(self) -> str:
+        """The time so far, with the planned end of the workload until that has passed: a busy machine and the phases
+        after the workload take longer."""
+        now_s, elapsed_s = self.now_s, self.elapsed_s
+        if self.planned_s is None or elapsed_s > self.planned_s:
+            return f"{now_s:.0f} s"
+        return f"{now_s:.0f} of {now_s - elapsed_s + self.planned_s:.0f} s"
+
     def sample(self) -> None:
         """Note the number of operations completed by now."""
         if self.recorder is None:
@@ -197,9 +206,7 @@ class LivePicture:
             ("telegraft ", "bold"), (params.name, "bold"), f"  seed {params.seed}{bug}\n", (view.phase, "cyan")
         )
         if view.workload_began is not None:
-            now_s = view.now_s
-            of_planned = f" of {now_s - view.elapsed_s + view.planned_s:.0f}" if view.planned_s is not None else ""
-            head.append(f"  {now_s:.0f}{of_planned} s")
+            head.append(f"  {view.progress}")
         counts = Text.assemble((f"{view.operations}", "bold"), " operations  ", (f"{view.rate:.0f}", "bold"), "/s")
         if view.recorder is not None:
             tallies = view.recorder.tallies.values()

@@ -20,11 +20,18 @@ from harness.machine import TimeLimit
 GRACE_S = 30.0
 """Time beyond the checker's own deadline: to start, to read the history and to look for the core of a violation."""
 
+COUNTING_S = 10.0
+"""The part of that time for counting the violations of an invalid history."""
+
 ERROR_CHARACTERS = 400
 
 
 class Judgement(msgspec.Struct):
-    """The result of checking a history alone. ``core`` holds indices of ``invoke`` records."""
+    """The result of checking a history alone. ``core`` holds indices of ``invoke`` records.
+
+    ``violations`` has lower bounds by class, the class of the core first. ``active_faults`` were active during the
+    core; ``fault_context`` says so in a sentence.
+    """
 
     verdict: Literal["valid", "invalid", "unknown"]
     reason: str
@@ -33,6 +40,9 @@ class Judgement(msgspec.Struct):
     core: list[int] = []
     anomaly: str = ""
     progress: str = ""
+    violations: dict[str, int] = {}
+    active_faults: list[str] = []
+    fault_context: str = ""
 
 
 async def judge(
@@ -67,7 +77,7 @@ def read_judgement(done: subprocess.CompletedProcess[bytes], seconds: float) -> 
 
 def check_history(history: Path, deadline_s: float, model: str = "chat", partition_by: str = "") -> Judgement:
     """Check the history in this process."""
-    from linearizability import HistoryError, check, models
+    from linearizability import HistoryError, Verdict, check, models
     from linearizability.formats import jsonl
     from linearizability.models.keyed import Keyed
 
@@ -79,7 +89,7 @@ def check_history(history: Path, deadline_s: float, model: str = "chat", partiti
         result = check(judged_by, recorded.operations, deadline_s=deadline_s)
     except HistoryError as error:
         return Judgement("unknown", f"the history cannot be read: {error}")
-    return Judgement(
+    judgement = Judgement(
         verdict=result.verdict.value,
         reason=result.reason,
         check_s=round(result.seconds, 3),
@@ -88,6 +98,17 @@ def check_history(history: Path, deadline_s: float, model: str = "chat", partiti
         anomaly=result.anomaly or "",
         progress=result.progress,
     )
+    if result.verdict is Verdict.INVALID:
+        from linearizability.report.census import census
+        from linearizability.report.headline import faults_at
+        from linearizability.report.recording import Recording
+
+        judgement.violations = census(judged_by, recorded.operations, result, COUNTING_S)
+        if result.core:
+            recording = Recording(recorded)
+            context = faults_at(recording.faults, result.core, recording.origin)
+            judgement.active_faults, judgement.fault_context = context
+    return judgement
 
 
 def main(arguments: list[str]) -> None:

@@ -52,7 +52,7 @@ def test_a_verdict_says_what_was_found_and_where_to_look() -> None:
         "INVALID",
         RECORD["reason"],
         "#12, #40",
-        "lost-write",
+        "Lost write",
         "kill 2",
         "77",
         RECORD["replay"],
@@ -155,6 +155,18 @@ async def test_times_on_the_console_are_those_of_the_history(autojump_clock: tri
     picture.close()
     Console(file=stream, width=100).print(picture.picture(seen))
     assert "  12 of 32 s\n" in re.sub(" +\n", "\n", stream.getvalue())
+
+
+async def test_progress_never_exceeds_its_total(autojump_clock: trio.testing.MockClock) -> None:
+    recorder = Recorder(io.BytesIO(), lanes=2, clock_ns=lambda: round(trio.current_time() * 1e9))
+    seen = View(RunParams(seed=3), planned_s=130, recorder=recorder, workload_began=trio.current_time())
+    picture = LivePicture(Console(file=io.StringIO()))
+    picture.close()
+    for wait_s, progress in ((130, "  130 of 130 s"), (62, "starting  192 s")):
+        await trio.sleep(wait_s)
+        stream = io.StringIO()
+        Console(file=stream, width=100).print(picture.picture(seen))
+        assert progress in stream.getvalue()
 
 
 async def test_the_rate_is_that_of_the_last_second(autojump_clock: trio.testing.MockClock) -> None:

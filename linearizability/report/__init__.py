@@ -13,7 +13,8 @@ How it is made: ``recording`` puts a history into words, lanes and groups; a rep
 the chat, has a subclass. ``page`` has the sections of this page and ``document`` the frame, the charts and the
 contradiction of every page; ``rows``, ``drawing``, ``narrow`` and ``plain_text`` show the few operations that cannot
 all be true, ``reproduction`` makes a history of them, ``steps`` lists an order up to there; ``staircase`` is the
-length of a log over time; ``bands`` pairs faults and leaders; ``tables`` count; ``payload`` packs what the scripts in
+length of a log over time; ``census`` counts violations and ``headline`` names them;
+``bands`` pairs faults and leaders; ``tables`` count; ``payload`` packs what the scripts in
 ``assets/`` draw. ``text``, ``clock``, ``marks`` and ``palette`` are its words and signs."""
 
 from __future__ import annotations

@@ -186,41 +186,23 @@ def sentence(words: str) -> str:
     return words[:1].upper() + words[1:] + ("" if words.endswith((".", "!", "?", "…")) else ".")
 
 
-def class_words(anomaly: str | None) -> str:
-    """The class of a violation in words: ``stale read``."""
-    return (anomaly or "").replace("-", " ").replace("_", " ")
-
-
-def violated(anomaly: str | None, operations: int) -> str:
-    """The headline of an invalid verdict whose contradiction has ``operations`` operations."""
-    what = f": {class_words(anomaly)}" if anomaly else ""
-    if operations == 0:
-        return f"Violation{what}. No order of the operations explains every reply."
-    if operations == 1:
-        return f"Violation{what}. One operation cannot be true."
-    return f"Violation{what}. {operations:,} operations cannot {'both' if operations == 2 else 'all'} be true."
-
-
 def block(text: str) -> str:
     """Text of several lines: each line is escaped by itself, because line ends are control characters too."""
     return "\n".join(escaped(line) for line in text.split("\n"))
 
 
-def contradiction(recording: Recording, rows: Sequence[Row], anomaly: str | None, reason: str, rest: str = "") -> str:
-    """The section of the operations that contradict each other: the drawing, for wide and for narrow screens, the
-    reason, and the same as plain text. ``rest`` is HTML after the reason."""
+def contradiction(recording: Recording, rows: Sequence[Row], details: str, rest: str = "") -> str:
+    """The section of the operations that contradict each other: the drawing, for wide and for narrow screens, and
+    as plain text. ``details`` is the part of the reason that the banner leaves out; ``rest`` is HTML after it."""
     window = window_of(rows[:ROWS_MAX])
     meanwhile = strips(recording.faults, recording.leaders, window, recording.ticks(recording.end))
     drawn = drawing.draw(rows, meanwhile, recording.clock) + narrow.listed(rows, meanwhile, recording.clock)
-    plain = "\n".join([*plain_text.as_text(rows, recording.clock), "", reason])
-    kind, reason = class_words(anomaly), sentence(reason)
-    # A reason that begins with the name of its class needs no heading.
-    heading = "" if not kind or class_words(reason).lower().startswith(kind.lower()) else sentence(kind)
-    named = f'<span class="class">{escaped(heading)}</span> ' if heading else ""
+    plain = "\n".join(plain_text.as_text(rows, recording.clock))
+    reason = f'<p class="reason">{escaped(sentence(details))}</p>' if details else ""
     return section(
         "contradiction",
         "The contradiction",
-        f'<div class="core-scroll">{drawn}</div><p class="reason">{named}{escaped(reason)}</p>{rest}'
+        f'<div class="core-scroll">{drawn}</div>{reason}{rest}'
         f"<details><summary>The same as plain text</summary><pre>{block(plain)}</pre></details>",
     )
 

@@ -19,7 +19,9 @@ from linearizability.history import CheckError, History, Outcome, validated
 from linearizability.log.claims import Claims
 from linearizability.model import Model
 from linearizability.report import document, staircase, steps, tables
+from linearizability.report.census import census
 from linearizability.report.document import copyable, section
+from linearizability.report.headline import counted, faults_at, split_reason, term, title
 from linearizability.report.payload import pack
 from linearizability.report.recording import ENDINGS, Recording, shown
 from linearizability.report.reproduction import Reproduction, reproduction
@@ -41,8 +43,9 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
     """The page as one HTML document. ``command`` runs the check; the reproduction quotes it."""
     recording = _recording(model, history, result)
     logs, has_core = _logs(model, history, result), bool(result.core)
+    is_invalid = result.verdict is Verdict.INVALID
     main = [
-        banner(recording, result),
+        banner(recording, result, census(model, history.operations, result) if is_invalid else {}),
         contradiction(model, recording, result, command),
         partitions(model, result),
         section("operations", "Operations", tables.operations(recording)),
@@ -106,21 +109,19 @@ def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
 # --- what needs no script -------------------------------------------------------------------------------------
 
 
-def headline(result: Result) -> str:
-    """The verdict in one sentence."""
+def headline(result: Result, anomaly: str) -> str:
+    """The verdict in one sentence. ``anomaly`` is the class of a violation."""
     match result.verdict:
         case Verdict.VALID:
             each = " in each partition" if len(result.partitions) > 1 else ""
             return f"Valid: one order of the operations{each} explains every reply."
-        case Verdict.INVALID if result.core_is_of_state and result.offending is not None and not result.anomaly:
-            return f"Violation. No order of the operations explains the reply to #{result.offending.index}."
         case Verdict.INVALID:
-            return document.violated(result.anomaly, len(result.core))
+            return f"Violation: {title(anomaly)}."
         case _:
             return "Unknown: the check shows neither that every reply was right, nor that one was wrong."
 
 
-def banner(recording: Recording, result: Result) -> str:
+def banner(recording: Recording, result: Result, violations: Mapping[str, int]) -> str:
     history = recording.history
     facts = [("operations", count(len(recording.operations)))]
     for outcome in FACT_FIRST:
@@ -136,9 +137,15 @@ def banner(recording: Recording, result: Result) -> str:
     if result.clock_error is not None:
         facts.append(("clock error that would excuse it", "± " + recording.clock.duration(result.clock_error)))
     told = statements(result)
+    if result.core:
+        told[0] = split_reason(told[0], result.anomaly)[0]
+    if violations:
+        told.append(counted(violations))
+    if result.core and recording.faults:
+        told.append(faults_at(recording.faults, result.core, recording.origin).sentence)
     if recording.origin:
         told.append(f"times on this page count from the first record, which is at {recording.origin:,} ns of its clock")
-    return document.banner(str(result.verdict), headline(result), told, facts, "")
+    return document.banner(str(result.verdict), headline(result, next(iter(violations), "")), told, facts, "")
 
 
 def contradiction(model: Model[Any], recording: Recording, result: Result, command: str) -> str:
@@ -159,7 +166,7 @@ def contradiction(model: Model[Any], recording: Recording, result: Result, comma
         )
     rest += steps.listed(model, result)
     made = reproduction(model, recording.history, result)
-    drawn = document.contradiction(recording, rows, result.anomaly, result.reason, rest)
+    drawn = document.contradiction(recording, rows, split_reason(result.reason, result.anomaly)[1], rest)
     return drawn + (_reproduction(made, result, command) if made is not None else NO_REPRODUCTION)
 
 
@@ -176,7 +183,7 @@ def _reproduction(made: Reproduction, result: Result, command: str) -> str:
     if others > 0:
         words += f" {plural(others, 'operation is', 'operations are')} there for the others to be possible at all."
     if made.shows != result.anomaly:
-        shows = f"as “{document.class_words(made.shows)}”" if made.shows else "without a class"
+        shows = f"as “{term(made.shows)}”" if made.shows else "without a class"
         words += f" By itself it is found {shows}, because what the others depend on is not in it."
     if made.is_renumbered:
         words += " Its records are numbered anew; “was” is the number in the whole history."

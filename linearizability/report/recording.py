@@ -195,7 +195,8 @@ class Recording:
         for record in self.history.observations:
             value = record.value
             if record.f == "leader" and isinstance(value, dict) and isinstance(value.get("term"), int):
-                seen.append((self.ticks(record.time), str(value.get("node")), value["term"]))
+                node = value.get("node")
+                seen += [] if node is None else [(self.ticks(record.time), str(node), value["term"])]
         return leaderships(seen, self.ticks(self.end))
 
 

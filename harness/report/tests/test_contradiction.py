@@ -37,7 +37,8 @@ def test_every_named_operation_and_the_reason_are_on_the_page(tmp_path: Path) ->
     assert "747 ms later" in drawing
     assert "partition: partition of [2]" in drawing
     assert "leader: node 3, term 4" in drawing
-    assert f'<p class="reason"><span class="class">Stale read.</span> {REASON}</p>' in page
+    assert f'<span>Violation: stale read.</span></h1><p class="more">{REASON}</p>' in page
+    assert page.count(REASON) == 1
 
 
 def test_the_same_as_plain_text(tmp_path: Path) -> None:

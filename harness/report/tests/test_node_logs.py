@@ -99,3 +99,8 @@ def test_a_line_that_was_seen_in_two_parts_belongs_to_its_beginning(tmp_path: Pa
         span: [(line.at, line.text) for line in lines_of(path, growth, span)] for span in ((0, 9), (0, 25), (20, 30))
     }
     assert found == {(0, 9): [], (0, 25): [(10, "one"), (20, "tw")], (20, 30): [(30, "three")]}
+
+
+def test_values_of_json_lines_stay_json(tmp_path: Path) -> None:
+    line = '{"msg": "voted", "leader": null, "granted": true}'
+    assert "voted leader=null granted=true" in cells(run_with(tmp_path, {1: [(16_000, line)]}))

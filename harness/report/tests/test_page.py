@@ -44,7 +44,7 @@ def test_replies_that_can_be_explained_are_not_blamed(tmp_path):
     found |= {"class": "not-deterministic", "history_verdict": "valid", "core": []}
     (folder / "verdict.json").write_text(json.dumps(found))
     text = write_report(folder).read_text()
-    assert "<span>Violation: not deterministic. The replies alone can be explained.</span>" in text
+    assert "<span>Violation: replica divergence. The program is not deterministic. The replies alone can be" in text
 
 
 def test_the_same_input_gives_the_same_bytes_wherever_it_lies(tmp_path: Path) -> None:
@@ -213,6 +213,22 @@ def test_the_script_has_no_syntax_errors(tmp_path: Path) -> None:
     path.write_text(script())
     done = subprocess.run([node, "--check", str(path)], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
+
+
+def test_on_narrow_screens_a_row_of_faults_is_not_labeled_as_a_node() -> None:
+    node = shutil.which("node")
+    if node is None:
+        print("node is not installed: the labels of table cells were not checked")
+        return
+    table = """
+        const cell = (spans) => ({ cellIndex: 0, dataset: {}, hasAttribute: (name) => spans && name === "colspan" });
+        const cells = [cell(true), cell(false)], tHead = { rows: [{ cells: [{ textContent: "node 1" }] }] };
+        const table = { tHead, tBodies: [{ rows: cells.map((one) => ({ cells: [one] })) }], classList: new Set() };
+        const document = { querySelectorAll: () => [table] };
+    """
+    code = f"{table}{asset('tables.js')}console.log(JSON.stringify(cells.map((one) => one.dataset)));"
+    done = subprocess.run([node, "-e", code], capture_output=True, text=True, check=True)
+    assert json.loads(done.stdout) == [{}, {"name": "node 1"}]
 
 
 def test_the_script_writes_texts_and_never_markup() -> None:

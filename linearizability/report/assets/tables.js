@@ -3,7 +3,10 @@ for (const table of document.querySelectorAll(".scroll > table")) {
   const names = [...(table.tHead?.rows ?? [])].at(-1)?.cells;
   if (!names) continue;
   for (const row of table.tBodies[0].rows) {
-    for (const cell of row.cells) cell.dataset.name = names[cell.cellIndex].textContent;
+    for (const cell of row.cells) {
+      // A cell that spans the table, such as a fault between the nodes' logs, belongs to no column.
+      if (!cell.hasAttribute("colspan")) cell.dataset.name = names[cell.cellIndex].textContent;
+    }
   }
   table.classList.add("named");
 }

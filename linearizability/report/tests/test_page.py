@@ -59,7 +59,7 @@ PAGES = {
 }
 
 OPENINGS = {
-    "log stale": ("invalid", "Violation: time travel. 2 operations cannot both be true."),
+    "log stale": ("invalid", "Violation: non-monotonic read."),
     "log good": ("valid", "Valid: one order of the operations explains every reply."),
     "kv stale": ("invalid", "Violation"),
     "kv good": ("valid", "Valid: one order of the operations in each partition explains every reply."),

@@ -1,0 +1,27 @@
+"""The headline of an invalid run, from its verdict.json: the terminal summary and the report share it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from linearizability.report import headline
+from linearizability.report.headline import NO_FAULT_YET, counted, split_reason
+
+
+def title(record: Mapping[str, Any]) -> str:
+    """The name of the violation, in lower case. Records of earlier releases have no ``anomaly``."""
+    return headline.title("lost-write" if record.get("lost") else record.get("anomaly") or record.get("class") or "")
+
+
+def statements(record: Mapping[str, Any]) -> list[str]:
+    """The brief reason, the counts by kind, and the faults at that time."""
+    reason, lost, faults = record.get("reason") or "", record.get("lost") or "", record.get("fault_context", "")
+    if record.get("core"):  # its operations are listed below the headline, with the details
+        reason = split_reason(reason, record.get("class"))[0]
+    else:
+        fired = ", ".join(f"{family} {times}" for family, times in record.get("faults", {}).items() if times)
+        faults = f"The time of the violation is not known. Faults in this run: {fired}." if fired else NO_FAULT_YET
+    if ", during: " in lost:  # it names the faults itself
+        faults = ""
+    return list(filter(None, [lost or reason, counted(record.get("violations", {})), faults]))

@@ -1,0 +1,147 @@
+"""The headline of an invalid run: the anomaly, a brief reason, counts by kind, and the faults at that time."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from harness.chat_model import chat_model
+from harness.report import write_report
+from harness.report.tests.fixtures import ALICE, GENERAL, History
+from harness.run.judge import check_history
+from harness.run.summary import headline
+from harness.tests.chat_histories import WIDE, perturbed, simulate
+from harness.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
+from linearizability import Verdict
+from linearizability.report.census import census
+
+
+def counts(script: Script) -> dict[str, int]:
+    return census(chat_model(), script.operations, judged(script.operations))
+
+
+def test_every_duplicate_is_counted_once_however_many_rules_it_breaks() -> None:
+    script = Script()
+    for number in range(125):  # the same transaction at up to 26 positions
+        script.write(20 + 2 * number, 21 + 2 * number, "send", ANN, f"again-{number % 5}", 6 + number)
+    script.read(500, 501, ANN, items(1, 4), 4)
+    script.read(502, 503, BOB, items(1, 3), 3)
+    assert list(counts(script).items()) == [("duplicate", 120), ("stale-read", 2)]
+    assert judged(script.operations).reason == (
+        f"duplicate in chat {CHAT}: transaction 'again-0' was applied twice, as message 6 and as message 11 "
+        "(send #7, send #12)"
+    )
+
+
+@pytest.mark.parametrize("reason", ["not-a-member", "unknown-user"])
+def test_a_rejection_on_an_outdated_state_is_a_stale_read(reason: str) -> None:
+    script = Script()
+    for at in (20, 22, 24):
+        asked = {"actor": str(BOB), "chat": str(CHAT), "after": 0, "limit": 10}
+        script.ok(at, at + 1, "read", asked, type="rejected", reason=reason, as_of=0)
+    assert judged(script.operations).anomaly == "stale-read"
+    assert counts(script) == {"stale-read": 3}
+
+
+@pytest.mark.parametrize("is_acknowledged", [False, True])
+def test_a_write_that_is_first_missed_and_then_replaced_is_a_lost_write(is_acknowledged: bool) -> None:
+    script = Script()
+    script.read(20, 21, ANN, items(1, 4), 4)
+    if is_acknowledged:
+        script.write(22, 23, "send", ANN, "t9", 5)
+    else:
+        script.lost(22, "send", request("send", ANN, "t9"))
+    script.read(30, 31, ANN, [*items(1, 4), item(5, author=str(ANN), txn_id="t9", text="text of t9")], 5)
+    assert judged(script.operations).anomaly == "lost-write"
+    assert counts(script) == {"lost-write": 1}
+
+
+def test_violations_are_counted_only_in_invalid_histories() -> None:
+    found = 0
+    for seed in range(8):
+        valid = simulate(seed, replace(WIDE, operations=60, users=4))
+        assert not chat_model().count_violations(valid)
+        falsified = perturbed(valid, random.Random(seed))
+        if chat_model().count_violations(falsified):
+            found += 1
+            assert judged(falsified).verdict is Verdict.INVALID
+    assert found >= 4
+
+
+@pytest.mark.parametrize(
+    ("start_ms", "end_ms", "active", "sentence"),
+    [
+        (40, 50, [], "No fault had started yet."),
+        (25, 50, ["pause: pause of [2]"], "Faults active at the violation: pause: pause of [2]."),
+        (22, 25, [], "No fault was active at the violation. Last healed: pause: pause of [2]."),
+    ],
+)
+def test_a_run_with_another_system_names_and_counts_stale_reads_and_gives_the_faults(
+    tmp_path: Path, start_ms: int, end_ms: int, active: list[str], sentence: str
+) -> None:
+    history = History()
+    calls: list[tuple[int, str, dict[str, Any], Any]] = [
+        (10, "write", {"key": "a", "value": 1}, None),
+        (20, "write", {"key": "a", "value": 2}, None),
+        (30, "read", {"key": "a"}, 1),
+        (60, "read", {"key": "a"}, 1),
+    ]
+    for at, f, asked, reply in calls:
+        history.call(at, at + 1, 0, f, asked, reply)
+    history.fault(start_ms, "start", "pause", [2])
+    history.fault(end_ms, "end", "pause", [2])
+    found = check_history(history.write(tmp_path) / "history.jsonl", 60, "register", "key")
+    assert (found.violations, found.active_faults, found.fault_context) == ({"stale-read": 2}, active, sentence)
+
+
+RECORD: dict[str, Any] = {
+    "verdict": "invalid",
+    "class": "duplicate",
+    "reason": "duplicate in chat 7: 'Hi. There' was applied twice. Shown by send #1; send #3",
+    "core": [0, 2],
+    "faults": {"kill": 2, "pause": 0},
+}
+
+
+def test_the_headline_of_a_record() -> None:
+    more = {"violations": {"duplicate": 1250, "time-travel": 1}, "fault_context": "No fault had started yet."}
+    assert headline(RECORD | more) == [
+        "INVALID  Duplicate message.",
+        "in chat 7: 'Hi. There' was applied twice",
+        "Found at least 1,251 violations: 1,250 duplicate messages, 1 non-monotonic read.",
+        "No fault had started yet.",
+    ]
+    assert headline(RECORD) == headline(RECORD | more)[:2], "an earlier release stored neither"
+    assert headline(RECORD | {"verdict": "unknown", "reason": "no progress"})[1:] == ["no progress"]
+
+
+def test_a_violation_without_operations_does_not_claim_to_know_the_faults() -> None:
+    record = RECORD | {"class": "", "anomaly": "read-marker-regression", "core": [], "reason": "it went back"}
+    assert headline(record) == [
+        "INVALID  Read marker regression.",
+        "it went back",
+        "The time of the violation is not known. Faults in this run: kill 2.",
+    ]
+
+
+def test_the_report_has_the_same_headline_and_names_a_direct_chat_by_its_users(tmp_path: Path) -> None:
+    history, bob = History(), "7312440118900000003"
+    for at, (name, user) in enumerate([("alice", ALICE), ("bob", bob)]):
+        history.call(at, at + 0.5, 0, "create_user", {"username": name}, {"type": "user_created", "user_id": user})
+    opened = {"type": "chat_created", "chat_id": GENERAL, "as_of": 1}
+    history.call(3, 4, 0, "open_direct", {"actor": ALICE, "user_id": bob, "txn_id": "d"}, opened)
+    core = [history.send(5, 6, 0, "x", 2), history.send(7, 8, 0, "x", 3)]
+    history.fault(9, "start", "kill", [1])
+    told = {"reason": f"duplicate in chat {GENERAL}: applied twice", "core": core, "violations": {"duplicate": 125}}
+    page = write_report(history.write(tmp_path, **RECORD | told)).read_text()
+    assert (
+        "<span>Violation: duplicate message.</span></h1>"
+        '<p class="more">In the direct chat of alice and bob: applied twice.</p>'
+        '<p class="more">Found at least 125 duplicate messages.</p><p class="more">No fault had started yet.</p>'
+    ) in page
+    assert page.count("applied twice") == 1
+    assert "#None" not in page

@@ -1,0 +1,108 @@
+"""The headline of a violation: its name, a brief reason, the counts by kind, and the faults at that time.
+
+Terminal summaries, verdict.json and HTML reports all use these sentences.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from linearizability.history import Operation
+from linearizability.report.bands import Fault
+
+UNCLASSIFIED = "not-linearizable"
+
+TERMS: Mapping[str, tuple[str, str]] = {
+    "answer-changed": ("inconsistent retry response", "inconsistent retry responses"),
+    "beyond-rights": ("permission violation", "permission violations"),
+    "deleted-text": ("inconsistent deletion", "inconsistent deletions"),
+    "diverged": ("divergent entry", "divergent entries"),
+    "duplicate": ("duplicate message", "duplicate messages"),
+    "duplicate-delivery": ("duplicate delivery", "duplicate deliveries"),
+    "election-safety": ("term with two leaders", "terms with two leaders"),
+    "gap": ("gap in the log", "gaps in the log"),
+    "ids-out-of-order": ("non-monotonic id", "non-monotonic ids"),
+    "impossible-reply": ("impossible reply", "impossible replies"),
+    "not-deterministic": ("replica divergence", "replica divergences"),
+    UNCLASSIFIED: ("non-linearizable operation", "non-linearizable operations"),
+    "order-across-chats": ("real-time order inversion across chats", "real-time order inversions across chats"),
+    "order-inverted": ("real-time order inversion", "real-time order inversions"),
+    "phantom": ("phantom value", "phantom values"),
+    "read-from-the-future": ("read from the future", "reads from the future"),
+    "refused-yet-done": ("rejected write that took effect", "rejected writes that took effect"),
+    "time-travel": ("non-monotonic read", "non-monotonic reads"),
+    "unexplained": ("unexplained reply", "unexplained replies"),
+    "wrong-delivery": ("wrong delivery to a subscriber", "wrong deliveries to subscribers"),
+    "wrong-membership": ("inconsistent membership", "inconsistent memberships"),
+}
+"""Singular and plural of the classes of anomaly whose names do not simply read as words."""
+
+TITLES = {
+    "": "broken guarantee",
+    UNCLASSIFIED: "not linearizable",
+    "not-deterministic": "replica divergence. The program is not deterministic",
+    "election-safety": "two leaders in one term",
+}
+"""The classes whose title is not their term."""
+
+NO_FAULT_YET = "No fault had started yet."
+
+FAULTS_NAMED = 4
+"""The most faults that one sentence names."""
+
+_QUOTED_OR_FULL_STOP = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z])""")
+
+
+def term(anomaly: str, number: int = 1) -> str:
+    """The usual name for ``number`` anomalies of a class: ``stale reads``."""
+    words = anomaly.replace("-", " ").replace("_", " ")
+    return TERMS.get(anomaly, (words, f"{words}s"))[number != 1]
+
+
+def title(anomaly: str) -> str:
+    """The name of a violation of this class, in lower case."""
+    return TITLES.get(anomaly) or term(anomaly)
+
+
+def split_reason(reason: str, anomaly: str | None) -> tuple[str, str]:
+    """The first sentence of a reason, without the class that the title already names, and the remaining details."""
+    if anomaly and reason.startswith(f"{anomaly} in "):
+        reason = reason.removeprefix(f"{anomaly} ")
+    stop = next((found for found in _QUOTED_OR_FULL_STOP.finditer(reason) if found[1]), None)
+    return (reason, "") if stop is None else (reason[: stop.start()], reason[stop.end() :])
+
+
+def counted(violations: Mapping[str, int]) -> str:
+    """The counts by class in one sentence; empty if there are none. They are lower bounds (see ``census``)."""
+    kinds = [f"{number:,} {term(anomaly, number)}" for anomaly, number in violations.items()]
+    if len(kinds) > 1:
+        return f"Found at least {sum(violations.values()):,} violations: {', '.join(kinds)}."
+    return f"Found at least {kinds[0]}." if kinds else ""
+
+
+class FaultContext(NamedTuple):
+    """The faults that were active at a violation, and a sentence that says so, or what preceded it."""
+
+    active: list[str]
+    sentence: str
+
+
+def faults_at(faults: Sequence[Fault], core: Sequence[Operation], origin: int = 0) -> FaultContext:
+    """The faults during the operations of a contradiction, which is not empty. ``faults`` are sorted by their starts,
+    and their times count from ``origin``."""
+    spans = [(op.call - origin, (op.call if op.ret is None else op.ret) - origin) for op in core]
+    last = max(end for _, end in spans)
+    started = [fault for fault in faults if fault.start <= last]
+    if not started:
+        return FaultContext([], NO_FAULT_YET)
+    during = (f for f in started if any(f.start <= end and f.until(last) >= begin for begin, end in spans))
+    active = list(dict.fromkeys(fault.words for fault in during))
+    if active:
+        more = f"; and {len(active) - FAULTS_NAMED} more" if len(active) > FAULTS_NAMED else ""
+        return FaultContext(active, f"Faults active at the violation: {'; '.join(active[:FAULTS_NAMED])}{more}.")
+    latest = max(started, key=lambda fault: fault.until(last))
+    if any(fault.start == fault.end for fault in started):  # recorded without an end, so it may still have been active
+        return FaultContext([], f"Last fault event before the violation: {latest.words}.")
+    return FaultContext([], f"No fault was active at the violation. Last healed: {latest.words}.")
