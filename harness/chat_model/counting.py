@@ -27,12 +27,14 @@ def count_violations(operations: Sequence[Operation]) -> Counter[str]:
     knowledge = knowledge_of(logged)
     in_time: dict[int, str] = {}  # by operation: a list of chats can be stale in several of them
     for log, evidence in knowledge.logs.items():
-        # At a position whose entry was replaced, other rules only find the consequences of that.
+        # By ids: the two copies of a duplicate also differ in their texts here, if one of them was deleted.
+        replaced = {seq for seq, shown in evidence.variants.items() if len({m.message_id for m in shown}) > 1}
         for nogood in nogoods(evidence, knowledge.scopes, knowledge.fillers[log], knowledge.answers_expire):
-            is_replaced = any(isinstance(s, Shows) and s.entry.seq in evidence.variants for s in nogood.statements)
-            if not is_replaced or nogood.anomaly in ("lost-write", "diverged"):
+            # At a position whose entry was replaced, other rules only find the consequences of that.
+            is_replaced = any(isinstance(s, Shows) and s.entry.seq in replaced for s in nogood.statements)
+            if is_replaced == (nogood.anomaly in ("lost-write", "diverged")):
                 found.append((log, nogood))
-        certain = [one for one in evidence.claimed if one.claim.least not in evidence.variants]
+        certain = [one for one in evidence.claimed if one.claim.least not in replaced]
         for earlier, later in windows_broken(certain):
             in_time.setdefault(later.call.index, anomaly_in_time(earlier.call, later.call))
     for log, nogood in found:

@@ -37,6 +37,15 @@ def test_every_duplicate_is_counted_once_however_many_rules_it_breaks() -> None:
     )
 
 
+def test_deleting_one_copy_of_a_duplicate_is_not_counted_as_a_lost_write() -> None:
+    script = Script()
+    script.write(20, 21, "send", ANN, "t4", 6)
+    script.read(22, 23, ANN, [*items(1, 5), item(6, txn_id="t4", text="text of t4")], 6)
+    delete = request("send_about", ANN, "d") | {"kind": "delete", "seq": 4, "remark": ""}
+    script.ok(24, 25, "send_about", delete, type="posted", seq=7, message_id=str(CHAT + (7 << 20)), as_of=7)
+    assert chat_model().count_violations(script.operations) == {"duplicate": 1}
+
+
 @pytest.mark.parametrize("reason", ["not-a-member", "unknown-user"])
 def test_a_rejection_on_an_outdated_state_is_a_stale_read(reason: str) -> None:
     script = Script()
@@ -51,11 +60,12 @@ def test_a_rejection_on_an_outdated_state_is_a_stale_read(reason: str) -> None:
 def test_a_write_that_is_first_missed_and_then_replaced_is_a_lost_write(is_acknowledged: bool) -> None:
     script = Script()
     script.read(20, 21, ANN, items(1, 4), 4)
+    other = item(5, author=str(ANN), txn_id="t9", text="text of t9", message_id=str(CHAT + (9 << 20)))
     if is_acknowledged:
-        script.write(22, 23, "send", ANN, "t9", 5)
+        script.write(22, 23, "send", ANN, "t9", 5, message_id=other["message_id"])
     else:
         script.lost(22, "send", request("send", ANN, "t9"))
-    script.read(30, 31, ANN, [*items(1, 4), item(5, author=str(ANN), txn_id="t9", text="text of t9")], 5)
+    script.read(30, 31, ANN, [*items(1, 4), other], 5)
     assert judged(script.operations).anomaly == "lost-write"
     assert counts(script) == {"lost-write": 1}
 
