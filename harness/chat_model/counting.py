@@ -30,9 +30,10 @@ def count_violations(operations: Sequence[Operation]) -> Counter[str]:
         # By ids: the two copies of a duplicate also differ in their texts here, if one of them was deleted.
         replaced = {seq for seq, shown in evidence.variants.items() if len({m.message_id for m in shown}) > 1}
         for nogood in nogoods(evidence, knowledge.scopes, knowledge.fillers[log], knowledge.answers_expire):
-            # At a position whose entry was replaced, other rules only find the consequences of that.
-            is_replaced = any(isinstance(s, Shows) and s.entry.seq in replaced for s in nogood.statements)
-            if is_replaced == (nogood.anomaly in ("lost-write", "diverged")):
+            # Where replies disagree about an entry, other rules only find the consequences of that.
+            disputed = {s.entry.seq for s in nogood.statements if isinstance(s, Shows)} & evidence.variants.keys()
+            causes = ("lost-write", "diverged") if disputed & replaced else ("duplicate",)
+            if not disputed or nogood.anomaly in causes:
                 found.append((log, nogood))
         certain = [one for one in evidence.claimed if one.claim.least not in replaced]
         for earlier, later in windows_broken(certain):
