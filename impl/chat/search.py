@@ -31,7 +31,7 @@ import threading
 import time
 import unicodedata
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -218,15 +218,15 @@ class SearchIndex:
             SELECT message_id, {IS_EMPTY} FROM messages WHERE kind IN ('text', 'reply') ORDER BY message_id
             """
         )
-        now, gone, emptied = there.fetchone(), [], []
-        for (message_id,) in connection.execute("SELECT rowid FROM texts ORDER BY rowid"):
-            while now is not None and now[0] < message_id:
-                now = there.fetchone()
-            if now is None or now[0] != message_id:
-                gone.append((message_id,))
-            elif now[1]:
-                emptied.append((message_id,))
-        there.close()
+        with closing(there):  # an unfinished query keeps the read transaction, even after ``state`` is closed
+            now, gone, emptied = there.fetchone(), [], []
+            for (message_id,) in connection.execute("SELECT rowid FROM texts ORDER BY rowid"):
+                while now is not None and now[0] < message_id:
+                    now = there.fetchone()
+                if now is None or now[0] != message_id:
+                    gone.append((message_id,))
+                elif now[1]:
+                    emptied.append((message_id,))
         (last_id,) = connection.execute("SELECT last_id FROM taken").fetchone()
         (last_left,) = state.execute(
             "SELECT max(message_id) FROM messages WHERE message_id <= ?", (last_id,)

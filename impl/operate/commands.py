@@ -28,6 +28,10 @@ cluster_app = typer.Typer(cls=PlainGroup, help="A local cluster of real processe
 app.add_typer(cluster_app, name="cluster")
 app.add_typer(account_commands.app, name="auth")
 
+ForceOption = Annotated[
+    bool, typer.Option("--force", help="Make the change even if it leaves no reachable quorum; risks an outage.")
+]
+
 
 @app.command()
 def init(
@@ -145,12 +149,12 @@ def chat(
     raise typer.Exit(talking.main(urls, username, int(number) if number else None))
 
 
-def _operate(url: str, work: Callable[[Group], Awaitable[object]]) -> None:
+def _operate(url: str, work: Callable[[Group], Awaitable[object]], *, force: bool = False) -> None:
     """Do something with the members of a running group."""
     from impl.operate.members import Group
     from impl.output import ERROR
 
-    operate(url, lambda api: work(Group(api, ERROR.say)))
+    operate(url, lambda api: work(Group(api, ERROR.say, force=force)))
 
 
 @member_app.command("list")
@@ -171,25 +175,30 @@ def add_member(
     url: Annotated[str, typer.Argument(metavar="NEW_URL", help="The new node; it runs, formatted with init --join.")],
     cluster: ClusterOption = DEFAULT_CLUSTER,
     learner: Annotated[bool, typer.Option("--learner", help="It gets everything, and does not vote.")] = False,
+    force: ForceOption = False,
 ) -> None:
     """Add a node: as a learner first, and as a voter once it has caught up."""
-    _operate(cluster, lambda group: group.add(url, learner=learner))
+    _operate(cluster, lambda group: group.add(url, learner=learner), force=force)
 
 
 @member_app.command("remove")
 def remove_member(
-    node_id: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID)], cluster: ClusterOption = DEFAULT_CLUSTER
+    node_id: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID)],
+    cluster: ClusterOption = DEFAULT_CLUSTER,
+    force: ForceOption = False,
 ) -> None:
     """Take a node out of the group."""
-    _operate(cluster, lambda group: group.remove(node_id))
+    _operate(cluster, lambda group: group.remove(node_id), force=force)
 
 
 @member_app.command("promote")
 def promote_member(
-    node_id: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID)], cluster: ClusterOption = DEFAULT_CLUSTER
+    node_id: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID)],
+    cluster: ClusterOption = DEFAULT_CLUSTER,
+    force: ForceOption = False,
 ) -> None:
     """Make a learner a voter, once it has caught up."""
-    _operate(cluster, lambda group: group.promote(node_id))
+    _operate(cluster, lambda group: group.promote(node_id), force=force)
 
 
 @member_app.command("replace")
@@ -197,9 +206,10 @@ def replace_member(
     old: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID, metavar="OLD", help="The node that leaves.")],
     url: Annotated[str, typer.Argument(metavar="NEW_URL", help="The node that takes its place.")],
     cluster: ClusterOption = DEFAULT_CLUSTER,
+    force: ForceOption = False,
 ) -> None:
     """Put a new node into the place of an old one: it catches up first, then both are swapped in one change."""
-    _operate(cluster, lambda group: group.replace(old, url))
+    _operate(cluster, lambda group: group.replace(old, url), force=force)
 
 
 @app.command()

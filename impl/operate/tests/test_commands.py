@@ -11,6 +11,7 @@ from impl.client.connections import Transport
 from impl.operate.local_cluster import DEFAULT_HTTP_PORT
 from impl.operate.local_layout import HOST
 from impl.operate.options import URL_VARIABLE
+from impl.operate.tests.played import PlayedGroup
 
 
 @pytest.mark.parametrize(
@@ -46,6 +47,20 @@ def test_the_first_node_of_a_local_cluster_is_asked_where_none_is_named(command,
     monkeypatch.setenv(URL_VARIABLE, "http://node-3")
     CliRunner().invoke(app, command)
     assert asked[2:] == ["http://node-3"]
+
+
+@pytest.mark.parametrize("command", ["add http://new", "remove 3", "promote 5", "replace 3 http://new"])
+@pytest.mark.parametrize("flags", [[], ["--force"]])
+def test_membership_changes_are_forced_only_with_the_flag(command, flags, monkeypatch):
+    played = PlayedGroup()
+    played.members[5], played.behind = played.member(5, "1", "learner"), []
+
+    async def answer(self, request):
+        return played.answer(request)
+
+    monkeypatch.setattr(Transport, "handle_async_request", answer)
+    assert CliRunner().invoke(app, ["member", *command.split(), *flags]).exit_code == 0
+    assert {change.get("force") for change in played.changes} == {True if flags else None}
 
 
 @pytest.mark.parametrize("command", [("certs", "chat", "1"), ("cluster", "up", "--tls")], ids=" ".join)
