@@ -26,6 +26,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.core import irreducible_core
+from linearizability.values import literal
 from linearizability.words import shortened
 
 SHORT = 30
@@ -47,11 +48,11 @@ class NoOrder(NamedTuple):
 def too_late(gathered: Gathered, late: TooLate, name: str, verbs: Verbs) -> NoOrder:
     """A value was still there when another one was next, or when the collection was empty."""
     passage, shown = gathered.passages[late.number], late.demand.operation
-    words = f"nothing can have {verbs.was_taken} {passage.value!r} before operation {shown.index}"
+    words = f"nothing can have {verbs.was_taken} {literal(passage.value)} before operation {shown.index}"
     if shown.input[0] == "empty":
         return NoOrder([passage], [shown], f"{words} found the {name} empty")
     other = next(other for other in gathered.passages if shown in other.operations())
-    return NoOrder([passage, other], [], f"{words} returned {other.value!r}")
+    return NoOrder([passage, other], [], f"{words} returned {literal(other.value)}")
 
 
 def with_arrivals(found: Contradiction, history: Sequence[Operation], verbs: Verbs) -> Contradiction:
@@ -61,7 +62,8 @@ def with_arrivals(found: Contradiction, history: Sequence[Operation], verbs: Ver
     drawn = {op.index for op in found.operations}
     puts = [op for op in history if op.input[0] == verbs.puts and op.input[1] in values and op.index not in drawn]
     arrivals = [
-        f"; {shortened(repr(op.input[1]))} was {verbs.was_put} by operation {op.index}" for op in puts[:ARRIVALS_NAMED]
+        f"; {shortened(literal(op.input[1]))} was {verbs.was_put} by operation {op.index}"
+        for op in puts[:ARRIVALS_NAMED]
     ]
     return replace(found, words=found.words + "".join(arrivals))
 

@@ -33,6 +33,7 @@ from linearizability.fast_paths.instants import (
     tells,
 )
 from linearizability.history import Operation, Outcome
+from linearizability.values import literal
 
 METHOD = "grow-only-set"
 
@@ -85,7 +86,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
             added: list[Operation] = []
             for element in op.output - content:
                 if element not in adds:
-                    return Refused([op], f"{element!r} was read, and nobody added it")
+                    return Refused([op], f"{literal(element)} was read, and nobody added it")
                 added.append(adds[element])
             levels.append((sorted(added, key=lambda o: (o.call, o.index)), []))
             content = op.output

@@ -25,6 +25,7 @@ from linearizability.fast import OPERATIONS_PER_TICK, Contradiction
 from linearizability.fast_paths.instants import NEVER, Refused, end
 from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import collector_paused
+from linearizability.values import literal
 
 
 class Verbs(NamedTuple):
@@ -141,7 +142,7 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
     if twice:
         value = twice[0].output
         fault = fault or Refused(
-            twice, f"the value {value!r} was {verbs.was_taken} twice and {verbs.was_put} at most once"
+            twice, f"the value {literal(value)} was {verbs.was_taken} twice and {verbs.was_put} at most once"
         )
     for value in dict.fromkeys((*takes, *looks, *puts)):
         passage = _passage(value, puts.get(value), takes.get(value), looks.get(value, []), verbs)
@@ -162,15 +163,15 @@ def _passage(
     certain = [*looks, *([take] if take is not None and is_taken else [])]
     if put is None:
         was_seen = verbs.was_taken if is_taken else "seen"
-        fault = Refused(certain[-1:], f"the value {value!r} was {was_seen}, and nobody {verbs.was_put} it")
+        fault = Refused(certain[-1:], f"the value {literal(value)} was {was_seen}, and nobody {verbs.was_put} it")
         return fault if certain else None
     early = next((op for op in certain if end(op) < put.call), None)
     if early is not None:
         was_seen = verbs.was_taken if early is take else "seen"
-        return Refused([early, put], f"the value {value!r} was {was_seen} before it was {verbs.was_put}")
+        return Refused([early, put], f"the value {literal(value)} was {was_seen} before it was {verbs.was_put}")
     late = next((op for op in looks if take is not None and end(take) < op.call), None)
     if take is not None and late is not None:
-        return Refused([take, late], f"the value {value!r} was seen after it was {verbs.was_taken}")
+        return Refused([take, late], f"the value {literal(value)} was seen after it was {verbs.was_taken}")
     return Passage(put, take, tuple(looks)) if certain or put.outcome is OK else None
 
 
@@ -235,7 +236,7 @@ def not_empty(
         # A value that was taken is the better proof: that one stays depends on what all the others took.
         chain.append(max(covering, key=lambda shown: (min(shown.until, end(op) + 1), not shown.stays)))
         instant = chain[-1].until
-    values = ", then ".join(f"{shown.passage.value!r} of operation {shown.passage.put.index}" for shown in chain)
+    values = ", then ".join(f"{literal(shown.passage.value)} of operation {shown.passage.put.index}" for shown in chain)
     words = f"operation {op.index} found the {name} empty, and all the time it held {values}"
     if any(shown.stays for shown in chain):
         words += ", which nobody can have taken by then"

@@ -31,6 +31,7 @@ from linearizability.fast_paths.instants import (
     tells,
 )
 from linearizability.history import OK, Operation
+from linearizability.values import literal
 from linearizability.verdict import Verdict
 
 METHOD = "set-element"
@@ -119,10 +120,10 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
     if there:
         element = there[0].input[1]
         if add is None:
-            return Refused(there[:1], f"{element!r} was found in the set, and nobody added it")
+            return Refused(there[:1], f"{literal(element)} was found in the set, and nobody added it")
         early = min(there, key=end)
         if end(early) < add.call:
-            return Refused([early, add], f"{element!r} was found in the set before it was added")
+            return Refused([early, add], f"{literal(element)} was found in the set before it was added")
     elif add is not None and add.outcome is not OK:
         add = None
     ways = [remove] if remove is None or remove.outcome is OK else [None, remove]
@@ -152,14 +153,16 @@ def _placed(
     element = add.input[1]
     if remove is None:
         assert late is not None
-        words = f"{element!r} was missing after it had been added, and nobody removed it"
+        words = f"{literal(element)} was missing after it had been added, and nobody removed it"
         return Refused([add, *there[:1], comes, late], words)
     # A reply that the element was there shows that the add happened, if its own outcome is unknown.
     suspects = [add, remove, *there[:1], comes, goes, *([late] if late is not None else [])]
     if end(remove) < until:
         if late is None or late.call <= known:
-            return Refused(suspects, f"{element!r} was there after its removal, and was not added again")
-        words = f"{element!r} was missing after it had been added, and its removal was over too early to explain it"
+            return Refused(suspects, f"{literal(element)} was there after its removal, and was not added again")
+        words = (
+            f"{literal(element)} was missing after it had been added, and its removal was over too early to explain it"
+        )
         return Refused(suspects, words)
     known, until = min(known, end(remove)), max(until, remove.call)
     begins = min(known, until)
@@ -171,5 +174,5 @@ def _placed(
         elif end(op) >= until or known >= until:
             placed.append((max(until, op.call), 3, 0, op))
         else:
-            return Refused([*suspects, op], f"{element!r} was missing although it was there all the time")
+            return Refused([*suspects, op], f"{literal(element)} was missing although it was there all the time")
     return placed

@@ -61,6 +61,7 @@ from linearizability.fast_paths.passages import (
 from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import collector_paused
 from linearizability.model import Model
+from linearizability.values import literal
 from linearizability.verdict import Verdict
 from linearizability.words import shortened
 
@@ -133,7 +134,7 @@ def _reduced(
     values = {value_of(op, VERBS) for op in core}
     puts = [op for op in operations if op.input[0] == VERBS.puts and op.input[1] in values]
     if len(puts) == 2 and end(puts[0]) < puts[1].call:
-        first, later = (shortened(repr(op.input[1])) for op in puts)
+        first, later = (shortened(literal(op.input[1])) for op in puts)
         found = replace(found, words=f"{IN_ANOTHER_ORDER}: {first} came before {later}")
     return with_arrivals(found, operations, VERBS)
 
@@ -146,7 +147,8 @@ def _still_there(operations: Sequence[Operation], pair: Sequence[Passage], told:
     """The contradiction between a value that came first and was not dequeued in time, and one that was seen."""
     first, later = pair
     core = named(operations, pair, [], VERBS, _is_invalid)
-    words = f"{IN_ANOTHER_ORDER}: {first.value!r} came before {later.value!r}, and no dequeue can have taken it in time"
+    order = f"{literal(first.value)} came before {literal(later.value)}"
+    words = f"{IN_ANOTHER_ORDER}: {order}, and no dequeue can have taken it in time"
     return with_arrivals(replace(told, operations=core, words=words), operations, VERBS)
 
 

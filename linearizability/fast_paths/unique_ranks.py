@@ -37,6 +37,7 @@ from linearizability.fast_paths.passages import Gathered, Passage, Verbs, bare_i
 from linearizability.history import OK, Operation
 from linearizability.limits import collector_paused
 from linearizability.model import Model
+from linearizability.values import literal
 from linearizability.verdict import Verdict
 
 VERBS = Verbs("enqueue", "dequeue", "enqueued", "dequeued")
@@ -217,6 +218,6 @@ def _in_the_way(name: str, passages: Sequence[Passage], ranks: Sequence[int], ne
         value = max(covering, key=lambda n: shape.covers[n][1])
         few.append(shape.passages[value])
         level = shape.covers[value][1]
-    values = ", then ".join(repr(other.value) for other in few[1:])
-    words = f"operation {op.index} returned {passage.value!r}, and all the time the {name} held {values}"
+    values = ", then ".join(literal(other.value) for other in few[1:])
+    words = f"operation {op.index} returned {literal(passage.value)}, and all the time the {name} held {values}"
     return NoOrder(few, [], f"{words}, which comes first")

@@ -34,6 +34,7 @@ from linearizability.fast_paths.instants import (
     tells,
 )
 from linearizability.history import Operation, Outcome
+from linearizability.values import literal
 
 METHOD = "unique-register"
 
@@ -96,10 +97,10 @@ def decide(
     for value, seen in reads.items():
         write = writes.get(value)
         if write is None and value != initial:
-            return Refused(seen[:1], f"the value {seen[0].output!r} was read, and nobody wrote it")
+            return Refused(seen[:1], f"the value {literal(seen[0].output)} was read, and nobody wrote it")
         for op in seen:
             if write is not None and end(op) < write.call:
-                return Refused([write, op], f"the value {op.output!r} was read before it was written")
+                return Refused([write, op], f"the value {literal(op.output)} was read before it was written")
         first_end = -NEVER if write is None else min(end(write), *map(end, seen))
         last_call = max(op.call for op in (*seen, *([write] if write is not None else [])))
         zones.append(Zone(write, seen, first_end, last_call))
@@ -110,7 +111,7 @@ def decide(
     forward = sorted((zone for zone in zones if zone.is_forward), key=lambda zone: (zone.first_end, zone.last_call))
     for one, other in pairwise(forward):
         if other.first_end < one.last_call:
-            a, b = repr(one.value), repr(other.value)
+            a, b = literal(one.value), literal(other.value)
             words = f"{a} was the value after {b}, and {b} after {a}, though nobody wrote either again"
             return Refused([*one.bounds(), *other.bounds()], words)
     placed: list[tuple[float, float, Zone]] = [(zone.first_end, zone.last_call, zone) for zone in forward]
@@ -123,7 +124,8 @@ def decide(
             around = forward[passed]
             instant = around.last_call
             if zone.first_end < instant:
-                words = f"{around.value!r} was the value again after {zone.value!r}, though nobody wrote it again"
+                a, b = literal(around.value), literal(zone.value)
+                words = f"{a} was the value again after {b}, though nobody wrote it again"
                 return Refused([*around.bounds(), *zone.bounds()], words)
         placed.append((instant, instant, zone))
     return by_instants(_ranked(placed), silent)

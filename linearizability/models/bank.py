@@ -21,6 +21,7 @@ from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.register import request
 from linearizability.models.replies import DONE, is_done, refuse_unknown
 from linearizability.monitors.totals import Effect, Totals
+from linearizability.values import as_integer, field_name, literal
 
 KNOWN = ("transfer", "deposit", "withdraw", "read")
 
@@ -36,7 +37,7 @@ class Bank(Model[Balances]):
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict) or not all(_is_amount(balance) for balance in initial.values()):
-            raise ModelError(f"a bank cannot start with {initial!r}. Give an object: a balance for each account")
+            raise ModelError(f"a bank cannot start with {literal(initial)}. Give an object: a balance for each account")
         return [(("deposit", {"account": name, "amount": balance}), UNKNOWN) for name, balance in initial.items()]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
@@ -109,7 +110,7 @@ def _named(account: Hashable) -> str:
 
 
 def _is_amount(value: Any) -> bool:
-    return type(value) is int and value >= 0
+    return type(as_integer(value)) is int and value >= 0
 
 
 def _rewritten(op: Operation) -> Operation:
@@ -119,9 +120,11 @@ def _rewritten(op: Operation) -> Operation:
     if f == "read":
         value = None
         if output is not UNKNOWN:
-            if not isinstance(output, dict) or not all(type(balance) is int for balance in output.values()):
-                raise HistoryError(f"operation {op.index} read {output!r}", advice="Give the balance of each account")
-            output = frozenset((str(account), balance) for account, balance in output.items() if balance)
+            if not isinstance(output, dict) or not all(type(as_integer(balance)) is int for balance in output.values()):
+                raise HistoryError(
+                    f"operation {op.index} read {literal(output)}", advice="Give the balance of each account"
+                )
+            output = frozenset((field_name(account), int(balance)) for account, balance in output.items() if balance)
     else:
         fields = {"transfer": ("from", "to"), "deposit": (None, "account"), "withdraw": ("account", None)}[f]
         given = value if isinstance(value, dict) else {}
@@ -130,11 +133,11 @@ def _rewritten(op: Operation) -> Operation:
             name is None for name, field in zip(names, fields, strict=True) if field is not None
         ):
             wanted = ", ".join(f'"{field}": ...' for field in (*fields, "amount") if field is not None)
-            raise HistoryError(f"operation {op.index}: {f} has the value {value!r}", advice=f"Give {{{wanted}}}")
+            raise HistoryError(f"operation {op.index}: {f} has the value {literal(value)}", advice=f"Give {{{wanted}}}")
         if output is not False or f == "deposit":
             if output is False or not is_done(output, value):
                 refuse_unknown(op, f"{DONE}, which all say that it was done, and false: there was too little")
             output = None if op.outcome is Outcome.OK and output is not UNKNOWN else UNKNOWN
-        source, target = (None if name is None else str(name) for name in names)
-        value = (source, target, given["amount"])
+        source, target = (None if name is None else field_name(name) for name in names)
+        value = (source, target, int(given["amount"]))
     return Operation(op.index, op.process, op.call, op.ret, (f, value), output, op.outcome)

@@ -21,6 +21,7 @@ from linearizability.model import ModelError
 from linearizability.models.collection import Collection
 from linearizability.models.queue import Queue
 from linearizability.monitors.bounded import BoundedLength
+from linearizability.values import as_integer, literal
 
 
 class Bounded(NamedTuple):
@@ -42,16 +43,20 @@ class BoundedQueue(Collection[Bounded]):
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
             return super().beginning(initial, operations)
-        capacity, values = initial.get("capacity"), initial.get("values", [])
+        capacity, values = as_integer(initial.get("capacity")), initial.get("values", [])
         if set(initial) - {"capacity", "values"} or type(capacity) is not int or capacity < 1:
-            raise ModelError(f'a {self.name} cannot start with {initial!r}. Give {{"capacity": 3, "values": []}}')
+            raise ModelError(
+                f'a {self.name} cannot start with {literal(initial)}. Give {{"capacity": 3, "values": []}}'
+            )
         return [(("capacity", None), capacity), *super().beginning(values, operations)]
 
     def _rewritten(self, op: Operation) -> Operation:
         if isinstance(op.input, tuple) and len(op.input) == 2 and op.input[0] == "capacity":
-            if op.output is not UNKNOWN and type(op.output) is not int:
-                raise HistoryError(f"operation {op.index}: the capacity was {op.output!r}", advice="Give a number")
-            return replace(op, input=("capacity", None))
+            if op.output is not UNKNOWN and type(as_integer(op.output)) is not int:
+                raise HistoryError(
+                    f"operation {op.index}: the capacity was {literal(op.output)}", advice="Give a number"
+                )
+            return replace(op, input=("capacity", None), output=as_integer(op.output))
         if op.output is False and op.input[0] == self.puts:
             return replace(super()._rewritten(replace(op, output=None)), input=("full", None))
         rewritten = super()._rewritten(op)
@@ -112,9 +117,9 @@ class BoundedQueue(Collection[Bounded]):
         if operation.input[0] == "full":
             return "enqueue, refused" + (", perhaps" if operation.outcome is not Outcome.OK else "")
         if operation.input[0] == "capacity":
-            return f"capacity {operation.output!r}"
+            return f"capacity {literal(operation.output)}"
         return super().describe_operation(operation)
 
     def describe_state(self, state: Bounded) -> str:
         room = f"at least {max(state.most, 1)}" if state.capacity is None else state.capacity
-        return f"{list(state.values)!r} with room for {room} in all"
+        return f"{literal(list(state.values))} with room for {room} in all"

@@ -15,10 +15,10 @@ from typing import Any
 
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.model import WHOLE
-from linearizability.models.register import Register, as_value, request
-from linearizability.models.replies import is_word, refuse_unknown, repeats, require_done
+from linearizability.models.register import Register, request
+from linearizability.models.replies import is_word, refuse_unknown, require_done
 from linearizability.monitors.last_writes import Access
-from linearizability.values import MISMATCH
+from linearizability.values import MISMATCH, as_value, equal, literal
 
 
 class CasRegister(Register):
@@ -88,8 +88,8 @@ class CasRegister(Register):
             return super().describe_operation(operation)
         old, new = pair(value)
         if is_denial(operation.output):
-            return f"compare-and-set found another value than {old!r}"
-        return f"set {old!r} to {new!r}" + (", perhaps" if operation.output is UNKNOWN else "")
+            return f"compare-and-set found another value than {literal(old)}"
+        return f"set {literal(old)} to {literal(new)}" + (", perhaps" if operation.output is UNKNOWN else "")
 
 
 def is_denial(output: Any) -> bool:
@@ -103,7 +103,7 @@ def require_known(op: Operation, sent: Any) -> None:
     """Raises ``HistoryError`` for a reply to a compare-and-set that says neither yes nor no."""
     output = op.output
     is_success = output is None or output is True or output is UNKNOWN or is_word(output, "ok")
-    if not (is_success or is_denial(output) or repeats(output, sent)):
+    if not (is_success or is_denial(output) or equal(output, sent)):
         knows = 'null, true, "ok" and the pair itself (the value was set), false and "mismatch" (it was another one)'
         refuse_unknown(op, knows)
 
@@ -112,6 +112,6 @@ def pair(value: Any, index: int | None = None) -> tuple[Any, Any]:
     """The (old, new) of a compare-and-set. Raises ``HistoryError`` if it is no pair."""
     if not isinstance(value, (tuple, list)) or len(value) != 2:
         where = "" if index is None else f"operation {index}: "
-        raise HistoryError(f"{where}a cas has the value {value!r}", advice="Give it the pair [old, new]")
+        raise HistoryError(f"{where}a cas has the value {literal(value)}", advice="Give it the pair [old, new]")
     old, new = value
     return old, new

@@ -21,10 +21,11 @@ from linearizability.fast import Monitor
 from linearizability.fast_paths import cuts
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError, Selections, State
-from linearizability.models.register import as_value, request
+from linearizability.models.register import request
 from linearizability.models.replies import require_done
 from linearizability.monitors.lately import Lately
 from linearizability.own_rules import has_own_rules
+from linearizability.values import as_value, literal
 
 EMPTY = "empty"
 """With the index of an operation that found nothing: what it is about."""
@@ -41,7 +42,7 @@ class Collection(Model[State]):
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, list | tuple):
             raise ModelError(
-                f"a {self.name} cannot start with {initial!r}. Give the list of its values, the oldest first"
+                f"a {self.name} cannot start with {literal(initial)}. Give the list of its values, the oldest first"
             )
         return [((self.puts, value), UNKNOWN) for value in initial]
 
@@ -97,7 +98,11 @@ class Collection(Model[State]):
         f, value = operation.input
         perhaps = ", perhaps" if operation.outcome is not Outcome.OK else ""
         if f == self.puts:
-            return f"{f} {value!r}{perhaps}"
+            return f"{f} {literal(value)}{perhaps}"
         if f == "empty":
             return "found it empty"
-        return f"{f}, reply unknown{perhaps}" if operation.output is UNKNOWN else f"{f} {operation.output!r}{perhaps}"
+        return (
+            f"{f}, reply unknown{perhaps}"
+            if operation.output is UNKNOWN
+            else f"{f} {literal(operation.output)}{perhaps}"
+        )

@@ -19,6 +19,7 @@ from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.register import request
 from linearizability.models.replies import require_done
 from linearizability.monitors.totals import Effect, Totals
+from linearizability.values import as_integer, literal
 
 KNOWN = ("add", "read")
 
@@ -32,8 +33,8 @@ class Counter(Model[int]):
         return 0
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not _is_integer(initial):
-            raise ModelError(f"a counter cannot start with {initial!r}. Give an integer")
+        if not _is_integer(as_integer(initial)):
+            raise ModelError(f"a counter cannot start with {literal(initial)}. Give an integer")
         return [(("add", initial), UNKNOWN)]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
@@ -87,17 +88,20 @@ def _effect(op: Operation) -> Effect:
 def _rewritten(op: Operation) -> Operation:
     """The operation with an amount. Raises ``HistoryError``."""
     f, value = request(op.input, KNOWN, op.index)
+    output = as_integer(op.output)
     if f == "add":
-        value = 1 if value is None else value
+        value = 1 if value is None else as_integer(value)
         if not _is_integer(value):
-            raise HistoryError(f"operation {op.index} adds {value!r}", advice="Amounts are integers")
-        if not _is_integer(op.output):
+            raise HistoryError(f"operation {op.index} adds {literal(value)}", advice="Amounts are integers")
+        if not _is_integer(output):
             require_done(op, op.input[1])
     else:
         value = None
-        if op.output is not UNKNOWN and not _is_integer(op.output):
-            raise HistoryError(f"operation {op.index} read {op.output!r}", advice="A counter's value is an integer")
-    return Operation(op.index, op.process, op.call, op.ret, (f, value), op.output, op.outcome)
+        if op.output is not UNKNOWN and not _is_integer(output):
+            raise HistoryError(
+                f"operation {op.index} read {literal(op.output)}", advice="A counter's value is an integer"
+            )
+    return Operation(op.index, op.process, op.call, op.ret, (f, value), output, op.outcome)
 
 
 def _is_integer(value: Any) -> bool:

@@ -33,6 +33,7 @@ from linearizability.log.ranks import Change, ranges_where
 from linearizability.log.witness import order_of
 from linearizability.model import NO_REPLY, WHOLE, Model, ModelError
 from linearizability.monitors.lengths import Extent, Lengths
+from linearizability.values import literal
 from linearizability.verdict import Verdict
 
 METHOD = "group log"
@@ -57,7 +58,9 @@ class GroupLog(Model[State]):
         if not isinstance(initial, list | tuple) or not all(
             isinstance(e, list | tuple) and len(e) == 3 for e in initial
         ):
-            raise ModelError(f"the log of a group cannot start with {initial!r}. Give a list of entries [f, user, id]")
+            raise ModelError(
+                f"the log of a group cannot start with {literal(initial)}. Give a list of entries [f, user, id]"
+            )
         return [((f, [user, id]), position) for position, (f, user, id) in enumerate(initial, 1)]
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
@@ -91,8 +94,14 @@ class GroupLog(Model[State]):
 
     def describe_operation(self, operation: Operation) -> str:
         (f, value), output = operation.input, operation.output
-        asked = f"{f} {value[1]!r} by {value[0]!r}" if f in WRITES else f if value is None else f"{f} {value!r}"
-        return f"{asked}: {NO_REPLY[operation.outcome] if output is UNKNOWN else repr(output)}"
+        asked = (
+            f"{f} {literal(value[1])} by {literal(value[0])}"
+            if f in WRITES
+            else f
+            if value is None
+            else f"{f} {literal(value)}"
+        )
+        return f"{asked}: {NO_REPLY[operation.outcome] if output is UNKNOWN else literal(output)}"
 
     def describe_state(self, state: State) -> str:
         return f"a log of {state.length}, with the members {sorted(state.members)}"
@@ -239,7 +248,9 @@ def _validate(op: Operation) -> None:
     good = isinstance(input, tuple) and len(input) == 2 and input[0] in NAMES
     if good:
         f, value = input
-        if f in WRITES:
+        if f == "is_member" and not isinstance(value, str):
+            good = False
+        elif f in WRITES:
             good = isinstance(value, list | tuple) and len(value) == 2 and all(isinstance(v, str) for v in value)
             position = type(output) is int and output > 0
             refusal = isinstance(output, dict) and "refused" in output
@@ -255,7 +266,7 @@ def _validate(op: Operation) -> None:
                 good &= type(said) is (bool if f == "is_member" else int)
     if not good:
         raise HistoryError(
-            f"operation {op.index}: {input!r} with the reply {output!r} means nothing to the log of a group",
+            f"operation {op.index}: {literal(input)} with the reply {literal(output)} means nothing to this model",
             advice=f"It knows {', '.join(NAMES)}; users and ids are strings. The first three have the value "
             '[user, id], and are answered with a position or {"refused": length}',
         )

@@ -28,7 +28,9 @@ from linearizability.log.product import Chain, Statement, order_of
 from linearizability.model import Model
 from linearizability.models.log import EMPTY, Entries, Log, beginning_of_each, describe
 from linearizability.monitors.lengths import Extent, Lengths
+from linearizability.values import literal
 from linearizability.verdict import Verdict
+from linearizability.words import in_reading_order
 
 METHOD = "product of logs"
 
@@ -74,8 +76,11 @@ class JoinedLogs(Model[State]):
     def describe_operation(self, operation: Operation) -> str:
         f, value = operation.input
         if f == "sizes":
-            return f"sizes {operation.output!r}"
+            return "sizes, reply unknown" if operation.output is UNKNOWN else f"sizes {literal(operation.output)}"
         return f"{value[0]}: {describe(replace(operation, input=(f, value[1])))}"
+
+    def describe_state(self, state: State) -> str:
+        return ", ".join(f"{name}: {entries!r}" for name, entries in in_reading_order(state)) or "all logs empty"
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         parts = _projections(operations)
@@ -104,7 +109,9 @@ class JoinedLogs(Model[State]):
         return Lengths(_extents, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
-        found = {f"log {name!r}": claims_of(told, lambda: None) for name, told in _projections(operations).items()}
+        found = {
+            f"log {literal(name)}": claims_of(told, lambda: None) for name, told in _projections(operations).items()
+        }
         return {name: claims for name, claims in found.items() if claims is not None}
 
 
@@ -158,7 +165,7 @@ def _about_one_log(
     said = result.contradiction
     core = tuple(recorded[op.index] for op in said.operations)
     offending = None if said.offending is None else recorded[said.offending.index]
-    words = f"in log {name!r}: {said.words}"
+    words = f"in log {literal(name)}: {said.words}"
     return replace(result, contradiction=replace(said, operations=core, offending=offending, words=words))
 
 
@@ -193,14 +200,14 @@ def _validate(op: Operation) -> None:
             good = isinstance(output, dict) and all(type(output.get(name)) is int for name in names)
         if not good:
             raise HistoryError(
-                f"operation {op.index}: sizes {input[1]!r} has the reply {output!r}",
+                f"operation {op.index}: sizes {literal(input[1])} has the reply {literal(output)}",
                 advice="Give a list of names, and as the reply an object with the length of each",
             )
         return
     if not isinstance(input, tuple) or len(input) != 2 or not isinstance(input[1], list | tuple) or len(input[1]) != 2:
         raise HistoryError(
-            f"operation {op.index}: {input!r}", advice="Give the value [name of the log, value], or sizes"
+            f"operation {op.index}: {literal(input)}", advice="Give the value [name of the log, value], or sizes"
         )
     if not isinstance(input[1][0], str):
-        raise HistoryError(f"operation {op.index}: a log is called {input[1][0]!r}", advice="Names are strings")
+        raise HistoryError(f"operation {op.index}: a log is called {literal(input[1][0])}", advice="Names are strings")
     validate(replace(op, input=(input[0], input[1][1])))

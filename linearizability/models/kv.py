@@ -22,7 +22,7 @@ from linearizability.models.register import request
 from linearizability.models.replies import is_done, require_done
 from linearizability.monitors.last_writes import Access
 from linearizability.monitors.texts import Texts
-from linearizability.values import class_key
+from linearizability.values import as_key, literal
 
 KNOWN = ("get", "put", "append", "cas")
 
@@ -41,7 +41,9 @@ class KeyValue(Model[str]):
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
-            raise ModelError(f"a key-value store cannot start with {initial!r}. Give an object: a value for each key")
+            raise ModelError(
+                f"a key-value store cannot start with {literal(initial)}. Give an object: a value for each key"
+            )
         return [(("put", (key, value)), UNKNOWN) for key, value in initial.items()]
 
     def step(self, state: str, input: Any, output: Any) -> Iterable[str]:
@@ -102,7 +104,7 @@ class KeyValue(Model[str]):
         return _shown(state)
 
     def describe_partition(self, label: Hashable) -> str:
-        return f"key {label!r}"
+        return f"key {literal(label)}"
 
 
 def access(f: str, value: Any, output: Any) -> Access | str:
@@ -120,13 +122,13 @@ def projected(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
     key, written = _key_and_value(f, value, op.index)
     if f == "get" and op.output is not UNKNOWN and not isinstance(op.output, str):
         raise HistoryError(
-            f"operation {op.index} got {op.output!r}", advice="Values are strings, empty for a missing key"
+            f"operation {op.index} got {literal(op.output)}", advice="Values are strings, empty for a missing key"
         )
     if f == "cas":
         require_known(op, written)
     elif f != "get" and op.output is not None and not is_done(op.output, written):
         require_done(op, value)
-    return class_key(key), (f, written)
+    return as_key(key), (f, written)
 
 
 def _key_and_value(f: str, value: Any, index: int) -> tuple[Any, Any]:
@@ -137,15 +139,19 @@ def _key_and_value(f: str, value: Any, index: int) -> tuple[Any, Any]:
     elif isinstance(value, tuple | list) and len(value) == 2:
         key, written = value
     else:
-        raise HistoryError(f"operation {index}: {f} has the value {value!r}", advice='Give {"key": ..., "value": ...}')
+        raise HistoryError(
+            f"operation {index}: {f} has the value {literal(value)}", advice='Give {"key": ..., "value": ...}'
+        )
     if f == "get":
         return key, None
     if f == "cas":
         written = pair(written, index)
     if not all(isinstance(one, str) for one in (written if isinstance(written, tuple) else (written,))):
-        raise HistoryError(f"operation {index}: {f} of key {key!r} writes {written!r}", advice="Values are strings")
+        raise HistoryError(
+            f"operation {index}: {f} of key {literal(key)} writes {literal(written)}", advice="Values are strings"
+        )
     return key, written
 
 
 def _shown(value: str) -> str:
-    return repr(value) if len(value) <= SHOWN_CHARACTERS else "..." + repr(value[-SHOWN_CHARACTERS:])
+    return literal(value) if len(value) <= SHOWN_CHARACTERS else "..." + literal(value[-SHOWN_CHARACTERS:])

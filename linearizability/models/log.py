@@ -24,7 +24,7 @@ from linearizability.log.claims import NO_BOUND, Claims, key_of, keys_of
 from linearizability.log.online import Following, FollowingEach
 from linearizability.log.operations import claims_of, is_read_only, messages_read, validate, window_of
 from linearizability.model import WHOLE, Model, ModelError
-from linearizability.values import class_key
+from linearizability.values import as_key, literal
 
 SHOWN_MESSAGES = 6
 """Of a longer list of messages only the ends are shown."""
@@ -147,7 +147,7 @@ class Log(Model[Entries]):
         return describe(operation)
 
     def describe_state(self, state: Entries) -> str:
-        return f"a log of {state.length}: {state!r}"
+        return f"a log of {state.length}: {literal(state)}"
 
 
 class Logs(Log):
@@ -160,7 +160,6 @@ class Logs(Log):
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         parts: dict[Hashable, list[Operation]] = {}
-        names: dict[Hashable, Any] = {}
         for op in operations:
             given = op.input
             if not isinstance(given, tuple) or len(given) != 2:
@@ -168,27 +167,25 @@ class Logs(Log):
             f, value = given
             if not isinstance(value, list | tuple) or len(value) != 2:
                 raise HistoryError(
-                    f"operation {op.index}: {f} has the value {value!r}",
+                    f"operation {op.index}: {f} has the value {literal(value)}",
                     advice="In a history of several logs each value is [name of the log, value]",
                 )
-            same = class_key(value[0])
-            label = names.setdefault(same, value[0] if type(value[0]) in (str, int) else same)
             projected = replace(op, input=(f, value[1]))
             validate(projected)
-            parts.setdefault(label, []).append(projected)
+            parts.setdefault(as_key(value[0]), []).append(projected)
         return parts
 
     def online(self) -> Online | None:
         return FollowingEach(self.partition)
 
     def describe_partition(self, label: Hashable) -> str:
-        return f"log {label!r}"
+        return f"log {literal(label)}"
 
 
 def messages_of(initial: Any) -> Sequence[Any]:
     """The messages that a log starts with. Raises ``ModelError``."""
     if not isinstance(initial, list | tuple):
-        raise ModelError(f"a log cannot start with {initial!r}. Give the list of its messages")
+        raise ModelError(f"a log cannot start with {literal(initial)}. Give the list of its messages")
     return initial
 
 
@@ -196,7 +193,7 @@ def beginning_of_each(initial: Any) -> Sequence[tuple[Any, Any]]:
     """The appends that lead to several logs with these messages. Raises ``ModelError``."""
     if not isinstance(initial, dict):
         raise ModelError(
-            f"several logs cannot start with {initial!r}. Give an object: a list of messages for each name"
+            f"several logs cannot start with {literal(initial)}. Give an object: a list of messages for each name"
         )
     return [
         (("append", [name, message]), position)
@@ -221,9 +218,9 @@ def describe(operation: Operation) -> str:
     output = operation.output
     perhaps = ", perhaps" if operation.outcome is not Outcome.OK else ""
     if f == "append":
-        return f"append {value!r}" + (f" at {output}" if type(output) is int else "") + perhaps
+        return f"append {literal(value)}" + (f" at {output}" if type(output) is int else "") + perhaps
     if f == "append_if":
-        asked = f"append {value[1]!r} if the length is {value[0]}"
+        asked = f"append {literal(value[1])} if the length is {value[0]}"
         if isinstance(output, dict):
             refused = output["refused"]
             return asked + (": refused" if refused is None else f": refused at length {refused}")
@@ -233,7 +230,7 @@ def describe(operation: Operation) -> str:
     if f == "size":
         return f"size {output}"
     if f == "contains":
-        return f"{'contains' if output else 'does not contain'} {value!r}"
+        return f"{'contains' if output else 'does not contain'} {literal(value)}"
     start, limit = window_of(value)
     messages, as_of = messages_read(output)
     window = f" from {start}" + (f", at most {limit}" if limit != NO_BOUND else "")
@@ -243,6 +240,10 @@ def describe(operation: Operation) -> str:
 def shown(messages: Sequence[Any]) -> str:
     """A list of messages in words; only the ends of a long one."""
     if len(messages) <= SHOWN_MESSAGES:
-        return "[" + ", ".join(repr(m) for m in messages) + "]"
-    ends = [*(repr(m) for m in messages[:2]), f"... {len(messages) - 4} more ...", *(repr(m) for m in messages[-2:])]
+        return "[" + ", ".join(literal(m) for m in messages) + "]"
+    ends = [
+        *(literal(m) for m in messages[:2]),
+        f"... {len(messages) - 4} more ...",
+        *(literal(m) for m in messages[-2:]),
+    ]
     return "[" + ", ".join(ends) + "]"

@@ -23,7 +23,7 @@ from linearizability.models.cas_register import CasRegister, is_denial, pair, re
 from linearizability.models.register import request
 from linearizability.models.replies import require_done
 from linearizability.monitors.last_writes import Access
-from linearizability.values import class_key
+from linearizability.values import as_key, literal
 
 KNOWN = ("get", "put", "delete", "cas", "put_if_absent")
 
@@ -36,7 +36,7 @@ class Map(CasRegister):
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
-            raise ModelError(f"a map cannot start with {initial!r}. Give an object: a value for each key")
+            raise ModelError(f"a map cannot start with {literal(initial)}. Give an object: a value for each key")
         return [(("put", (key, value)), UNKNOWN) for key, value in initial.items()]
 
     def operations(self) -> tuple[str, ...]:
@@ -46,7 +46,7 @@ class Map(CasRegister):
         parts: dict[Hashable, list[Operation]] = {}
         for op in operations:
             key, projected = _projected(op)
-            parts.setdefault(class_key(key), []).append(projected)
+            parts.setdefault(as_key(key), []).append(projected)
         return parts
 
     def step(self, state: Hashable, input: Any, output: Any) -> Iterable[Hashable]:
@@ -61,7 +61,7 @@ class Map(CasRegister):
         return "delete, it was there" if operation.input == THERE else super().describe_operation(operation)
 
     def describe_partition(self, label: Hashable) -> str:
-        return f"key {label!r}"
+        return f"key {literal(label)}"
 
 
 def _projected(op: Operation) -> tuple[Any, Operation]:
@@ -76,7 +76,7 @@ def _projected(op: Operation) -> tuple[Any, Operation]:
         key, written = value
     else:
         raise HistoryError(
-            f"operation {op.index}: {f} has the value {value!r}", advice='Give {"key": ..., "value": ...}'
+            f"operation {op.index}: {f} has the value {literal(value)}", advice='Give {"key": ..., "value": ...}'
         )
     if f == "get":
         input: tuple[str, Any] = ("read", None)

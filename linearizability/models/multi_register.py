@@ -17,10 +17,10 @@ from typing import Any, TypeAlias
 from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError
-from linearizability.models.register import as_value, request
+from linearizability.models.register import request
 from linearizability.models.replies import is_word, refuse_unknown
 from linearizability.monitors.last_writes import Access, LastWrites
-from linearizability.values import class_key
+from linearizability.values import as_key, as_value, literal
 from linearizability.words import in_reading_order
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
@@ -39,7 +39,9 @@ class MultiRegister(Model[Values]):
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
-            raise ModelError(f"a multi-register cannot start with {initial!r}. Give an object: a value for each key")
+            raise ModelError(
+                f"a multi-register cannot start with {literal(initial)}. Give an object: a value for each key"
+            )
         return [(("txn", [["w", key, value]]), None) for key, value in initial.items()]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
@@ -93,16 +95,21 @@ class MultiRegister(Model[Values]):
     def describe_operation(self, operation: Operation) -> str:
         seen = iter(() if operation.output is UNKNOWN else operation.output)
         words = [
-            f"write {key!r} {value!r}" if f == "w" else f"read {key!r}: {next(seen, UNKNOWN)!r}"
+            f"write {literal(key)} {literal(value)}"
+            if f == "w"
+            else f"read {literal(key)}: {literal(next(seen, UNKNOWN))}"
             for f, key, value in operation.input[1]
         ]
         return ", ".join(words) + (", perhaps" if operation.outcome is not Outcome.OK else "")
 
     def describe_state(self, state: Values) -> str:
-        return ", ".join(f"{key!r}: {value!r}" for key, value in in_reading_order(state)) or "null in all registers"
+        return (
+            ", ".join(f"{literal(key)}: {literal(value)}" for key, value in in_reading_order(state))
+            or "null in all registers"
+        )
 
     def describe_partition(self, label: Hashable) -> str:
-        return f"the registers around {label!r}"
+        return f"the registers around {literal(label)}"
 
 
 def _accesses(op: Operation) -> dict[Hashable, Access]:
@@ -136,7 +143,7 @@ def _steps(value: Any) -> list[tuple[str, Hashable, Any]] | None:
         f = next((f for f in ("r", "w") if is_word(step[0], f) or is_word(step[0], WORDS[f])), None)
         if f is None or (f == "w" and len(step) == 2):
             return None
-        found.append((f, class_key(step[1]), as_value(step[2] if len(step) == 3 else None)))
+        found.append((f, as_key(step[1]), as_value(step[2] if len(step) == 3 else None)))
     return found
 
 
@@ -145,7 +152,7 @@ def _rewritten(op: Operation) -> Operation:
     f, value = request(op.input, ("txn",), op.index)
     steps = _steps(value)
     if steps is None:
-        raise HistoryError(f"operation {op.index}: txn has the value {value!r}", advice=ADVICE)
+        raise HistoryError(f"operation {op.index}: txn has the value {literal(value)}", advice=ADVICE)
     output: Any = UNKNOWN
     told = _steps(op.output) if op.output is not None and op.output is not UNKNOWN else None
     if told is not None and [step[:2] for step in told] == [step[:2] for step in steps]:

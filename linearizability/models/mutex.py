@@ -26,6 +26,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.register import request
 from linearizability.models.replies import DONE, is_done, refuse_unknown
+from linearizability.values import literal
 
 KNOWN = ("acquire", "release")
 
@@ -43,7 +44,9 @@ class Mutex(Model[bool]):
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if type(initial) is not bool:
-            raise ModelError(f"a mutex cannot start with {initial!r}. Give true if it was held, false if it was free")
+            raise ModelError(
+                f"a mutex cannot start with {literal(initial)}. Give true if it was held, false if it was free"
+            )
         return [(("acquire", None), UNKNOWN)] if initial else []
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:

@@ -18,7 +18,7 @@ from linearizability.fast import FastResult
 from linearizability.fast_paths import unique_ranks
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.models.collection import Collection
-from linearizability.values import PLAIN, ByContent
+from linearizability.values import PLAIN, ByContent, literal
 from linearizability.words import in_reading_order
 
 Counted: TypeAlias = frozenset[tuple[Hashable, int]]
@@ -59,7 +59,7 @@ class UnorderedQueue(Collection[Counted]):
         return 0
 
     def describe_state(self, state: Counted) -> str:
-        return repr(sorted(in_reading_order(value for value, _ in state), key=self.rank))
+        return literal(sorted(in_reading_order(value for value, _ in state), key=self.rank))
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         ranked = unique_ranks.Ranked(f"unique-{self.name}", "queue", self.rank)
@@ -80,7 +80,7 @@ class PriorityQueue(UnorderedQueue):
                     kinds.add(str if isinstance(rank, str) else float if type(rank) in (int, float) else type(rank))
                     if not kinds <= {str} and not kinds <= {float}:
                         raise HistoryError(
-                            f"operation {op.index} enqueues {op.input[1]!r}, whose priority cannot be compared",
+                            f"operation {op.index} enqueues {literal(op.input[1])}, whose priority cannot be compared",
                             advice="Give values, or lists that begin with the priority: all numbers, or all texts",
                         )
         return parts

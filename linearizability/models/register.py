@@ -3,8 +3,7 @@
 Theory of operation
 -------------------
 Inputs are ``("read", anything)`` and ``("write", value)``; a read's output is the value, that of a write says that it
-was done (``replies``). The register starts as None ("nil"). Values are whatever JSON has; numbers are compared by
-value, lists and objects by content, and true is not 1.
+was done (``replies``). The register starts as None ("nil"). ``values`` defines when two values are equal.
 """
 
 from __future__ import annotations
@@ -19,21 +18,7 @@ from linearizability.model import WHOLE, Model, one_by_one
 from linearizability.models.replies import require_done
 from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.own_rules import holds_from_any_state
-from linearizability.values import ByContent
-
-EQUATED = frozenset({bool, tuple, frozenset})
-"""Types whose values Python may treat as equal to those of another type, or that may contain such values."""
-
-
-def as_value(value: Any) -> Hashable:
-    """A register's value as a state: itself, or a stand-in where Python cannot hash it or equates too much."""
-    if type(value) in EQUATED:
-        return ByContent(value)
-    try:
-        hash(value)
-    except TypeError:
-        return ByContent(value)
-    return value  # type: ignore[no-any-return]
+from linearizability.values import as_value, literal
 
 
 class Register(Model[Hashable]):
@@ -101,8 +86,8 @@ class Register(Model[Hashable]):
         f, value = request(operation.input, self.operations())
         unknown = operation.output is UNKNOWN
         if f == "read":
-            return "read, reply unknown" if unknown else f"read {operation.output!r}"
-        return f"write {value!r}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
+            return "read, reply unknown" if unknown else f"read {literal(operation.output)}"
+        return f"write {literal(value)}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
 
 
 def request(input: Any, known: tuple[str, ...], index: int | None = None) -> tuple[str, Any]:
@@ -111,7 +96,7 @@ def request(input: Any, known: tuple[str, ...], index: int | None = None) -> tup
         shown = input[0] if isinstance(input, tuple) and input else input
         where = "" if index is None else f"operation {index}: "
         raise HistoryError(
-            f"{where}{shown!r} means nothing to this model",
+            f"{where}{literal(shown)} means nothing to this model",
             advice=f"It knows {', '.join(known)}. If the history was recorded for another model, name that one",
         )
     return input

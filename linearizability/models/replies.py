@@ -22,7 +22,7 @@ import re
 from typing import Any
 
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.values import Keyword
+from linearizability.values import Keyword, equal, literal
 
 DONE = 'null, true, "ok", the value that was sent, a positive number, and a version or token such as "v17"'
 
@@ -46,20 +46,13 @@ def is_word(output: Any, word: str) -> bool:
     return isinstance(said, str) and said.lower() == word
 
 
-def repeats(output: Any, sent: Any) -> bool:
-    """Whether a reply is the value that was sent. Lists and tuples are alike here; false is not 0."""
-    if isinstance(output, list | tuple) and isinstance(sent, list | tuple):
-        return len(output) == len(sent) and all(map(repeats, output, sent))
-    return (type(output) is bool) == (type(sent) is bool) and bool(output == sent)
-
-
 def is_done(output: Any, sent: Any) -> bool:
     """Whether a reply says that the update which sent this value was done, or the reply is unknown."""
-    if output is None or output is True or output is UNKNOWN or repeats(output, sent):
+    if output is None or output is True or output is UNKNOWN or equal(output, sent):
         return True
     if isinstance(output, dict):
         return all(
-            name in IDENTIFYING or (name in YES and is_done(value, sent)) or (name == "value" and repeats(value, sent))
+            name in IDENTIFYING or (name in YES and is_done(value, sent)) or (name == "value" and equal(value, sent))
             for name, value in output.items()
         )
     if isinstance(output, list | tuple):
@@ -77,7 +70,7 @@ def refuse_unknown(op: Operation, knows: str) -> None:
     if op.outcome is not Outcome.OK:
         return
     raise HistoryError(
-        f"operation {op.index}: {op.input[0]} was answered {op.output!r}, which means nothing to this model",
+        f"operation {op.index}: {op.input[0]} was answered {literal(op.output)}, which means nothing to this model",
         advice=f"It knows {knows}. Record null if the reply says that it was done, the type fail if it certainly was "
         "not, and info if that is not known",
     )

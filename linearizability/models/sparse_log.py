@@ -29,6 +29,7 @@ from linearizability.log.witness import order_of
 from linearizability.model import WHOLE, Model, ModelError
 from linearizability.models.log import EMPTY, Entries
 from linearizability.monitors.lengths import Extent, Lengths
+from linearizability.values import literal
 from linearizability.verdict import Verdict
 
 METHOD = "sparse log"
@@ -48,7 +49,9 @@ class SparseLog(Model[State]):
         if not isinstance(initial, list | tuple) or not all(
             isinstance(p, list | tuple) and len(p) == 2 for p in initial
         ):
-            raise ModelError(f"a sparse log cannot start with {initial!r}. Give a list of pairs [position, message]")
+            raise ModelError(
+                f"a sparse log cannot start with {literal(initial)}. Give a list of pairs [position, message]"
+            )
         return [(("append", message), position) for position, message in initial]
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
@@ -92,12 +95,18 @@ class SparseLog(Model[State]):
         return FastResult(Verdict.INVALID, METHOD, contradiction=_contradiction(found, appends, windows))
 
     def new_monitor(self) -> Monitor:
-        return Lengths(_extents, lambda op: self.describe_operation(replace(op, input=op.input[:2])))
+        return Lengths(_extents, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         said = _said(operations)
         claims = None if said is None else by_rank(*said)
         return {"ranks of the messages": claims} if isinstance(claims, Claims) else {}
+
+    def describe_operation(self, operation: Operation) -> str:
+        return super().describe_operation(replace(operation, input=operation.input[:2]))
+
+    def describe_state(self, state: State) -> str:
+        return f"a log up to position {state[0]}: {state[1]!r}"
 
     def is_read_only(self, input: Any) -> bool:
         return False  # a read may tell that the index has grown
@@ -162,16 +171,16 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
 
     if isinstance(found, Gap):
         op = found.window.op
-        words = f"operation {op.index} shows no message at {found.position}, where {found.message!r} is"
+        words = f"operation {op.index} shows no message at {found.position}, where {literal(found.message)} is"
         return Contradiction(both(op, who_tells(found.position, found.message)), words, "gap")
     if isinstance(found, Flaw):
         words = f"operation {found.op.index} got an impossible reply: {found.words}"
         return Contradiction((found.op,), words, "impossible-reply")
     if isinstance(found, Fault):
-        words = f"operation {found.op.index} has {found.message!r} at position {found.position}"
+        words = f"operation {found.op.index} has {literal(found.message)} at position {found.position}"
         other = None
         if found.kind == "diverged":
-            other, words = who_tells(found.position, found.other), f"{words}, where {found.other!r} is"
+            other, words = who_tells(found.position, found.other), f"{words}, where {literal(found.other)} is"
         elif found.kind == "duplicate":
             other, words = who_tells(found.elsewhere, found.message), f"{words}, and it is at {found.elsewhere}"
         return Contradiction(both(found.op, other), words, found.kind)
@@ -227,7 +236,7 @@ def _validate(op: Operation) -> None:
         good &= value is None or isinstance(value, dict)
     if not good:
         raise HistoryError(
-            f"operation {op.index}: {f} {value!r} has the reply {output!r}",
+            f"operation {op.index}: {f} {literal(value)} has the reply {literal(output)}",
             advice='An append is answered with a position or null. A read asks null or {"from": k, "limit": l}, and is '
             "answered with pairs [position, message], perhaps with an as_of",
         )

@@ -14,7 +14,8 @@ from typing import Any, TypeAlias
 from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError
-from linearizability.models.register import as_value, request
+from linearizability.models.register import request
+from linearizability.values import as_value, literal
 from linearizability.verdict import Verdict
 
 Given: TypeAlias = frozenset[Hashable]
@@ -30,7 +31,9 @@ class UniqueIds(Model[Given]):
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, list | tuple):
-            raise ModelError(f"unique-ids cannot start with {initial!r}. Give the list of the identifiers in use")
+            raise ModelError(
+                f"unique-ids cannot start with {literal(initial)}. Give the list of the identifiers in use"
+            )
         return [(("generate", None), identifier) for identifier in initial]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
@@ -53,13 +56,13 @@ class UniqueIds(Model[Given]):
                 continue
             before = first.setdefault(op.output, op)
             if before is not op:
-                words = f"the identifier {op.output!r} was given out twice"
+                words = f"the identifier {literal(op.output)} was given out twice"
                 return FastResult(Verdict.INVALID, self.name, contradiction=Contradiction((before, op), words))
         certain = [op for op in operations if op.outcome is Outcome.OK]
         return FastResult(Verdict.VALID, self.name, certain, is_replayed=True)
 
     def describe_operation(self, operation: Operation) -> str:
-        return "generate, reply unknown" if operation.output is UNKNOWN else f"generate {operation.output!r}"
+        return "generate, reply unknown" if operation.output is UNKNOWN else f"generate {literal(operation.output)}"
 
 
 def _rewritten(op: Operation) -> Operation:

@@ -7,7 +7,7 @@ checks quick, so ``kv`` is the model to use. This one is for comparison, and sho
 split: its states hold all keys, and every call overlaps with those on every other key. A history that is followed while
 it grows is split all the same.
 
-A state is a tuple of (key, value) in the order of the keys' stand-ins; a key that holds the empty string is left out,
+A state is a set of (key, value); a key that holds the empty string is left out,
 because a key that was never written holds it too.
 """
 
@@ -22,17 +22,19 @@ from linearizability.model import WHOLE, Model
 from linearizability.models.kv import RESCUES, KeyValue, access, projected
 from linearizability.monitors.texts import Texts
 from linearizability.own_rules import has_own_rules
+from linearizability.values import literal
+from linearizability.words import in_reading_order
 
 ONE_KEY = KeyValue()
 
-Contents: TypeAlias = tuple[tuple[Hashable, str], ...]
+Contents: TypeAlias = frozenset[tuple[Hashable, str]]
 
 
 class WholeKeyValue(Model[Contents]):
     name = "kv-whole"
 
     def init(self) -> Contents:
-        return ()
+        return frozenset()
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         return ONE_KEY.beginning(initial, operations)
@@ -80,13 +82,14 @@ class WholeKeyValue(Model[Contents]):
     def describe_operation(self, operation: Operation) -> str:
         f, key, value = operation.input
         alone = Operation(0, 0, 0, None, (f, value), operation.output, operation.outcome)
-        return f"key {key!r}: {ONE_KEY.describe_operation(alone)}"
+        return f"key {literal(key)}: {ONE_KEY.describe_operation(alone)}"
 
     def describe_partition(self, label: Hashable) -> str:
         return WHOLE if label == WHOLE else ONE_KEY.describe_partition(label)
 
     def describe_state(self, state: Contents) -> str:
-        return ", ".join(f"{key!r}: {ONE_KEY.describe_state(value)}" for key, value in state) or "empty"
+        pairs = in_reading_order(state)
+        return ", ".join(f"{literal(key)}: {ONE_KEY.describe_state(value)}" for key, value in pairs) or "empty"
 
 
 def value_of(state: Contents, key: Hashable) -> str:
@@ -99,13 +102,5 @@ def value_of(state: Contents, key: Hashable) -> str:
 
 def with_value(state: Contents, key: Hashable, value: str) -> Contents:
     """The state with this value for the key."""
-    rest = [pair for pair in state if pair[0] != key]
-    if value:
-        rest.append((key, value))
-        rest.sort(key=in_order)
-    return tuple(rest)
-
-
-def in_order(pair: tuple[Hashable, str]) -> str:
-    """A sort key that works for keys of any type."""
-    return repr(pair[0])
+    rest = state - {(key, value_of(state, key))}
+    return rest | {(key, value)} if value else rest

@@ -254,7 +254,7 @@ def test_a_long_list_is_cut_between_its_values() -> None:
         ("fenced-lock", [], "free"),
         ("fenced-lock", [("acquire", None, 7)], "held with token 7"),
         ("fenced-lock", [("acquire", None, 7), ("release", 7, True)], "free, after token 7"),
-        ("lease", [("acquire", None, UNKNOWN)], "held with a token of at least 1 that nobody saw"),
+        ("lease", [("acquire", None, UNKNOWN)], "held with a token that nobody saw"),
         ("bounded-queue", [("enqueue", 1, None), ("enqueue", 2, None)], "[1, 2] with room for at least 2 in all"),
         ("bounded-queue", [("enqueue", 1, None), ("enqueue", 2, False)], "[1] with room for 1 in all"),
     ],

@@ -105,7 +105,7 @@ class Anything(type(find("register"))):  # type: ignore[misc]
         ("0", "xy", None, "which has no position 0"),
         ("0", ["x", None], 7, "read has the reply 7, which has no position 0"),
         ("key", {"key": "x"}, {"key": "y", "value": 1}, "read of 'x' has a reply of 'y'"),
-        ("0", [1, None], [True, 3], "read of 1 has a reply of True"),
+        ("0", [1, None], [True, 3], "read of 1 has a reply of true"),
     ],
 )
 def test_what_cannot_be_split_is_refused(key: str, asked: Any, told: Any, said: str) -> None:

@@ -12,7 +12,7 @@ import pytest
 from linearizability import HistoryError, Model, ModelError, Operation, Outcome, Verdict, check, models
 from linearizability.history import UNKNOWN
 from linearizability.models import find
-from linearizability.values import class_key
+from linearizability.values import class_key, literal
 
 
 def sequence(*calls: tuple[Any, Any]) -> list[Operation]:
@@ -58,7 +58,7 @@ def test_values_that_cannot_be_hashed_are_compared_as_they_are(model: str, one: 
         assert verdict(model, *puts, ((take, None), told[0])) is Verdict.VALID
         result = check(find(model), sequence(*puts, ((take, None), told[1])))
         assert result.verdict is Verdict.INVALID
-        assert repr(other) in result.reason, "in the words of the recording"
+        assert literal(other) in result.reason, "in the words of the recording"
 
 
 def test_compare_and_set() -> None:

@@ -134,7 +134,7 @@ DESCRIBED: list[tuple[str, tuple[str, Any], Any, str]] = [
     ("set", ("add", 1), None, "add 1"),
     ("set", ("read", None), [2, 1], "read: [1, 2]"),
     ("set", ("read", None), UNKNOWN, "read, reply unknown"),
-    ("set", ("contains", 1), True, "contains 1: True"),
+    ("set", ("contains", 1), True, "contains 1: true"),
     ("counter", ("add", None), None, "add 1"),
     ("counter", ("read", None), 3, "read 3"),
     ("queue", ("dequeue", None), None, "found it empty"),

@@ -129,3 +129,22 @@ def test_operations_in_words(model, input, output, said):
     chosen = find(model)
     ((_, (op,)),) = chosen.partition(sequence((input, output))).items()
     assert chosen.describe_operation(op) == said
+
+
+@pytest.mark.parametrize("name", ["fenced-lock", "lease"])
+@pytest.mark.parametrize("first", [0, -4])
+def test_the_first_token_may_be_any_integer(name, first):
+    calls = [(LOCK, first), (("release", first), True), (LOCK, first + 1)]
+    assert check(find(name), sequence(*calls)).verdict is VALID
+    assert check(find(name), sequence(*calls[1:]), initial=first).verdict is VALID
+    assert check(find(name), sequence(*calls[:2], (LOCK, first))).verdict is INVALID
+
+
+@pytest.mark.parametrize("name", ["fenced-lock", "lease"])
+@pytest.mark.parametrize("refused", ["renew", "release"])
+def test_a_refusal_rules_out_one_value_of_a_token_that_nobody_saw(name, refused):
+    lost = Operation(99, 9, 0, None, LOCK, UNKNOWN, Outcome.UNKNOWN)
+    for token, verdict in ((7, INVALID), (6, VALID), (8, VALID)):
+        calls = sequence((LOCK, False), ((refused, 7), False), (("renew", token), True))
+        for engine in ENGINES:
+            assert check(find(name), [lost, *calls], engine=engine).verdict is verdict

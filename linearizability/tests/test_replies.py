@@ -8,7 +8,7 @@ from linearizability import HistoryError, Operation, Outcome, Verdict, check
 from linearizability.models import find
 from linearizability.search import ENGINES
 from linearizability.tests.test_models import sequence
-from linearizability.values import Keyword
+from linearizability.values import Keyword, literal
 
 VALID, INVALID = Verdict.VALID, Verdict.INVALID
 
@@ -98,7 +98,7 @@ def test_a_reply_that_a_model_does_not_know_is_refused(model, input, output):
     with pytest.raises(HistoryError) as refused:
         check(find(model), [Operation(7, 1, 0, 1, input, output)])
     assert refused.value.fault.startswith("operation 7: ")
-    assert repr(output) in refused.value.fault
+    assert literal(output).lower() in refused.value.fault.lower()
     assert refused.value.advice
 
 
