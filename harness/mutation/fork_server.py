@@ -28,6 +28,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from hypothesis.internal.entropy import deterministic_PRNG
 
 PRELOADED = [
     "anyio.pytest_plugin",
@@ -179,6 +180,8 @@ def main() -> None:
             importlib.import_module(module)
         except ImportError:
             continue  # a project that does without it
+    with deterministic_PRNG():  # Hypothesis cannot register its generator after gc.freeze() on Python 3.14
+        pass
     gc.freeze()  # pytest collects garbage several times, in each fork
     with suppress(BrokenPipeError):  # the command was killed
         for line in sys.stdin:

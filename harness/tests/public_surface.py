@@ -8,6 +8,7 @@ has to be given. What is added to the surface is added to the list by
 and nothing is ever taken out of it by the way: what users have written goes on working.
 """
 
+import enum
 import inspect
 import json
 import re
@@ -79,6 +80,8 @@ def is_ours(owner: type, member: str) -> bool:
 
 def signature(function) -> list[str]:
     """Its arguments: ``!`` if one has to be given, ``*`` if it goes by name only."""
+    if isinstance(function, enum.EnumType):  # Python's own signature differs between its versions
+        return ["!value"]
     try:
         parameters = inspect.signature(function).parameters.values()
     except (ValueError, TypeError):

@@ -75,10 +75,11 @@ def test_an_enormous_length_is_refused_before_anything_is_allocated() -> None:
 
 @pytest.mark.parametrize(
     "body",
-    [b"\x92\x63\x01", b"\x9b\x01\x00\x01\x02\x07\x05\x06\xc3\xc2\xc3" + b"\x91" * 100_000 + b"\x00"],
+    [b"\x92\x63\x01", b"\x9b\x01\x00\x01\x02\x07\x05\x06\xc3\xc2\xc3" + b"\x91" * 4_000_000 + b"\x00"],
     ids=["unknown tag", "nested too deeply"],
 )
 def test_what_is_no_message_is_refused(body: bytes) -> None:
+    """Since Python 3.14 the nesting is limited by the size of the stack, which holds 100,000 levels."""
     import google_crc32c
 
     frame = len(body).to_bytes(4, "big") + int(google_crc32c.value(body)).to_bytes(4, "big") + body
