@@ -29,11 +29,25 @@ import trio._core._run as scheduler
 import typer.testing
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
+from hypothesis.internal.entropy import deterministic_PRNG
+
+from impl.tests.cleanup import AFTER_TEST
 
 settings.register_profile("telegraft", derandomize=True, database=None, deadline=None)
 settings.load_profile("telegraft")
 providers.is_local_module_file = lambda path: False
 typer.testing._get_command = cache(typer.testing._get_command)
+
+# Hypothesis registers its generator at first use, and looks for an object that refers to it. On Python 3.14 it finds
+# none once a command under test has called gc.freeze(), so the first use is here.
+with deterministic_PRNG():
+    pass
+
+
+@pytest.fixture(autouse=True)
+def _close_after_test() -> Iterator[None]:
+    with AFTER_TEST:
+        yield
 
 
 @pytest.fixture(autouse=True)

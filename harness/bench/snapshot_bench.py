@@ -19,6 +19,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -86,7 +87,15 @@ def snapshot_figures(directory: Path, *, state_bytes: int = STATE_BYTES) -> Snap
 
     Raises ``sqlite3.Error``, ``OSError``, or ``SnapshotAbandoned`` where an export could not keep up with the writes.
     """
-    machine = ChatStateMachine.open(directory / STATE_FILE)
+    with (
+        closing(ChatStateMachine.open(directory / STATE_FILE)) as machine,
+        closing(ChatStateMachine.open(directory / "other.db")) as other,
+    ):
+        return _measure(directory, machine, other, state_bytes)
+
+
+def _measure(directory: Path, machine: ChatStateMachine, other: ChatStateMachine, state_bytes: int) -> SnapshotFigures:
+    """Fill ``machine``, export its state, and import that into ``other``."""
     entries = _entries()
     count = max(state_bytes // BYTES_PER_MESSAGE, 10 * BATCH)
     while machine.applied_index < count:
@@ -117,7 +126,6 @@ def snapshot_figures(directory: Path, *, state_bytes: int = STATE_BYTES) -> Snap
     export_busy_s = exported.result()
     wal_bytes = machine.statistics().wal_bytes
 
-    other = ChatStateMachine.open(directory / "other.db")
     started = time.perf_counter()
     prepared = prepare_state(directory / "other.db", _pieces(target), other.origin)
     import_s = time.perf_counter() - started
@@ -125,8 +133,6 @@ def snapshot_figures(directory: Path, *, state_bytes: int = STATE_BYTES) -> Snap
     other.install(prepared)
     install_s = time.perf_counter() - started
     database_bytes = machine.statistics().database_bytes
-    other.close()
-    machine.close()
     return SnapshotFigures(
         state_bytes=target.stat().st_size,
         database_bytes=database_bytes,

@@ -12,6 +12,7 @@ from impl.chat.commands import CreateUser, ListChats, Rejected, encode_command
 from impl.chat.state_machine import ChatStateMachine
 from impl.node.disks import is_full
 from impl.raft.messages import NORMAL, Entry
+from impl.tests.cleanup import closed_after_test
 from model_checks.gallery import planted
 
 
@@ -20,7 +21,7 @@ def test_it_applies_nothing_answers_from_what_it_has_and_goes_on(tmp_path):
     ann = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)), NORMAL)
     control.hold("test", DiskState(full=True))
     with planted(on_faulty_disk(tmp_path / "1.disk", clock_s=lambda: now_s[0])):
-        machine = ChatStateMachine.open(":memory:")
+        machine = closed_after_test(ChatStateMachine.open(":memory:"))
         with pytest.raises(sqlite3.OperationalError) as full:
             machine.apply([ann])
         assert is_full(full.value)

@@ -47,6 +47,7 @@ from impl.node.disks import HANGS_AFTER_S, DiskRoom, is_full
 from impl.node.slots import Tokens
 from impl.raft.events import DiskSpace, Event
 from impl.raft.messages import NO_OP, NORMAL, Base, Entry
+from impl.tests.cleanup import closed_after_test
 
 
 def sqlite_error(code: int) -> sqlite3.OperationalError:
@@ -82,7 +83,7 @@ class ShortOfRoom(ChatStateMachine):
 
 
 def in_memory():
-    return ShortOfRoom.open(":memory:")
+    return closed_after_test(ShortOfRoom.open(":memory:"))
 
 
 @pytest.fixture(params=["in the node", "apart"])

@@ -18,6 +18,7 @@ from impl.storage.formatting import format_directory
 from impl.storage.identity import Identity
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.wal import Wal
+from impl.tests.cleanup import closed_after_test
 
 DIRECTORY = Path("/node-1")
 IDENTITY = Identity("town", 1)
@@ -42,7 +43,7 @@ def test_a_vote_outlives_a_crash_before_the_log_begins_at_the_snapshot(promised,
     wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=4096)
     wal.append(promised, [])
     wal.close()
-    machine = ChatStateMachine.open(":memory:", origin_of(IDENTITY))
+    machine = closed_after_test(ChatStateMachine.open(":memory:", origin_of(IDENTITY)))
     machine.apply([Entry(1, 3, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)))])
     writer = SnapshotStore(disk, DIRECTORY / "snapshots", IDENTITY).create(base)
     machine.export_snapshot(writer.write)
@@ -51,6 +52,7 @@ def test_a_vote_outlives_a_crash_before_the_log_begins_at_the_snapshot(promised,
         disk = disk.crash(Random(1))
         opened = open_directory(disk, CONFIG, ":memory:")
         assert (opened.hard_state, opened.base, opened.machine.applied_index) == (kept, base, 1)
+        opened.machine.close()
 
 
 @pytest.mark.parametrize(

@@ -35,6 +35,7 @@ from impl.raft.messages import Configuration, InstallSnapshot, Member
 from impl.storage.identity import Identity
 from impl.storage.pins import Pin
 from impl.tests.chatting import OFTEN, chatting
+from impl.tests.cleanup import closed_after_test
 
 OPTIONS = {"priority": 1, "lease_ms": 40, "heartbeat_ticks": 4, "election_ticks": 17}
 
@@ -54,6 +55,7 @@ async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
     cluster = MemoryCluster(tmp_path, 1, seed=1)
     cluster.format(1)
     node = Node(cluster.config(1), cluster.disks[1], Random(1), int, database=":memory:", run_blocking=InPlace())
+    closed_after_test(node._applying)
     now = node.statistics()
     assert now.driver == DriverStatistics(proposals=0, reads=0, leader_changes=0, inbox=0)
     assert now.snapshots == SnapshotStatistics(0, 0, 0, 0, 0, 0.0, 0)
@@ -228,4 +230,6 @@ async def test_a_node_that_cannot_be_made_lets_its_directory_go(tmp_path, monkey
         broken.setattr(node_module, "CheckedCore", fail)
         with pytest.raises(ProtocolViolation, match="the log is not one"):
             node()
-    assert node(run_id=7).run_id == "0000000000000007"
+    second = node(run_id=7)
+    closed_after_test(second._applying)
+    assert second.run_id == "0000000000000007"

@@ -6,6 +6,7 @@ import shutil
 import sqlite3
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -95,11 +96,10 @@ def check_every_transaction(folder: Path) -> None:
     machine.close()
     assert len(set(wal_bytes)) > LENGTH // 40 + 1, "nothing had reached the file before a commit: this shows nothing"
     for copy in copies:
-        survivor = ChatStateMachine.open(copy)
-        assert survivor.digest() == digest_after(log, survivor.applied_index)
-        in_batches(survivor, log, 13)
-        assert survivor.digest() == digest_after(log, LENGTH)
-        survivor.close()
+        with closing(ChatStateMachine.open(copy)) as survivor:
+            assert survivor.digest() == digest_after(log, survivor.applied_index)
+            in_batches(survivor, log, 13)
+            assert survivor.digest() == digest_after(log, LENGTH)
 
 
 def test_after_a_crash_the_index_and_the_effects_agree(tmp_path: Path):

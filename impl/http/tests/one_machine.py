@@ -10,14 +10,15 @@ from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.tests.fake_service import STATUS
 from impl.raft.messages import Entry
+from impl.tests.cleanup import closed_after_test
 
 
 class OneMachine:
     """Implements ``ChatService``."""
 
     def __init__(self):
-        self.machine = ChatStateMachine.open(":memory:")
-        self.index = SearchIndex(None)
+        self.machine = closed_after_test(ChatStateMachine.open(":memory:"))
+        self.index = closed_after_test(SearchIndex(None))
         self.now_ms = 1_000_000
         self.consistencies = []
 

@@ -32,6 +32,7 @@ from impl.chat.prepared_state import PreparedState, prepare_state
 from impl.chat.rules import Progress
 from impl.chat.state_machine import ChatStateMachine
 from impl.storage.disk import Disk
+from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat import IMPL_REPLIES, NO_OP, Divergence, Lockstep, LogCommand, same, to_impl, to_spec
 from spec import chat as spec
 from spec import personal
@@ -389,7 +390,7 @@ def test_the_state_machine_does_what_the_specification_says_for_longer() -> None
 
 
 def test_a_text_that_was_read_before_is_gone_with_its_deletion() -> None:
-    lockstep = Lockstep(ChatStateMachine.open(":memory:"))
+    lockstep = Lockstep(closed_after_test(ChatStateMachine.open(":memory:")))
     lockstep.apply([spec.CreateUser("t", "ann", 1), spec.CreateChat(1, "t", "tea", 2), spec.Send(1, 2, "s", "one", 3)])
     lockstep.apply([spec.SendAbout(1, 2, "e", "edit", 2, "two", 4)])
     texts = []
@@ -476,7 +477,7 @@ def test_a_planted_bug_is_caught(mutant: type[ChatStateMachine]) -> None:
 
 
 def test_an_id_that_is_too_great_for_the_tables_is_nobodys():
-    both = Lockstep(ChatStateMachine.open(":memory:"))
+    both = Lockstep(closed_after_test(ChatStateMachine.open(":memory:")))
     ((ann, _),) = both.apply([spec.CreateUser("t1", "ann", 1)])
     ((chat, _),) = both.apply([spec.CreateChat(ann, "t2", "tea", 2)])
     both.apply([spec.MakePrivate(ann, chat, "t3", 3)])

@@ -14,6 +14,7 @@ from impl.feed import listener as listener_module
 from impl.feed.feed import Feed
 from impl.feed.listener import Ended, Gap, Listener
 from impl.http.wire import ID_MAX
+from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat import Lockstep, message_to_spec
 from spec import accounts, chat
 from spec.feed import News, news
@@ -43,7 +44,7 @@ class World:
     """A state machine with a feed, and listeners that are compared with the specification whenever they read."""
 
     def __init__(self):
-        self.lockstep = Lockstep(ChatStateMachine.open(":memory:"))
+        self.lockstep = Lockstep(closed_after_test(ChatStateMachine.open(":memory:")))
         self.feed = Feed(self.lockstep.machine, self.ask)
         self.users = [self.write(chat.CreateUser("t", f"user{number}")).user_id for number in range(USERS)]
         self.chats = [
