@@ -151,9 +151,10 @@ class Parts:
                 if op.index in own:
                     excerpt.tell(op)
             return excerpt
+        first = next((op for op in operations if op.index in own), None)
         continued = Continued(self._model, label, self._bounded)
         for op in (
-            *(self._beginnings.of(label, operations[0]) if operations else ()),
+            *(self._beginnings.of(label, first) if first is not None else ()),
             *own.values(),
         ):
             continued.tell(op)

@@ -84,5 +84,8 @@ def unknown_format(name: str | None, source: str = "") -> HistoryError:
     if name is not None:
         return HistoryError(f"no format is called {name!r}", advice=f"Known formats: {known}")
     return HistoryError(
-        f"not recognised as any of the formats {known}", source=source, line=1, advice="Name one with --format"
+        f"not recognised as any of the formats {known}",
+        source=source,
+        line=1,
+        advice="Remove any text before the first record, or name the format with --format",
     )

@@ -19,8 +19,10 @@ other, or all of them in one vector. A line that is one plain map takes a quicke
     #<Type text>, #'name                     Symbol: how older versions of Clojure print what has no notation
     #_ value, ; to the end of the line       nothing
 
-Python treats 1, 1.0 and True as equal, so one set or the keys of one map cannot hold two of them; nor can a set hold
-maps. A text that needs either is refused. Metadata (``^``) and reader macros are not EDN.
+Any value can be an element of a set or a key of a map. There a map is a ``FrozenMap``, and values that only Python
+takes for equal, such as 0 and false, are each held by a ``ByContent``. A keyword remains one if its map also has the
+same name as a string key. Equal elements or keys (``values``), such as 1 and 1.0, are refused. Metadata (``^``) and
+reader macros are not EDN.
 
 A reader of records names the ``keys`` that it uses. Unreadable values of other keys are skipped: programs write objects
 there that have no notation.
@@ -29,7 +31,8 @@ there that have no notation.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections import Counter
+from collections.abc import Collection, Hashable
 from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal, InvalidOperation
@@ -38,7 +41,9 @@ from typing import Any, NamedTuple
 
 from linearizability.formats.plain_edn import PlainMaps
 from linearizability.history import HistoryError
+from linearizability.values import ByContent, value_key
 from linearizability.values import Keyword as Keyword
+from linearizability.values import Tagged as Tagged
 
 MOST_NESTED = 100
 """Deeper values are refused, because the code that processes values is recursive."""
@@ -87,15 +92,11 @@ class Symbol:
         return self.name
 
 
-@dataclass(frozen=True, slots=True)
-class Tagged:
-    """``#tag value``."""
+class FrozenMap(dict[Any, Any]):
+    """A map within an element of a set or a key of a map. It is equal to the same ``dict``; do not change it."""
 
-    tag: str
-    value: Any
-
-    def __repr__(self) -> str:
-        return f"#{self.tag} {self.value!r}"
+    def __hash__(self) -> int:  # type: ignore[override]
+        return hash(frozenset(self.items()))
 
 
 class Form(NamedTuple):
@@ -154,7 +155,6 @@ class Scanner:
         if plain is not None and len(plain) == 1:
             return plain[0]
         self._handed_out = 1  # a vector is a value here
-        self._stack, self._rest = [], ""  # of a text before this one
         forms = self._taken(line, text, 2 if is_alone else 1)
         if len(forms) != 1:
             raise self.refusal(line, f"not one value: {text.strip()[:SHOWN_CHARACTERS]!r}")
@@ -262,22 +262,25 @@ class Scanner:
         items, line = frame.items, frame.line
         if frame.opened in "[(":
             return tuple(items)
-        try:
-            if frame.opened == "#{":
-                elements = frozenset(items)
-                if len(elements) != len(items):
-                    raise self.refusal(line, "a set holds an element twice, or two that cannot be told apart here")
-                return elements
-            if len(items) % 2:
-                raise self.refusal(line, "a map has a key without a value")
-            around = self._stack[-1].opened if self._stack else ""
-            namespace = around[2:] if around.startswith("#:") else ""
-            found = {_key(key, namespace): value for key, value in zip(items[::2], items[1::2], strict=True)}
-        except TypeError:
-            raise self.refusal(line, "a map is an element of a set or a key", "Give it as a vector of pairs") from None
-        if 2 * len(found) != len(items):
-            raise self.refusal(line, "a map holds a key twice, or two that cannot be told apart here")
-        return found
+        if frame.opened == "#{":
+            return frozenset(self._distinct(items, line, "a set holds an element twice"))
+        if len(items) % 2:
+            raise self.refusal(line, "a map has a key without a value")
+        around = self._stack[-1].opened if self._stack else ""
+        namespace = around[2:] if around.startswith("#:") else ""
+        strings = {key for key in items[::2] if type(key) is str}
+        keys = [_key(key, namespace, strings) for key in items[::2]]
+        return dict(zip(self._distinct(keys, line, "a map holds a key twice"), items[1::2], strict=True))
+
+    def _distinct(self, items: list[Any], line: int, fault: str) -> list[Hashable]:
+        """The elements of a set or the keys of a map, in a form that Python can hash and tell apart."""
+        with suppress(TypeError):
+            if len(set(items)) == len(items):
+                return items
+        if len(set(map(value_key, items))) < len(items):
+            raise self.refusal(line, fault)
+        counts = Counter(frozen := list(map(_frozen, items)))
+        return [item if counts[item] == 1 else ByContent(item) for item in frozen]
 
     def _atom(self, kind: str, token: str, line: int) -> Any:
         if kind == "text":
@@ -339,10 +342,21 @@ class Scanner:
             raise self.refusal(line, f"not a number: {token[:SHOWN_CHARACTERS]!r}") from None
 
 
-def _key(value: Any, namespace: str) -> Any:
-    """A key as it stands in the dict; a keyword without a namespace gets that of its map."""
+def _key(value: Any, namespace: str, strings: Collection[str]) -> Any:
+    """A key as it stands in the dict; a keyword without a namespace gets that of its map. ``strings``: the keys of the
+    map that are strings."""
     if not isinstance(value, Keyword):
         return value
-    if not namespace or "/" in value.name:
-        return value.name.removeprefix("_/") if namespace else value.name
-    return f"{namespace}/{value.name}"
+    name = value.name
+    if namespace:
+        name = name.removeprefix("_/") if "/" in name else f"{namespace}/{name}"
+    return Keyword(name) if name in strings else name
+
+
+def _frozen(value: Any) -> Any:
+    """An equal value that can be hashed."""
+    if type(value) is dict:
+        return FrozenMap({key: _frozen(each) for key, each in value.items()})
+    if type(value) is tuple:
+        return tuple(map(_frozen, value))
+    return Tagged(value.tag, _frozen(value.value)) if type(value) is Tagged else value

@@ -20,6 +20,7 @@ from linearizability.formats.edn import CONSTANTS, Scanner, Tagged
 from linearizability.formats.reader import read_with
 from linearizability.formats.records import KEYS, SHOWN_CHARACTERS, Notation, RecordReader
 from linearizability.history import History, Operation
+from linearizability.values import literal
 
 NAME = "edn"
 
@@ -28,7 +29,7 @@ BEGINNING = re.compile(r"(?:[\s,]|;[^\n]*\n)*(?:[\[(](?:[\s,]|;[^\n]*\n)*)?(?:#[
 
 
 def _shown(value: Any) -> str:
-    return next((name for name, constant in CONSTANTS.items() if value is constant), repr(value))
+    return next((name for name, constant in CONSTANTS.items() if value is constant), literal(value))
 
 
 NOTATION = Notation(":{}".format, _shown, "{:process 0, :type :invoke, :f :read, :value nil}")

@@ -25,10 +25,11 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-from linearizability.formats.edn import Keyword, Scanner
+from linearizability.formats.edn import Scanner
 from linearizability.formats.jepsen_edn import NOTATION
 from linearizability.formats.reader import read_with
 from linearizability.formats.records import SHOWN_CHARACTERS, RecordReader
@@ -41,12 +42,23 @@ EARLY = re.compile(r"INFO\s+jepsen\.util - ")
 
 OPERATION = re.compile(
     r"""
-    (?P<prefix> | .*?\s(?=\S+\ *\t:\w+\ *\t) | .*?\w\.[A-Za-z][\w$-]*\]?[\s:-]*\s )  # none; any, before tabs; a logger
+    (?P<prefix>
+        INFO\s+jepsen\.util\ -\s             # the early layout
+      |                                      # nothing
+      | .*?\s(?=\S+\ *\t:\w+\ *\t)           # anything, if tabs separate the fields
+      | .*?\w\.[A-Za-z][\w$-]*\]?[\s:-]*\s   # anything that ends with the name of a logger
+    )
     \s* (\d+|:[\w./-]+) \s+ :(invoke|ok|fail|info) \s+ :([^\s,()\[\]{}";]+) \s+ (\S.*)$
     """,
     re.VERBOSE,
 )
 LIKE_OPERATION = re.compile(r"\t:(?:invoke|ok|fail|info) *\t|\s\d+ *\t:\S* *\t|jepsen\.(?:util|print)[\s:-]+\d+\s+:")
+
+CACHED_CHARACTERS = 40
+"""Most logs repeat a few short values, which are parsed once. Maps are not, because they are mutable."""
+
+COLOR = re.compile(r"\x1b\[[\d;]*m")
+"""ANSI escapes, in a log that was captured from a terminal."""
 
 MESSAGE = re.compile(r"\b(?:INFO|WARN)\b.*\bjepsen\.[a-z]")
 """Any message of Jepsen: the setup of a test can fill the whole head of the file."""
@@ -54,7 +66,7 @@ MESSAGE = re.compile(r"\b(?:INFO|WARN)\b.*\bjepsen\.[a-z]")
 
 def recognises(head: str) -> bool:
     """Whether a file that begins like this is of this format."""
-    return any(MESSAGE.search(line) or OPERATION.match(line) for line in head.splitlines())
+    return any(MESSAGE.search(line) or OPERATION.match(line) for line in COLOR.sub("", head).splitlines())
 
 
 def read(path: str | Path) -> History:
@@ -67,11 +79,12 @@ class Reader(RecordReader):
 
     def __init__(self, source: str) -> None:
         super().__init__(source, NAME, NOTATION)
-        self._scanner = Scanner(source)
         self._is_early = False
         self._is_bare = False  # whether the file holds nothing but operations
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
+        if "\x1b" in text:
+            text = COLOR.sub("", text)
         match = OPERATION.match(text)
         if match is None or (self._is_bare and match["prefix"]):
             if (self._is_bare and text.strip()) or LIKE_OPERATION.search(text):
@@ -87,12 +100,13 @@ class Reader(RecordReader):
         is_client = not process.startswith(":")
         words = words.partition("\t")[0].rstrip()
         try:
-            value = self._scanner.value(line, words, is_alone="\t" in text)
-        except HistoryError:
+            parse = _cached_value if len(words) <= CACHED_CHARACTERS and "{" not in words else _value
+            value = parse(words, "\t" in text)
+        except HistoryError as error:
             if is_client and kind in ("invoke", "ok"):
-                raise
+                raise self.refusal(line, error.fault, error.advice) from None
             value = words  # no verdict depends on it
-        record = {"process": int(process) if is_client else Keyword(process[1:]), "type": kind, "f": f, "value": value}
+        record = {"process": int(process) if is_client else process[1:], "type": kind, "f": f, "value": value}
         if not self._is_early:
             return self.add(line, record)
         found = self.add(line, _from_early(line, record) if is_client else record | {"index": line, "time": line})
@@ -110,6 +124,14 @@ class Reader(RecordReader):
 
     def history(self) -> History:
         return replace(super().history(), counts_lines=True)
+
+
+def _value(words: str, is_alone: bool) -> Any:
+    """Without tabs between the fields, the value is not alone: an error may follow it."""
+    return Scanner("").value(0, words, is_alone=is_alone)
+
+
+_cached_value = lru_cache(maxsize=256)(_value)
 
 
 def _from_early(line: int, record: dict[str, Any]) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome, Process, Record
+from linearizability.values import equal
 
 NOT_REPEATED: Final = object()
 """Marks the end of a call that does not repeat the request; None would be a possible request."""
@@ -96,7 +97,8 @@ class Pairing:
                 line=line,
                 advice="Records of two clients may have been mixed: give each its own process number",
             )
-        if repeated is not NOT_REPEATED and repeated != call.operation.input[1]:
+        request = call.operation.input[1]
+        if repeated is not NOT_REPEATED and repeated != request and not equal(repeated, request):  # == is faster
             raise HistoryError(
                 f"the reply is to another request than process {process} made (record {call.operation.index})",
                 source=self.source,

@@ -23,6 +23,7 @@ WORD_OR_NUMBERS = re.compile(rf"\[[0-9 ]{{40,}}\]|#\{{[0-9 ]{{40,}}\}}|{WORD.pat
 
 LONG_LINE = 200
 
+OPENING = frozenset(("[", "{", "#{"))
 OPENED_BY = {"]": ("[",), "}": ("{", "#{")}
 
 ATOMS_MOST = 10_000
@@ -50,17 +51,17 @@ class PlainMaps:
                 value = atoms.get(word, ABSENT)
                 if value is not ABSENT:
                     items.append(value)
-                elif word.isdecimal() and word[0] != "0" and word.isascii():
-                    items.append(int(word))
+                elif word in OPENING:
+                    around.append((word, items))
+                    items = []
                 elif word in OPENED_BY:
                     opened, outer = around.pop()
                     if opened not in OPENED_BY[word] or len(around) > DEEPEST:
                         return None
                     outer.append(tuple(items) if opened == "[" else _collected(opened, items))
                     items = outer
-                elif word in ("{", "[", "#{"):
-                    around.append((word, items))
-                    items = []
+                elif word.isdecimal() and word[0] != "0" and word.isascii():
+                    items.append(int(word))
                 elif word[-1] in OPENED_BY:
                     numbers = json.loads(f"[{word.strip('#{[]} ').replace(' ', ',')}]")
                     items.append(tuple(numbers) if word[0] == "[" else _collected("#{", numbers))
@@ -94,7 +95,9 @@ def _collected(opened: str, items: list[Any]) -> frozenset[Any] | dict[Any, Any]
             return elements
     else:
         pairs = iter(items)
-        found = {key.name if type(key) is Keyword else key: value for key, value in zip(pairs, pairs, strict=True)}
+        found = {}
+        for key in pairs:
+            found[key.name if type(key) is Keyword else key] = next(pairs, None)
         if 2 * len(found) == len(items):
             return found
     raise ValueError

@@ -35,6 +35,7 @@ TYPES = ("invoke", "ok", "fail", "info")
 OUTCOMES = {"ok": Outcome.OK, "fail": Outcome.FAIL, "info": Outcome.UNKNOWN}
 
 NO_NUMBER = (None, -1)
+UNITS = {"index": "", "time": ", in nanoseconds"}
 
 SHOWN_CHARACTERS = 60
 """The most characters of a bad line or value that an error shows."""
@@ -110,6 +111,8 @@ class RecordReader:
             raise self._bad(line, found, "type", f"Give one of {', '.join(TYPES)}")
         if type(f) is not str or not f:
             raise self._bad(line, found, "f", f"Give the name of the operation, as in {self._notation.example}")
+        if type(process) is float:
+            process = _whole(process)
         if type(process) is int or process in (NEMESIS, CLUSTER):
             return process, kind, f
         # A client with a name must not be taken for a fault injector: its calls would not be checked.
@@ -121,11 +124,15 @@ class RecordReader:
 
     def _number(self, line: int, found: Mapping[Any, Any], key: str, is_client: bool) -> int:
         """The index or the time of a record. A fault or an observation without one gets that of the record before."""
-        value = found.get(key)
+        value, is_used = found.get(key), self._clients_have.get(key)
+        if is_used and type(value) is int and value > self._previous[key]:  # as in nearly all records
+            self._previous[key] = value
+            return value
+        if type(value) is float:
+            value = _whole(value)
         is_given = type(value) is int and value >= 0
         if not is_given and value not in NO_NUMBER:
-            raise self._bad(line, found, key, "Give an integer that is not negative")
-        is_used = self._clients_have.get(key)
+            raise self._bad(line, found, key, "Give an integer that is not negative" + UNITS[key])
         if is_client and is_used is not is_given:
             if is_used is not None:
                 name = self._notation.key(key)
@@ -151,6 +158,11 @@ class RecordReader:
 
     def refusal(self, line: int, fault: str, advice: str) -> HistoryError:
         return HistoryError(fault, source=self.source, line=line, advice=advice)
+
+
+def _whole(number: float) -> int | float:
+    """The integer for a number such as 12.0, as data frames write them, unless the float may have lost digits."""
+    return int(number) if number.is_integer() and abs(number) < 2**53 else number
 
 
 def _name(value: Any) -> Any:

@@ -20,6 +20,7 @@ from linearizability.formats.edn import Keyword, Scanner, Symbol, Tagged
 from linearizability.history import UNKNOWN
 from linearizability.models import find
 from linearizability.tests.histories import SUBJECTS, draw
+from linearizability.values import equal, value_key
 
 
 def values(text: str) -> list[Any]:
@@ -63,6 +64,7 @@ def values(text: str) -> list[Any]:
         ("a-symbol", Symbol("a-symbol")),
         ('{:a [1, 2] "b" (3)}', {"a": (1, 2), "b": (3,)}),
         ("#{1 [2 3] :x}", frozenset({1, (2, 3), Keyword("x")})),
+        ('{:a 1 "a" 2 :b 3}', {Keyword("a"): 1, "a": 2, "b": 3}),
         ("{:a #_ #_ 1 2 3} ; the rest", {"a": 3}),
         ('#inst "2020-01-01" ', Tagged("inst", "2020-01-01")),
         ("#a/b #c [1]", Tagged("a/b", Tagged("c", (1,)))),
@@ -72,6 +74,44 @@ def test_values(text: str, value: Any) -> None:
     read = values(f"0\n{text}\n")
     assert read == [0, value]
     assert type(read[1]) is type(value)
+
+
+MEMBERS = [
+    "0", "false", "1", "true", "[1]", "[true]", ":a", '"a"', "{:a 1}", "{:a true}", "{:a [{:b #{{}}}]}", "{}", "#{}",
+    "#{{:a 1}}", "[{:a 1}]", "{{:a 1} {:b 2}}", "{[1 2] 3}", "#point {:x 1}", "#{0 false}", "{1 :a true :a}",
+]  # fmt: skip
+"""Values that all differ."""
+
+
+def test_any_value_is_an_element_or_a_key() -> None:
+    for seed in range(50):
+        rng = random.Random(seed)
+        members = rng.sample(MEMBERS, rng.randrange(1, 12))
+        _, as_set, as_map, *alone = values(
+            f"0 #{{{' '.join(members)}}} {{{' 7 '.join(members)} 7}} {' '.join(members)}"
+        )
+        assert set(map(value_key, as_set)) == set(map(value_key, alone)), members
+        assert len(as_set) == len(as_map) == len(members), members
+        members.reverse()
+        assert equal(values(f"0 #{{{' '.join(members)}}} {{{' 7 '.join(members)} 7}}")[1:], [as_set, as_map]), members
+
+
+@pytest.mark.parametrize(
+    ("added", "read", "verdict"),
+    [
+        (["{:id 1}", "{:id 2 :tags [{}]}"], "#{{:tags [{}] :id 2} {:id 1}}", Verdict.VALID),
+        (["{:id 1}", "{:id 2}"], "#{{:id 1}}", Verdict.INVALID),
+        (["{:id 1}"], "#{{:id true}}", Verdict.INVALID),
+        (["0", "false"], "#{false 0}", Verdict.VALID),
+        (["0"], "#{false 0}", Verdict.INVALID),
+        (["{{:a 1} #{{:b 2}}}"], "#{{{:a 1} #{{:b 2}}}}", Verdict.VALID),
+    ],
+)
+def test_a_set_of_collections_is_checked(added: list[str], read: str, verdict: Verdict, tmp_path: Path) -> None:
+    path, record = tmp_path / "history.edn", "{{:process 0 :type :{} :f :{} :value {}}}\n".format
+    calls = [*(("add", element, "nil") for element in added), ("read", "nil", read)]
+    path.write_text("".join(record("invoke", f, request) + record("ok", f, reply) for f, request, reply in calls))
+    assert check(find("set"), formats.read(path).operations).verdict is verdict
 
 
 def test_records_one_after_the_other_or_in_one_vector() -> None:
@@ -122,9 +162,9 @@ def test_what_was_written_is_read(value: Any) -> None:
         ("[0]\n1", 2, "something stands behind the vector"),
         ("0\n{:a}", 2, "a key without a value"),
         ("0\n{:a 1 :a 2}", 2, "a map holds a key twice"),
-        ('0\n{:a 1 "a" 2}', 2, "a map holds a key twice, or two that cannot be told apart"),
-        ("0\n#{1 true}", 2, "a set holds an element twice, or two that cannot be told apart"),
-        ("0\n#{{:a 1}}", 2, "a map is an element of a set"),
+        ("0\n{[1] 1 (1) 2}", 2, "a map holds a key twice"),
+        ("0\n#{1 1.0}", 2, "a set holds an element twice"),
+        ("0\n#{{:a 1 :b 2} {:b 2 :a 1}}", 2, "a set holds an element twice"),
         ("0\n" + "(" * 101, 2, "nested more than 100 deep"),
         ("0\n1x", 2, "not a number: '1x'"),
         ("0\n1/0", 2, "not a number: '1/0'"),
@@ -197,7 +237,7 @@ def test_with_times_the_order_of_lines_means_nothing(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("record", "said"),
     [
-        ("[1 2]", "a record is a map, and this is (1, 2)"),
+        ("[1 2]", "a record is a map, and this is [1, 2]"),
         ("{:type :ok, :f :read}", "the record has no :process"),
         ("{:type :okay, :f :write, :process 0, :time 1, :index 1}", ":type is :okay"),
         ("{:type 1, :f :write, :process 0, :time 1, :index 1}", ":type is 1"),
@@ -210,7 +250,7 @@ def test_with_times_the_order_of_lines_means_nothing(tmp_path: Path) -> None:
         ("{:type :ok, :f :write, :process 0, :time 1.5, :index 1}", ":time is 1.5"),
         ("{:type :ok, :f :write, :process 0, :time -1, :index 1}", "the record has no :time"),
         ("{:type :ok, :f :write, :process 0, :time -2, :index 1}", ":time is -2"),
-        ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :value #{{:a 1}}}", "a map is an element of a set"),
+        ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :value #{2 2}}", "a set holds an element twice"),
     ],
 )
 def test_what_is_no_record_is_refused(record: str, said: str, tmp_path: Path) -> None:
@@ -244,7 +284,7 @@ def test_nothing_comes_after_the_end_of_a_run(tmp_path: Path) -> None:
 
 def test_what_cannot_be_read_is_passed_over_where_nobody_looks(tmp_path):
     path = tmp_path / "history.edn"
-    odd = ":error [:timeout #{{:a 1}} 08 1x], :nodes {:a 1, :a 2}, :at #object[a.B 0x7f10 {:value 2}]"
+    odd = ":error [:timeout #{2 2} 08 1x], :nodes {:a 1, :a 2}, :at #object[a.B 0x7f10 {:value 2}]"
     path.write_text(f"{{:type :invoke, :f :write, :process 0, {odd}, :value 0x7f}}\n")
     assert formats.read(path).operations[0].input == ("write", 127)
 

@@ -166,3 +166,14 @@ def test_a_stale_read_of_a_log_ends_the_following_without_a_check(name, tmp_path
     recording = Recording(tmp_path / "history.jsonl", ["".join(lines[:-3]), "", "".join(lines[-3:]), "", ""])
     _, result, end = follow(find(name), recording.path, clock=recording.clock, sleep=recording.sleep)
     assert (end, result.verdict, result.core[-1].index) == (End.VIOLATION, Verdict.INVALID, 2 * len(valid))
+
+
+def test_every_key_has_the_initial_value_when_one_order_is_followed(tmp_path, monkeypatch):
+    """``Continued`` takes over where too many orders are possible."""
+
+    def too_many_orders(self):
+        raise OverflowError
+
+    monkeypatch.setattr("linearizability.growing.Growing.is_violated", too_many_orders)
+    calls = [("read", [key, None], [key, 7]) for key in ("a", "b", "a", "b")]
+    assert followed(Keyed(find("register"), "0"), calls, tmp_path, initial=7).verdict is Verdict.VALID

@@ -203,6 +203,7 @@ TODAY = """0\t:invoke\t:write\t[:a 0x1f]
         "INFO [2026-02-11 10:01:02,003] jepsen worker 4 - jepsen.generator.interpreter ",
         "INFO  jepsen.print - ",
         "control | 10:01:02 INFO ops: ",
+        "\x1b[34mINFO\x1b[0;39m jepsen.print \x1b[1m",
     ],
 )
 def test_the_layouts_of_jepsen_today(tmp_path, before):
@@ -286,6 +287,7 @@ def test_records_need_not_stand_one_in_each_line(tmp_path, text):
         (json.dumps(RECORDS, indent=1)[:-9], "line 23: the record that begins here has no end"),
         (json.dumps(RECORDS) + "\n" + json.dumps(RECORDS), r"line 2: this stands behind the list of records"),
         (json.dumps([*RECORDS, 7]), r"line 1: this stands where a record should begin: '7'"),
+        (json.dumps(RECORDS, indent=1).replace('"skew"', "skew"), "line 20: not JSON at column 8: .*'\"f\": skew,'"),
         (json.dumps([RECORDS]), r"line 1: this stands where a record should begin"),
         ("[\n" + json.dumps(RECORDS[0]) + ",\n" + '{"index": 1}]', "line 3: the record has no 'process'"),
     ],

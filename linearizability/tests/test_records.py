@@ -127,3 +127,13 @@ def test_the_order_of_lines_of_different_clients_changes_no_verdict(layout: str,
         seen.add(verdict := check(model, operations).verdict)
         assert verdict is check(model, drawn).verdict, seed
     assert {Verdict.VALID, Verdict.INVALID} <= seen
+
+
+@pytest.mark.parametrize("layout", ["json lines", "edn"])
+def test_whole_numbers_may_have_a_decimal_point(layout: str, tmp_path: Path) -> None:
+    call = {"process": 3.0, "type": "invoke", "f": "read", "index": 1.0, "time": 2000.0}
+    assert [repr((op.index, op.process, op.call)) for op in read(layout, [call], tmp_path).operations] == [
+        "(1, 3, 2000)"
+    ]
+    with pytest.raises(HistoryError, match=r"time'? is 1e\+18. Give an integer .* in nanoseconds"):  # it was rounded
+        read(layout, [call | {"time": 1e18}], tmp_path)
