@@ -22,6 +22,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from harness.chat_model.commands import BY_NAME
 from linearizability import UNKNOWN, HistoryError, Operation
+from linearizability.values import literal
 from spec import chat as spec
 
 ADVICE = "Restore the file, or record the run again: `telegraft harness run` writes histories of this shape"
@@ -113,7 +114,7 @@ class Shape:
     def damage(self, value: Any, part: str) -> str | None:
         """The damage of a record, in words that begin with ``part``; None if there is none."""
         if not isinstance(value, Mapping):
-            return f"{part} is no object but {value!r}"
+            return f"{part} is no object but {literal(value)}"
         for field in self.fields:
             if field.key not in value:
                 if field.name in self._optional:
@@ -126,7 +127,7 @@ class Shape:
                 if field.items is not None and isinstance(given, list | tuple):
                     inside = f"an item of {field.key!r} in {part}"
                     return next(filter(None, (field.items.damage(item, inside) for item in given)))
-                return f"{part}: field {field.key!r} is not {field.words} but {given!r}"
+                return f"{part}: field {field.key!r} is not {field.words} but {literal(given)}"
         return None
 
 
@@ -232,7 +233,7 @@ def _damage(operation: Operation) -> tuple[str, str]:
     """The damage of a record that cannot be decoded, and advice."""
     given, reply = operation.input, operation.output
     if not isinstance(given, tuple) or len(given) != 2 or not isinstance(given[0], str):
-        return f"its input is no pair of name and request but {given!r}", ADVICE
+        return f"its input is no pair of name and request but {literal(given)}", ADVICE
     f, request = given
     if f not in REQUESTS:
         known = f"The model chat knows {', '.join(REQUESTS)}; another system needs its own model"
@@ -244,9 +245,9 @@ def _damage(operation: Operation) -> tuple[str, str]:
             reply = reply.get("reply", reply)
         kind = reply.get("type") if isinstance(reply, Mapping) else None
         if not isinstance(reply, Mapping):
-            words = f"{part} is no object but {reply!r}"
+            words = f"{part} is no object but {literal(reply)}"
         elif not isinstance(kind, str) or kind not in REPLIES:
-            words = f"{part}: field 'type' names no reply: {kind!r}"
+            words = f"{part}: field 'type' names no reply: {literal(kind)}"
         else:
             words = REPLIES[kind].damage(reply, part)
     return str(words), ADVICE

@@ -16,7 +16,7 @@ from harness.run.judge import check_history
 from harness.run.summary import headline
 from harness.tests.chat_histories import WIDE, perturbed, simulate
 from harness.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
-from linearizability import Verdict
+from linearizability import HistoryError, Verdict
 from linearizability.report.census import census
 
 
@@ -155,3 +155,10 @@ def test_the_report_has_the_same_headline_and_names_a_direct_chat_by_its_users(t
     ) in page
     assert page.count("applied twice") == 1
     assert "#None" not in page
+
+
+def test_a_damaged_record_is_quoted_as_json() -> None:
+    script = Script()
+    script.write(20, 21, "send", ANN, "t6", 6, as_of=None)
+    with pytest.raises(HistoryError, match="field 'as_of' is not a count but null"):
+        judged(script.operations)

@@ -16,7 +16,7 @@ claims can use this check:
 
 Positions count from 1, so the entry at position p is there exactly if the length is at least p. Messages must be
 unique; otherwise this check does not apply. They are given as keys: hashable stand-ins that are equal only if the
-messages are the same (``key_of``), because Python treats 1, 1.0 and True as equal.
+messages are the same (``key_of``), as ``values`` defines it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from linearizability.history import Operation
-from linearizability.values import class_key
+from linearizability.values import as_key
 
 NO_BOUND: Final = 1 << 100
 """The length that no log has, and the instant that no clock shows: "any length", "at any later time"."""
@@ -113,7 +113,7 @@ class Claims:
 
 def key_of(message: Any) -> Hashable:
     """The key of a message."""
-    return message if type(message) in PLAIN else class_key(message)
+    return message if type(message) in PLAIN else as_key(message)
 
 
 def keys_of(messages: Sequence[Any]) -> Sequence[Hashable]:

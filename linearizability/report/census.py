@@ -26,9 +26,10 @@ from linearizability.models.keyed import Keyed
 from linearizability.models.kv import KeyValue
 from linearizability.models.queue import Queue
 from linearizability.models.ranked_queue import UnorderedQueue
-from linearizability.models.register import Register, as_value
+from linearizability.models.register import Register
 from linearizability.models.set import Set
 from linearizability.report.headline import UNCLASSIFIED
+from linearizability.values import as_value
 from linearizability.verdict import Result
 
 Found: TypeAlias = Iterator[tuple[str, Operation]]
