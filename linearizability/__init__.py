@@ -20,6 +20,7 @@ How a history passes through this package:
       monitors    ... which is cut short if a condition is broken that every linearizable history keeps
       inherited   ... but a subclass with rules of its own is not judged by those of the model in the box
       explanation if there is none: the few operations that contradict each other, and the state before
+      review      refuses or warns where a built-in model seems to have misread the history
     verdict       the result
     command       the command line; ``report`` writes the page
       follow      reads a file still being written, and ``watch`` checks it meanwhile, by ``watched_parts``

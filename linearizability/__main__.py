@@ -7,13 +7,24 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from linearizability.command import DEADLINE_S, Help, Inquiry, run
-
 PROGRAM = "python -m linearizability"
+
+EXIT_UNKNOWN = 3
 
 
 def main(words: Sequence[str] | None = None) -> int:
     """Run the command with these arguments; returns the exit code. Raises ``SystemExit`` for invalid ones."""
+    try:
+        return _main(words)
+    except Exception as error:  # the command guards itself, but memory may run out while it is imported
+        cause = "out of memory" if isinstance(error, MemoryError) else f"{type(error).__name__}: {error}"
+    print(f"the checker crashed, no verdict: {cause}", file=sys.stderr)
+    return EXIT_UNKNOWN
+
+
+def _main(words: Sequence[str] | None) -> int:
+    from linearizability.command import DEADLINE_S, Help, Inquiry, run
+
     parser = argparse.ArgumentParser(prog=PROGRAM, description=Help.COMMAND)
     parser.add_argument("history", type=Path, metavar="HISTORY", help=Help.HISTORY)
     parser.add_argument("--model", default="", metavar="NAME", help=Help.MODEL)
@@ -25,6 +36,9 @@ def main(words: Sequence[str] | None = None) -> int:
     parser.add_argument("--explain", action="store_true", help=Help.EXPLAIN)
     parser.add_argument("--follow", action="store_true", help=Help.FOLLOW)
     parser.add_argument("--initial", default="", metavar="JSON", help=Help.INITIAL)
+    parser.add_argument("--replies", default="", metavar="MEANING", help=Help.REPLIES)
+    parser.add_argument("--junit", type=Path, metavar="FILE", help=Help.JUNIT)
+    parser.add_argument("--markdown", type=Path, metavar="FILE", help=Help.MARKDOWN)
     said = parser.parse_args(words)
     return run(
         Inquiry(
@@ -39,6 +53,9 @@ def main(words: Sequence[str] | None = None) -> int:
             follow=said.follow,
             program=PROGRAM,
             initial=said.initial,
+            replies=said.replies,
+            junit=said.junit,
+            markdown=said.markdown,
         )
     )
 

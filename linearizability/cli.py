@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -26,6 +27,9 @@ def check_command(
     explain: Annotated[bool, typer.Option("--explain", help=Help.EXPLAIN)] = False,
     follow: Annotated[bool, typer.Option("--follow", help=Help.FOLLOW)] = False,
     initial: Annotated[str, typer.Option(help=Help.INITIAL, metavar="JSON", show_default=False)] = "",
+    replies: Annotated[str, typer.Option(help=Help.REPLIES, metavar="MEANING", show_default=False)] = "",
+    junit: Annotated[Path | None, typer.Option(help=Help.JUNIT, metavar="FILE", show_default=False)] = None,
+    markdown: Annotated[Path | None, typer.Option(help=Help.MARKDOWN, metavar="FILE", show_default=False)] = None,
 ) -> None:
     inquiry = Inquiry(history, model, format, partition, deadline, out, as_json, explain, follow, initial=initial)
-    raise typer.Exit(run(inquiry))
+    raise typer.Exit(run(replace(inquiry, replies=replies, junit=junit, markdown=markdown)))

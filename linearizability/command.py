@@ -5,34 +5,43 @@ Theory of operation
 The exit code is the verdict: 0 valid, 1 invalid, 2 the history or the command cannot be understood, 3 unknown. With
 ``--json`` exactly one object goes to standard output, and words go to standard error. No error ends in a traceback: a
 damaged file is named with its line, and a model that crashes leaves the verdict unknown, because nothing was proved. So
-does an interrupt. Code 2 also means that the verdict could not be written to standard output, or that the requested
-report could not be written.
+do an interrupt, running out of memory and any other crash. Code 2 also means that the verdict could not be written to
+standard output, or that a requested report could not be written. The reports for CI are written however the check ends.
 
 ``cli`` and ``__main__`` parse the command line into an ``Inquiry``.
 """
 
 from __future__ import annotations
 
+import gc
 import json
+import os
 import re
 import shlex
 import sys
+import time
+import traceback
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from linearizability import formats, models
 from linearizability.checker import check, name_of
+from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.explanation import described
 from linearizability.follow import End, follow
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.model import Model, beginning_of
 from linearizability.models.keyed import Keyed
+from linearizability.models.reply_meanings import MEANINGS
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
 from linearizability.report.clock import NS_PER_S, clock_of
+from linearizability.values import equal
 from linearizability.verdict import Result, Verdict, checked, statements
 
 DEADLINE_S = 60.0
@@ -75,6 +84,9 @@ class Help:
     AS_JSON = "One JSON object on standard output."
     EXPLAIN = "Also draw what contradicts what."
     INITIAL = "What the object held before the first call, as JSON: 0, '\"a\"', '[1, 2]'."
+    REPLIES = f"What the replies to updates say, so that they are checked: {', '.join(MEANINGS)}."
+    JUNIT = JUNIT_HELP
+    MARKDOWN = MARKDOWN_HELP
     FOLLOW = "The history is still being written: stop at the first violation, the end-of-run mark, or Ctrl-C."
 
 
@@ -96,23 +108,73 @@ class Inquiry:
     follow: bool = False
     program: str = "telegraft check"
     initial: str = ""
+    replies: str = ""
+    junit: Path | None = None
+    markdown: Path | None = None
+
+
+class _Outcome(NamedTuple):
+    """How the command ended, for the CI reports."""
+
+    code: ExitCode
+    reason: str
+    details: str = ""
 
 
 def run(inquiry: Inquiry) -> ExitCode:
     """Check, print the result, and return the exit code."""
-    try:
-        return _run(inquiry)
-    except KeyboardInterrupt:
-        _say("interrupted: no verdict")
-        return ExitCode.UNKNOWN
-
-
-def _run(inquiry: Inquiry) -> ExitCode:
+    started_s = time.monotonic()
     if str(inquiry.history) == "-":
         inquiry = replace(inquiry, history=STANDARD_INPUT)
-    file = inquiry.history
     try:
         _spare_the_history(inquiry)
+    except CheckError as error:
+        return _refuse(error, inquiry).code
+    outcome = _guarded(inquiry, lambda: _run(inquiry))
+    return _guarded(inquiry, lambda: _write_ci_reports(inquiry, outcome, time.monotonic() - started_s)).code
+
+
+def _guarded(inquiry: Inquiry, work: Callable[[], _Outcome]) -> _Outcome:
+    """Turn any crash into the verdict unknown. By default Python would exit with 1, which means invalid."""
+    try:
+        return work()
+    except KeyboardInterrupt:
+        why = "interrupted: no verdict"
+    except MemoryError:
+        why = "out of memory: no verdict. Allow the process more memory, or check a shorter history"
+    except BaseException as error:  # also a model that calls sys.exit
+        traceback.clear_frames(error.__traceback__)  # the cause may be a lack of memory under another name
+        why = f"the checker crashed, no verdict: {type(error).__name__}: {error}"
+    gc.collect()  # the traceback has kept the history alive until here
+    if inquiry.as_json:
+        with suppress(OutputLost), writing_to(sys.stdout):
+            print(json.dumps({"verdict": str(Verdict.UNKNOWN), "history": str(inquiry.history), "reason": why}))
+    _say(why)
+    return _Outcome(ExitCode.UNKNOWN, why)
+
+
+def _write_ci_reports(inquiry: Inquiry, outcome: _Outcome, seconds: float) -> _Outcome:
+    if inquiry.junit is None and inquiry.markdown is None:
+        return outcome
+    verdict = next((verdict for verdict, code in EXIT_CODES.items() if code is outcome.code), Verdict.UNKNOWN)
+    options = _options(inquiry, "model", "format", "partition", "replies", "initial")
+    deadline = "" if inquiry.deadline_s == DEADLINE_S else f" --deadline {inquiry.deadline_s:g}"
+    command = f"{inquiry.program} {shlex.quote(str(inquiry.history))}{options}{deadline} --explain"
+    result = CheckResult(str(inquiry.history), verdict, seconds, command, outcome.reason, outcome.details)
+    errors = write_ci_reports("linearizability", [result], junit=inquiry.junit, markdown=inquiry.markdown)
+    for error in errors:
+        _say(f"error: {error}")
+    return outcome._replace(code=ExitCode.USAGE) if errors else outcome
+
+
+def _options(inquiry: Inquiry, *names: str) -> str:
+    """Those of these options that were given, as they are typed, each with a space before it."""
+    return "".join(f" --{name} {shlex.quote(value)}" for name in names if (value := getattr(inquiry, name)))
+
+
+def _run(inquiry: Inquiry) -> _Outcome:
+    file = inquiry.history
+    try:
         model = _model(inquiry)
         initial = _initial(model, inquiry)
         recorded = None if inquiry.follow else formats.read(file, inquiry.format or None)
@@ -136,6 +198,8 @@ def _run(inquiry: Inquiry) -> ExitCode:
         return _refuse(_with_line(error, model, inquiry), inquiry)
     except OSError as error:
         return _refuse(_unreadable(file, error), inquiry)
+    except MemoryError:
+        raise
     except Exception as error:
         what = " ".join([f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())])
         why = f"the model {name_of(model)!r} failed on this history: {what}"
@@ -148,14 +212,14 @@ def _run(inquiry: Inquiry) -> ExitCode:
         with writing_to(sys.stdout):
             print(json.dumps(told) if inquiry.as_json else "\n".join(words))
     except OutputLost as lost:
-        _say(f"error: the verdict ({result.verdict}) cannot be written to standard output: {lost}")
-        return ExitCode.USAGE
-    if inquiry.as_json:
-        _say("\n".join(words))
+        unwritten = f"the verdict ({result.verdict}) cannot be written to standard output: {lost}"
+    else:
+        if inquiry.as_json:
+            _say("\n".join(words))
     if unwritten:
         _say(f"error: {unwritten}")
-        return ExitCode.USAGE
-    return EXIT_CODES[result.verdict]
+        return _Outcome(ExitCode.USAGE, unwritten, "\n".join(words))
+    return _Outcome(EXIT_CODES[result.verdict], words[1], "\n".join([words[0], *words[2:]]))
 
 
 def _initial(model: Model[Any], inquiry: Inquiry) -> Any:
@@ -176,25 +240,36 @@ def _with_beginning(model: Model[Any], recorded: History, initial: Any) -> Histo
 
 
 def _follow(model: Model[Any], inquiry: Inquiry, initial: Any) -> tuple[History, Result, End]:
+    @cache  # say it once
     def began() -> None:
         _say(f"following {inquiry.history}; Ctrl-C ends it with a last check of what is there by then")
 
-    return follow(
-        model, inquiry.history, inquiry.format or None, deadline_s=inquiry.deadline_s, began=began, initial=initial
-    )
+    file, format, deadline_s = inquiry.history, inquiry.format or None, inquiry.deadline_s
+    while True:
+        recorded, result, end = follow(
+            model, file, format, deadline_s=deadline_s, began=began, initial=initial, waiting=_say
+        )
+        # How the history writes an initial key or value shows only as it grows: the alarm may be due to that alone.
+        if end is not End.VIOLATION or initial is None:
+            return recorded, result, end
+        given, initial = initial, model.match_initial(initial, recorded.operations)
+        if equal(given, initial):
+            return recorded, result, end
 
 
 def _write_report(model: Model[Any], recorded: History, result: Result, inquiry: Inquiry) -> str:
     """Write the report, if one is wanted. Returns why it could not be written; "" if it was."""
-    out, split = inquiry.out, inquiry.partition
+    out = inquiry.out
     if out is None:
         return ""
-    command = f"{inquiry.program} --partition {shlex.quote(split)}" if split else inquiry.program
+    command = inquiry.program + _options(inquiry, "partition", "replies")
     try:
         write_report(out, model, recorded, result, command)
     except OSError as error:
         why = error.strerror or str(error)
         return f"the report cannot be written to {out}: {why}. Name a file in a folder that exists and has room"
+    except MemoryError:
+        return "the report cannot be made: out of memory"
     except Exception as error:  # for example, the model cannot describe an operation; the verdict stands
         return f"the report cannot be made: {type(error).__name__}: {error}"
     return ""
@@ -223,6 +298,8 @@ def report(
         "reason": result.reason,
         "progress": result.progress,
     }
+    if result.warnings:
+        told["warnings"] = list(result.warnings)
     if end is not None:
         told["followed_to"] = str(end)
     if inquiry.explain:
@@ -233,18 +310,28 @@ def report(
 
 
 def _spare_the_history(inquiry: Inquiry) -> None:
-    """Raises ``CheckError`` if the report would overwrite the history, which could then not be checked again."""
-    if inquiry.out is not None:
-        with suppress(OSError):  # one of the files does not exist: they differ
-            if inquiry.out.samefile(inquiry.history):
-                raise CheckError(f"--out {inquiry.out} is the history itself. Name another file for the report")
+    """Raises ``CheckError`` if a report would overwrite the history or another report."""
+    files = {"the history itself": inquiry.history}
+    for option, path in (("--out", inquiry.out), ("--junit", inquiry.junit), ("--markdown", inquiry.markdown)):
+        if path is not None:
+            for what, other in files.items():
+                if _is_same_file(path, other):
+                    raise CheckError(f"{option} {path} is {what}. Name another file for the report")
+            files[f"also the file of {option}"] = path
+
+
+def _is_same_file(one: Path, other: Path) -> bool:
+    try:
+        return one.samefile(other)
+    except OSError:  # one of them does not exist yet
+        return os.path.realpath(one) == os.path.realpath(other)
 
 
 def _model(inquiry: Inquiry) -> Model[Any]:
     if not inquiry.model:
         known = ", ".join(models.names())
         raise CheckError(f"no model was named. Name one with --model; known models: {known}")
-    model = models.find(inquiry.model)
+    model = models.find(inquiry.model, replies=inquiry.replies)
     return Keyed(model, inquiry.partition) if inquiry.partition else model
 
 
@@ -269,6 +356,7 @@ def _in_words(model: Model[Any], recorded: History, result: Result, explain: boo
         )
     if end is not None:
         words.append(ENDINGS[end])
+    words += [f"warning: {warning}" for warning in result.warnings]
     if explain and result.core:
         heading = "what cannot all be true" + ("" if result.core_is_minimal else " (there may be less)")
         words.append("the reply, and the calls behind the state:" if result.core_is_of_state else f"{heading}:")
@@ -302,11 +390,13 @@ def _with_line(error: HistoryError, model: Model[Any], inquiry: Inquiry) -> Hist
         return False
 
     line = formats.line_of(inquiry.history, inquiry.format or None, is_refused)
+    # An operation that is refused only beside others: the line of its call.
+    line = line or formats.line_of(inquiry.history, inquiry.format or None, lambda op: op.index == int(named[1]))
     return HistoryError(error.fault, source=str(inquiry.history), line=line, advice=error.advice)
 
 
-def _refuse(error: CheckError, inquiry: Inquiry) -> ExitCode:
-    """Report unusable input. Returns the exit code."""
+def _refuse(error: CheckError, inquiry: Inquiry) -> _Outcome:
+    """Report unusable input."""
     source, line = (error.source, error.line) if isinstance(error, HistoryError) else ("", 0)
     message = str(error)
     if isinstance(error, HistoryError) and not source:
@@ -315,7 +405,7 @@ def _refuse(error: CheckError, inquiry: Inquiry) -> ExitCode:
         with suppress(OutputLost), writing_to(sys.stdout):
             print(json.dumps({"error": message, "file": source or str(inquiry.history), "line": line or None}))
     _say(f"error: {message}")
-    return ExitCode.USAGE
+    return _Outcome(ExitCode.USAGE, message)
 
 
 def _say(words: str) -> None:

@@ -70,6 +70,7 @@ class Result:
     ``clock_error``: by how many units of its clock, each way, the recorded instants would have to be off for the
     violation to vanish; None if no clock error excuses it, or if that is not known.
     ``reason``: the verdict in words; ``progress``: if unknown, how far the check got and why it ended.
+    ``warnings``: what the model did not check or may have misread, each with the option that changes it.
     """
 
     verdict: Verdict
@@ -86,6 +87,7 @@ class Result:
     explained_order: tuple[Operation, ...] = ()
     states: tuple[Any, ...] = ()
     core_is_of_state: bool = False
+    warnings: tuple[str, ...] = ()
 
     @property
     def offending(self) -> Operation | None:

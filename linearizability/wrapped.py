@@ -48,6 +48,9 @@ class Wrapped(Model[Any]):
     def about(self, operation: Operation) -> tuple[Hashable, int] | None:
         return about_of(self.model, operation)
 
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return self.model.match_initial(initial, operations)
+
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         return self.model.beginning(initial, operations)
 

@@ -29,6 +29,7 @@ from linearizability.models.mutex import Mutex
 from linearizability.models.queue import Queue, Stack
 from linearizability.models.ranked_queue import PriorityQueue, UnorderedQueue
 from linearizability.models.register import Register
+from linearizability.models.reply_meanings import WithReplies
 from linearizability.models.set import Set
 from linearizability.models.sparse_log import SparseLog
 from linearizability.models.unique_ids import UniqueIds
@@ -68,11 +69,14 @@ def names() -> list[str]:
     return sorted({*BUILT_IN, *_external()})
 
 
-def find(name: str) -> Model[Any]:
-    """The model of this name.
+def find(name: str, *, replies: str = "") -> Model[Any]:
+    """The model of this name. ``replies`` says what the replies to updates mean, as ``--replies`` does.
 
-    Raises ``ModelError`` if there is none, listing the known ones, or if the package that brings it does not load.
+    Raises ``ModelError`` if there is none, listing the known ones, or if the package that brings it does not load,
+    or if its replies cannot have that meaning.
     """
+    if replies:
+        return WithReplies(find(name), replies)
     if name in BUILT_IN:
         return BUILT_IN[name]()
     external = _external().get(name)

@@ -15,12 +15,14 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from linearizability.fast import FastResult, Monitor
-from linearizability.fast_paths import unique_queue
+from linearizability.fast_paths import bounded_queue, unique_queue
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.initial_values import match_values
 from linearizability.model import ModelError
 from linearizability.models.collection import Collection
 from linearizability.models.queue import Queue
 from linearizability.monitors.bounded import BoundedLength
+from linearizability.own_rules import has_own_rules
 from linearizability.values import as_integer, literal
 
 
@@ -39,6 +41,11 @@ class BoundedQueue(Collection[Bounded]):
 
     def init(self) -> Bounded:
         return Bounded()
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        if isinstance(initial, dict):
+            return {name: match_values(value, operations) for name, value in initial.items()}
+        return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
@@ -110,7 +117,9 @@ class BoundedQueue(Collection[Bounded]):
             if op.input[0] in ("full", "capacity") or (
                 op.input[0] == self.puts and op.output is UNKNOWN and op.outcome is Outcome.OK
             ):
-                return None
+                if has_own_rules(self):
+                    return None
+                return bounded_queue.check(self, operations, tick, lambda size: Bounded((), size, size))
         return unique_queue.check(self, operations, tick)
 
     def describe_operation(self, operation: Operation) -> str:

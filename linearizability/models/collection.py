@@ -20,6 +20,7 @@ from typing import Any
 from linearizability.fast import Monitor
 from linearizability.fast_paths import cuts
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.initial_values import match_values
 from linearizability.model import WHOLE, Model, ModelError, Selections, State
 from linearizability.models.register import request
 from linearizability.models.replies import require_done
@@ -38,6 +39,9 @@ class Collection(Model[State]):
     takes: str
     is_fresh_if_empty = True
     """Whether nothing that happened before the collection was empty matters afterwards."""
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, list | tuple):

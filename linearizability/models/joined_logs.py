@@ -26,7 +26,7 @@ from linearizability.log.decision import Explained, decide
 from linearizability.log.operations import claims_of, messages_read, validate, window_of
 from linearizability.log.product import Chain, Statement, order_of
 from linearizability.model import Model
-from linearizability.models.log import EMPTY, Entries, Log, beginning_of_each, describe
+from linearizability.models.log import EMPTY, Entries, Log, Logs, beginning_of_each, describe
 from linearizability.monitors.lengths import Extent, Lengths
 from linearizability.values import literal
 from linearizability.verdict import Verdict
@@ -50,6 +50,9 @@ class JoinedLogs(Model[State]):
 
     def init(self) -> State:
         return frozenset()
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return Logs().match_initial(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         return beginning_of_each(initial)

@@ -16,8 +16,10 @@ from typing import Any
 
 from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.initial_values import match_keys
 from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.cas_register import is_denial, pair, require_known
+from linearizability.models.keys import key_and_value, keys_in
 from linearizability.models.register import request
 from linearizability.models.replies import is_done, require_done
 from linearizability.monitors.last_writes import Access
@@ -38,6 +40,9 @@ class KeyValue(Model[str]):
 
     def init(self) -> str:
         return ""
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return match_keys(initial, keys_in(operations, KNOWN))
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
@@ -119,7 +124,16 @@ def access(f: str, value: Any, output: Any) -> Access | str:
 def projected(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
     """The key of an operation, and its request without the key. Raises ``HistoryError`` for an unknown operation."""
     f, value = request(op.input, KNOWN, op.index)
-    key, written = _key_and_value(f, value, op.index)
+    key, written = key_and_value(f, value, op.index)
+    if f == "get":
+        written = None
+    elif f == "cas":
+        written = pair(written, op.index)
+    if f != "get" and not all(isinstance(one, str) for one in (written if f == "cas" else (written,))):
+        raise HistoryError(
+            f"operation {op.index}: {f} of key {literal(key)} writes {literal(written)}",
+            advice="Values are strings; the model map takes any value",
+        )
     if f == "get" and op.output is not UNKNOWN and not isinstance(op.output, str):
         raise HistoryError(
             f"operation {op.index} got {literal(op.output)}", advice="Values are strings, empty for a missing key"
@@ -129,28 +143,6 @@ def projected(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
     elif f != "get" and op.output is not None and not is_done(op.output, written):
         require_done(op, value)
     return as_key(key), (f, written)
-
-
-def _key_and_value(f: str, value: Any, index: int) -> tuple[Any, Any]:
-    if isinstance(value, dict) and "key" in value:
-        key, written = value["key"], value.get("value")
-    elif f == "get":
-        key, written = value, None
-    elif isinstance(value, tuple | list) and len(value) == 2:
-        key, written = value
-    else:
-        raise HistoryError(
-            f"operation {index}: {f} has the value {literal(value)}", advice='Give {"key": ..., "value": ...}'
-        )
-    if f == "get":
-        return key, None
-    if f == "cas":
-        written = pair(written, index)
-    if not all(isinstance(one, str) for one in (written if isinstance(written, tuple) else (written,))):
-        raise HistoryError(
-            f"operation {index}: {f} of key {literal(key)} writes {literal(written)}", advice="Values are strings"
-        )
-    return key, written
 
 
 def _shown(value: str) -> str:

@@ -19,6 +19,7 @@ from typing import Any
 
 from linearizability.fast import FastResult, Online
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.initial_values import match_keys, match_values
 from linearizability.log.check import check_log
 from linearizability.log.claims import NO_BOUND, Claims, key_of, keys_of
 from linearizability.log.online import Following, FollowingEach
@@ -96,6 +97,9 @@ EMPTY = Entries(None, None)
 class Log(Model[Entries]):
     name = "log"
 
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return match_values(initial, operations)
+
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         return [(("append", message), position) for position, message in enumerate(messages_of(initial), 1)]
 
@@ -154,6 +158,13 @@ class Logs(Log):
     """Many logs; each value of a history is ``[name of the log, value]``."""
 
     name = "logs"
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        if not isinstance(initial, dict):
+            return initial
+        values = (op.input[1] for op in operations if type(op.input) is tuple and len(op.input) == 2)
+        names = (value[0] for value in values if isinstance(value, list | tuple) and value)
+        return match_keys({name: match_values(log, operations) for name, log in initial.items()}, names)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         return beginning_of_each(initial)

@@ -17,9 +17,11 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.history import UNKNOWN, Operation
+from linearizability.initial_values import match_keys, match_values
 from linearizability.model import ModelError
 from linearizability.models.cas_register import CasRegister, is_denial, pair, require_known
+from linearizability.models.keys import key_and_value, keys_in
 from linearizability.models.register import request
 from linearizability.models.replies import require_done
 from linearizability.monitors.last_writes import Access
@@ -33,6 +35,9 @@ THERE = ("delete", True)
 
 class Map(CasRegister):
     name = "map"
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return match_keys(match_values(initial, operations), keys_in(operations, KNOWN))
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
@@ -68,16 +73,7 @@ def _projected(op: Operation) -> tuple[Any, Operation]:
     """The key of an operation, and the operation on the register of this key. Raises ``HistoryError``."""
     f, value = request(op.input, KNOWN, op.index)
     output = op.output
-    if isinstance(value, dict) and "key" in value:
-        key, written = value["key"], value.get("value")
-    elif f in ("get", "delete"):
-        key, written = value, None
-    elif isinstance(value, list | tuple) and len(value) == 2:
-        key, written = value
-    else:
-        raise HistoryError(
-            f"operation {op.index}: {f} has the value {literal(value)}", advice='Give {"key": ..., "value": ...}'
-        )
+    key, written = key_and_value(f, value, op.index)
     if f == "get":
         input: tuple[str, Any] = ("read", None)
     elif f == "put":

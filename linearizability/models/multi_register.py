@@ -16,6 +16,7 @@ from typing import Any, TypeAlias
 
 from linearizability.fast import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.initial_values import match_keys, match_values
 from linearizability.model import WHOLE, Model, ModelError
 from linearizability.models.register import request
 from linearizability.models.replies import is_word, refuse_unknown
@@ -25,6 +26,8 @@ from linearizability.words import in_reading_order
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 """The registers that are not null, with their values."""
+
+Step: TypeAlias = tuple[str, Hashable, Any]
 
 WORDS = {"r": "read", "w": "write"}
 
@@ -36,6 +39,11 @@ class MultiRegister(Model[Values]):
 
     def init(self) -> Values:
         return frozenset()
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        requests = (op.input[1] for op in operations if type(op.input) is tuple and len(op.input) == 2)
+        keys = (key for value in requests for _, key, _ in _steps(value) or ())
+        return match_keys(match_values(initial, operations), keys)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
@@ -132,11 +140,11 @@ def _seen(op: Operation) -> dict[Hashable, Any]:
     return {key: value for key, value in found.items() if value is not UNKNOWN}
 
 
-def _steps(value: Any) -> list[tuple[str, Hashable, Any]] | None:
+def _steps(value: Any) -> list[Step] | None:
     """The steps of a transaction; None if they are not."""
     if not isinstance(value, list | tuple):
         return None
-    found: list[tuple[str, Hashable, Any]] = []
+    found: list[Step] = []
     for step in value:
         if not isinstance(step, list | tuple) or len(step) not in (2, 3):
             return None
@@ -147,6 +155,14 @@ def _steps(value: Any) -> list[tuple[str, Hashable, Any]] | None:
     return found
 
 
+def _is_reply(told: Sequence[Step], asked: Sequence[Step]) -> bool:
+    """Whether these are the same steps. A write repeats its value, or has null."""
+    return len(told) == len(asked) and all(
+        one[:2] == other[:2] and (one[0] == "r" or one[2] in (None, other[2]))
+        for one, other in zip(told, asked, strict=True)
+    )
+
+
 def _rewritten(op: Operation) -> Operation:
     """The operation with the values that it read as its output. Raises ``HistoryError``."""
     f, value = request(op.input, ("txn",), op.index)
@@ -155,9 +171,9 @@ def _rewritten(op: Operation) -> Operation:
         raise HistoryError(f"operation {op.index}: txn has the value {literal(value)}", advice=ADVICE)
     output: Any = UNKNOWN
     told = _steps(op.output) if op.output is not None and op.output is not UNKNOWN else None
-    if told is not None and [step[:2] for step in told] == [step[:2] for step in steps]:
+    if told is not None and _is_reply(told, steps) and all(len(step) == 3 for step in op.output):
         output = tuple(value for kind, _, value in told if kind == "r")
     elif op.output is not None and op.output is not UNKNOWN:
-        refuse_unknown(op, "null, and the same steps with the values that were read")
+        refuse_unknown(op, 'null, and the same steps with the values that were read, as in ["r", key, value]')
     asked = tuple((kind, key, value if kind == "w" else None) for kind, key, value in steps)
     return Operation(op.index, op.process, op.call, op.ret, (f, asked), output, op.outcome)

@@ -14,6 +14,7 @@ from typing import Any
 from linearizability.fast import FastResult, Monitor
 from linearizability.fast_paths import unique_register
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.initial_values import match_values
 from linearizability.model import WHOLE, Model, one_by_one
 from linearizability.models.replies import require_done
 from linearizability.monitors.last_writes import Access, LastWrites
@@ -26,6 +27,9 @@ class Register(Model[Hashable]):
 
     def init(self) -> Hashable:
         return None
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return match_values([initial], operations)[0]
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         return [(("write", initial), UNKNOWN)]

@@ -72,7 +72,7 @@ def refuse_unknown(op: Operation, knows: str) -> None:
     raise HistoryError(
         f"operation {op.index}: {op.input[0]} was answered {literal(op.output)}, which means nothing to this model",
         advice=f"It knows {knows}. Record null if the reply says that it was done, the type fail if it certainly was "
-        "not, and info if that is not known",
+        "not, and info if that is not known. For the old or the new value, or whether anything changed, see --replies",
     )
 
 

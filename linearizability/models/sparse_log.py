@@ -20,6 +20,7 @@ from typing import Any, TypeAlias
 
 from linearizability.fast import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.initial_values import match_values
 from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Claims, Flaw, key_of
 from linearizability.log.content import Fault, noticed
 from linearizability.log.contradictions import ANOMALIES, crossed
@@ -44,6 +45,9 @@ class SparseLog(Model[State]):
 
     def init(self) -> State:
         return (0, EMPTY)
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, list | tuple) or not all(
@@ -233,7 +237,7 @@ def _validate(op: Operation) -> None:
         window = value if isinstance(value, dict) else {}
         start, limit = window.get("from", 1), window.get("limit")
         good &= type(start) is int and start > 0 and (limit is None or (type(limit) is int and limit >= 0))
-        good &= value is None or isinstance(value, dict)
+        good &= value is None or (isinstance(value, dict) and value.keys() <= {"from", "limit"})
     if not good:
         raise HistoryError(
             f"operation {op.index}: {f} {literal(value)} has the reply {literal(output)}",

@@ -2,8 +2,8 @@
 
 Theory of operation
 -------------------
-The input is ``("generate", anything)``, the output the identifier: whatever JSON has, except null. The order of the
-calls does not matter, so the check is a look for two equal answers.
+The input is ``("generate", anything)``, the output the identifier: whatever JSON has, except null and false. The
+order of the calls does not matter, so the check is a look for two equal answers.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 
 from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.initial_values import match_values
 from linearizability.model import WHOLE, Model, ModelError
 from linearizability.models.register import request
 from linearizability.values import as_value, literal
@@ -28,6 +29,9 @@ class UniqueIds(Model[Given]):
 
     def init(self) -> Given:
         return frozenset()
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, list | tuple):
@@ -68,7 +72,7 @@ class UniqueIds(Model[Given]):
 def _rewritten(op: Operation) -> Operation:
     f, _ = request(op.input, ("generate",), op.index)
     output = op.output
-    if output is None and op.outcome is Outcome.OK:
+    if (output is None or output is False) and op.outcome is Outcome.OK:
         raise HistoryError(f"operation {op.index} got no identifier", advice="Record the type fail if there was none")
     output = UNKNOWN if output is UNKNOWN else as_value(output)
     return Operation(op.index, op.process, op.call, op.ret, (f, None), output, op.outcome)

@@ -36,6 +36,9 @@ class WholeKeyValue(Model[Contents]):
     def init(self) -> Contents:
         return frozenset()
 
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return ONE_KEY.match_initial(initial, operations)
+
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         return ONE_KEY.beginning(initial, operations)
 

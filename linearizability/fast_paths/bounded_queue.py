@@ -1,0 +1,96 @@
+"""A bounded queue with refusals, in which no value is enqueued twice: a guided search for an order.
+
+The general search is slow here for two reasons. It follows a wrong guess at the capacity to its end before it tries
+another; and it tries every order of concurrent enqueues, although only later dequeues tell which is right. Here one
+search runs for each possible capacity, in turns, and no value is enqueued behind one whose dequeue was called after its
+own had returned. If no order is found within the budget, the general search decides.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from typing import Any
+
+from linearizability.fast import FastResult
+from linearizability.fast_paths.instants import end
+from linearizability.history import OK, UNKNOWN, Operation
+from linearizability.limits import Exhausted, Limits
+from linearizability.model import Model
+from linearizability.search.just_in_time import Search
+from linearizability.verdict import Verdict
+from linearizability.wrapped import Wrapped
+
+METHOD = "bounded-queue"
+
+CONFIGURATIONS_PER_OPERATION, MAX_CONFIGURATIONS = 1_000, 1_000_000
+"""The budget of all searches together."""
+
+TURN_MOVES = 500
+
+MAX_CAPACITIES = 32
+"""The most searches beside the first. The capacity is uncertain by about the number of concurrent calls."""
+
+
+class _Guided(Wrapped):
+    """The model from a state with a known capacity, without the enqueues that the dequeues rule out."""
+
+    def __init__(self, model: Model[Any], start: Any, takes: dict[Any, Operation]) -> None:
+        super().__init__(model)
+        self._start, self._takes = start, takes
+
+    def init(self) -> Any:
+        return self._start
+
+    def step(self, state: Any, input: Any, output: Any) -> Iterable[Any]:
+        if input[0] == "enqueue" and output is not UNKNOWN and input[1] in self._takes:
+            taken = end(self._takes[input[1]])
+            if any(ahead in self._takes and self._takes[ahead].call > taken for ahead in state.values):
+                return ()
+        return self.model.step(state, input, output)
+
+
+def check(
+    model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None], empty: Callable[[int], Any]
+) -> FastResult | None:
+    """The verdict valid, or None. ``empty`` gives the state of an empty queue with a capacity."""
+    puts = [op for op in operations if op.input[0] == "enqueue"]
+    takes = [op for op in operations if op.input[0] == "dequeue"]
+    if len({op.input[1] for op in puts}) < len(puts):
+        return None
+
+    def clock() -> float:
+        tick()  # the deadline and the memory cap are the caller's
+        return 0.0
+
+    budget = min(MAX_CONFIGURATIONS, CONFIGURATIONS_PER_OPERATION * len(operations))
+    limits = Limits(clock, math.inf, budget, max_bytes=None)
+    taken = {op.output: op for op in takes if op.outcome is OK}
+    capacities = _capacities(operations, puts, takes)
+    searches = [Search(_Guided(model, empty(capacity), taken), operations, limits) for capacity in capacities]
+    with suppress(Exhausted):
+        while searches:
+            for search in searches:
+                if search.run(TURN_MOVES) and search.verdict is Verdict.VALID:
+                    return FastResult(Verdict.VALID, METHOD, search.order())
+            searches = [search for search in searches if search.verdict is Verdict.UNKNOWN]
+    tick()  # raises again if the limit that was reached is the caller's
+    return None
+
+
+def _capacities(operations: Sequence[Operation], puts: Sequence[Operation], takes: Sequence[Operation]) -> range:
+    """From the greatest length that the queue certainly had to the least at which it may have refused a value."""
+    certain = [op for op in operations if op.outcome is OK]
+    for op in certain:
+        if op.input[0] == "capacity" and op.output is not UNKNOWN:
+            return range(op.output, op.output + 1)
+    put_calls, take_calls = sorted(op.call for op in puts), sorted(op.call for op in takes)
+    put_ends, take_ends = (
+        sorted(end(op) for op in some if op.outcome is OK and op.output is not UNKNOWN) for some in (puts, takes)
+    )
+    least = max((count - bisect_right(take_calls, instant) for count, instant in enumerate(put_ends, 1)), default=1)
+    refusals = (op for op in certain if op.input[0] == "full")
+    most = min((bisect_right(put_calls, end(op)) - bisect_left(take_ends, op.call) for op in refusals), default=0)
+    return range(max(least, 1), min(most, least + MAX_CAPACITIES) + 1)

@@ -1,0 +1,79 @@
+"""Match an initial value, given as JSON, with the values that a history recorded.
+
+JSON has no keywords and no sets, and the keys of its objects are strings. So ``"a"`` may stand for ``:a``, ``[1]`` for
+``#{1}`` and the key ``"1"`` for 1. An initial value matters only where it equals a recorded one: it stands for itself
+if the history has it, and otherwise for the first recorded value that JSON would write this way.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from linearizability.history import Operation
+from linearizability.values import ByContent, Keyword, as_key, equal, field_name, value_key
+
+COLLECTIONS = (list, tuple, set, frozenset)
+
+
+def match_values(given: Any, operations: Sequence[Operation]) -> Any:
+    """Each element of a list, or each value of a dict, as the history records it. Anything else is unchanged."""
+    if isinstance(given, dict):
+        return dict(zip(given, match_values(list(given.values()), operations), strict=True))
+    if not isinstance(given, list | tuple) or not any(isinstance(value, str | list | dict) for value in given):
+        return given
+    candidates: dict[Hashable, dict[Hashable, Any]] = {_outline(value): {} for value in given}
+    kinds = (str, Keyword) if all(isinstance(value, str) for value in given) else (str, Keyword, dict, *COLLECTIONS)
+    for op in operations:
+        for value in _parts((op.input[1:] if type(op.input) is tuple else op.input, op.output)):
+            if isinstance(value, kinds) and (found := candidates.get(_outline(value))) is not None:
+                found.setdefault(value_key(value), value)
+
+    def match(value: Any) -> Any:
+        found = candidates[_outline(value)]
+        return value if value_key(value) in found else next((v for v in found.values() if _fits(value, v)), value)
+
+    return [match(value) for value in given]
+
+
+def match_keys(given: Any, keys: Iterable[Any]) -> Any:
+    """A dict with its keys as the history records them. Anything else is unchanged."""
+    if not isinstance(given, Mapping):
+        return given
+    recorded = dict.fromkeys(map(as_key, keys))
+    by_name = {field_name(key): key for key in reversed(recorded)}
+    return {name if name in recorded else by_name.get(name, name): value for name, value in given.items()}
+
+
+def _parts(value: Any) -> Iterator[Any]:
+    """The values nested in a collection, at every depth."""
+    for part in value.values() if isinstance(value, dict) else value:
+        yield part
+        if isinstance(part, (dict, *COLLECTIONS)):
+            yield from _parts(part)
+
+
+def _outline(value: Any) -> Hashable:
+    """A hash key that is equal for a value and its JSON form. It ignores the order of elements."""
+    if isinstance(value, ByContent):
+        value = value.value
+    if isinstance(value, COLLECTIONS):
+        return list, frozenset(Counter(map(_outline, value)).items())
+    if isinstance(value, dict):
+        return dict, frozenset((field_name(name), _outline(field)) for name, field in value.items())
+    return value.name if isinstance(value, Keyword) else value_key(value)
+
+
+def _fits(given: Any, recorded: Any) -> bool:
+    """Whether ``given`` is the JSON form of ``recorded``."""
+    if isinstance(recorded, ByContent):
+        recorded = recorded.value
+    if isinstance(given, list) and isinstance(recorded, COLLECTIONS) and len(given) == len(recorded):
+        if isinstance(recorded, list | tuple):
+            return all(map(_fits, given, recorded))
+        return all(any(_fits(one, element) for one in given) for element in recorded)
+    if isinstance(given, dict) and isinstance(recorded, dict):
+        fields = {field_name(name): field for name, field in recorded.items()}
+        return given.keys() == fields.keys() and all(_fits(given[name], fields[name]) for name in given)
+    return equal(given, recorded) or (isinstance(recorded, Keyword) and given == recorded.name)
