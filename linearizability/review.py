@@ -87,7 +87,7 @@ def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequenc
         op
         for op in operations
         if op.output is not None and op.input[0] in updates.names and op.outcome is OK
-        if (op.output is not UNKNOWN and op.output != op.input[1]) or op.output is True
+        if op.output is not UNKNOWN and op.output is not op.input[1] and not equal(op.output, op.input[1])
     ]
     if keyed is not None:
         ignored = [keyed.without_key(op)[1] for op in ignored]
@@ -119,13 +119,16 @@ def _is_informative(name: str, op: Operation) -> bool:
 
 def _refuse_empty_replies(model: Collection[Any], operations: Sequence[Operation]) -> None:
     """Raise ``HistoryError`` for a take that was answered false or "empty", unless that value was put in."""
-    for is_mark in (lambda value: value is False, lambda value: is_word(value, "empty")):
-        found = next((op for op in operations if op.input[0] in (model.takes, "peek") and is_mark(op.output)), None)
-        if found is not None and not any(op.input[0] == model.puts and is_mark(op.input[1]) for op in operations):
-            raise HistoryError(
-                f"operation {found.index}: {found.input[0]} was answered {literal(found.output)}, which nobody put in",
-                advice=f"Record null if the {model.name} was empty",
-            )
+
+    def is_mark(value: Any) -> bool:
+        return value is False or is_word(value, "empty")
+
+    found = next((op for op in operations if op.input[0] in (model.takes, "peek") and is_mark(op.output)), None)
+    if found is not None and not any(op.input[0] == model.puts and is_mark(op.input[1]) for op in operations):
+        raise HistoryError(
+            f"operation {found.index}: {found.input[0]} was answered {literal(found.output)}, which nobody put in",
+            advice=f"Record null if the {model.name} was empty",
+        )
 
 
 def _likely_causes(model: Model[Any], operations: Sequence[Operation]) -> list[str]:

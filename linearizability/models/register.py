@@ -19,7 +19,8 @@ from linearizability.model import WHOLE, Model, one_by_one
 from linearizability.models.replies import require_done
 from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.own_rules import holds_from_any_state
-from linearizability.values import as_value, literal
+from linearizability.values import as_value as as_value
+from linearizability.values import literal
 
 
 class Register(Model[Hashable]):

@@ -138,8 +138,9 @@ class WithReplies(Wrapped):
         if found.verdict is Verdict.VALID:
             return None if objection(self, operations, found.order, tick) else replace(found, is_replayed=True)
         # An earlier reply may be wrong too, so the first offending operation is not known.
-        contradiction = found.contradiction and replace(found.contradiction, offending=None)
-        return contradiction and replace(found, contradiction=contradiction, offending=None)
+        if found.contradiction is None:
+            return None
+        return replace(found, contradiction=replace(found.contradiction, offending=None), offending=None)
 
     def about(self, operation: Operation) -> tuple[Hashable, int] | None:
         return super().about(operation) if self.meaning == ACK else None  # a reply ties values together

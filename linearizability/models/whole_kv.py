@@ -7,7 +7,7 @@ checks quick, so ``kv`` is the model to use. This one is for comparison, and sho
 split: its states hold all keys, and every call overlaps with those on every other key. A history that is followed while
 it grows is split all the same.
 
-A state is a set of (key, value); a key that holds the empty string is left out,
+A state is a tuple of (key, value) in the order of the keys' stand-ins; a key that holds the empty string is left out,
 because a key that was never written holds it too.
 """
 
@@ -23,18 +23,17 @@ from linearizability.models.kv import RESCUES, KeyValue, access, projected
 from linearizability.monitors.texts import Texts
 from linearizability.own_rules import has_own_rules
 from linearizability.values import literal
-from linearizability.words import in_reading_order
 
 ONE_KEY = KeyValue()
 
-Contents: TypeAlias = frozenset[tuple[Hashable, str]]
+Contents: TypeAlias = tuple[tuple[Hashable, str], ...]
 
 
 class WholeKeyValue(Model[Contents]):
     name = "kv-whole"
 
     def init(self) -> Contents:
-        return frozenset()
+        return ()
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
         return ONE_KEY.match_initial(initial, operations)
@@ -91,8 +90,7 @@ class WholeKeyValue(Model[Contents]):
         return WHOLE if label == WHOLE else ONE_KEY.describe_partition(label)
 
     def describe_state(self, state: Contents) -> str:
-        pairs = in_reading_order(state)
-        return ", ".join(f"{literal(key)}: {ONE_KEY.describe_state(value)}" for key, value in pairs) or "empty"
+        return ", ".join(f"{literal(key)}: {ONE_KEY.describe_state(value)}" for key, value in state) or "empty"
 
 
 def value_of(state: Contents, key: Hashable) -> str:
@@ -105,5 +103,13 @@ def value_of(state: Contents, key: Hashable) -> str:
 
 def with_value(state: Contents, key: Hashable, value: str) -> Contents:
     """The state with this value for the key."""
-    rest = state - {(key, value_of(state, key))}
-    return rest | {(key, value)} if value else rest
+    rest = [pair for pair in state if pair[0] != key]
+    if value:
+        rest.append((key, value))
+        rest.sort(key=in_order)
+    return tuple(rest)
+
+
+def in_order(pair: tuple[Hashable, str]) -> str:
+    """A sort key that works for keys of any type."""
+    return repr(pair[0])

@@ -13,6 +13,7 @@ from linearizability.models.keyed import Keyed
 from linearizability.recording import Recording
 from linearizability.search import ENGINES
 from linearizability.tests.test_models import sequence
+from linearizability.values import Keyword
 
 BEGINNINGS = {  # the value, and replies that only an object with it can give
     "register": (0, [(("read", None), 0)]),
@@ -106,3 +107,40 @@ def test_a_recording_takes_an_initial_value():
         recording = Recording("register", names={"get": "read"}, initial=initial)
         recording.of({"x": 0}).get("x")
         assert (recording.failure() is None) is is_explained
+
+
+A, B = Keyword("a"), Keyword("b")
+
+AS_RECORDED = [
+    ("register", "a", [(("read", None), A)]),
+    ("register", {"1": ["b", "a"], "n": [2, 1]}, [(("read", None), {1: frozenset({A, B}), "n": (2, 1)})]),
+    ("cas-register", [], [(("cas", ((), (1,))), True)]),
+    ("set", ["a", [1]], [(("read", None), frozenset({A, (1,)}))]),
+    ("queue", ["a", "b"], [(("dequeue", None), A), (("dequeue", None), "b")]),
+    ("bounded-queue", {"capacity": 1, "values": ["a"]}, [(("dequeue", None), A)]),
+    ("kv", {"a": "1", "1": "a"}, [(("get", A), "1"), (("get", 1), "a")]),
+    ("kv-whole", {"a": "x"}, [(("get", A), "x")]),
+    ("map", {"1": "b"}, [(("get", 1), B)]),
+    ("map", {"1": 5}, [(("get", 1), None), (("get", "1"), 5)]),
+    ("multi-register", {"a": 0, "7": 1}, [(("txn", (("r", A, None), ("r", 7, None))), (("r", A, 0), ("r", 7, 1)))]),
+    ("logs", {"a": ["b"]}, [(("read", (A, None)), (B,))]),
+    ("sparse-log", [[3, "a"]], [(("read", None), ((3, A),))]),
+    ("bank", {"a": 5}, [(("withdraw", {"account": A, "amount": 5}), None)]),
+]
+
+
+@pytest.mark.parametrize(("name", "initial", "calls"), AS_RECORDED)
+def test_json_stands_for_the_keys_and_values_of_the_history(name, initial, calls):
+    assert check(find(name), sequence(*calls)).verdict is Verdict.INVALID
+    assert check(find(name), sequence(*calls), initial=initial).verdict is Verdict.VALID
+
+
+@pytest.mark.parametrize(("initial", "read"), [([1, 2], (2, 1)), ([1], (True,)), ("1", 1), ([1, 1], frozenset({1}))])
+def test_json_stands_for_no_other_value(initial, read):
+    assert check(find("register"), sequence((("read", None), read)), initial=initial).verdict is Verdict.INVALID
+
+
+def test_every_key_starts_with_the_same_token():
+    model = Keyed(find("fenced-lock"), "0")
+    for token, verdict in ((7, Verdict.VALID), (8, Verdict.INVALID)):
+        assert check(model, sequence((("release", ["x", token]), True)), initial=7).verdict is verdict

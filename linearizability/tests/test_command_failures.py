@@ -1,0 +1,126 @@
+"""However ``check`` ends, a crash never exits with 0 or 1, and CI gets its reports."""
+
+from __future__ import annotations
+
+import json
+import resource
+import subprocess
+import sys
+from xml.etree import ElementTree
+
+import pytest
+
+from linearizability import command, formats
+from linearizability.__main__ import main
+from linearizability.models.register import Register
+from linearizability.tests.test_cli import history, run  # noqa: F401
+
+
+def failing(error):
+    def fail(*args, **named):
+        raise error
+
+    return fail
+
+
+def junit_tag(path):
+    return ElementTree.parse(path).find("testsuite/testcase")[0].tag
+
+
+@pytest.mark.parametrize(
+    ("error", "cause"), [(MemoryError(), "out of memory"), (RecursionError("deep"), "deep"), (SystemExit(0), "Exit")]
+)
+@pytest.mark.parametrize(
+    ("owner", "name"), [(formats, "read"), (Register, "partition"), (command, "_in_words"), (command, "write_report")]
+)
+def test_a_crash_is_no_verdict(owner, name, error, cause, tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(owner, name, failing(error))
+    reports = ["--out", str(tmp_path / "r.html"), "--junit", str(tmp_path / "r.xml"), "--json"]
+    assert main([str(history(tmp_path, 2)), "--model", "register", *reports]) in (2, 3)
+    printed = capsys.readouterr()
+    assert cause in printed.err
+    assert isinstance(json.loads(printed.out), dict)
+    assert junit_tag(tmp_path / "r.xml") == "error"
+
+
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems do not enforce the limit on address space")
+def test_a_process_that_runs_out_of_memory_exits_with_3(tmp_path):
+    path = tmp_path / "history.jsonl"
+    record = json.dumps({"process": 0, "type": "invoke", "f": "write", "value": [[]] * 3_000_000})
+    path.write_text(record + "\n")
+    ended = subprocess.run(
+        [sys.executable, "-m", "linearizability", str(path), "--model", "register"],
+        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_AS, (120 << 20, 120 << 20)),
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    assert (ended.returncode, ended.stderr.partition(":")[0]) == (3, "out of memory")
+
+
+@pytest.mark.parametrize(
+    ("read", "options", "code", "tag"),
+    [
+        (2, ["--model", "register"], 0, "system-out"),
+        (1, ["--model", "register"], 1, "failure"),
+        (2, ["--model", "register", "--replies", "old-value"], 1, "failure"),
+        (2, ["--model", "queue"], 2, "error"),
+    ],
+)
+def test_ci_reports_from_both_entry_points(read, options, code, tag, tmp_path, run):  # noqa: F811
+    junit, markdown = tmp_path / "ci" / "r.xml", tmp_path / "ci" / "r.md"
+    words = [str(history(tmp_path, read)), *options, "--junit", str(junit), "--markdown", str(markdown)]
+    for entry_point in (main, lambda words: run(*words).exit_code):
+        assert entry_point(words) == code
+        assert junit_tag(junit) == tag
+        assert " ".join(options) in markdown.read_text()
+        junit.unlink()
+        markdown.unlink()
+
+
+@pytest.mark.parametrize("option", ["--junit", "--markdown"])
+def test_a_ci_report_overwrites_no_history_and_must_be_written(option, tmp_path):
+    path = history(tmp_path, 2)
+    recorded = path.read_bytes()
+    for target in (path, tmp_path):
+        assert main([str(path), "--model", "register", option, str(target)]) == 2
+    assert path.read_bytes() == recorded
+
+
+def edn(tmp_path, *calls):
+    path = tmp_path / "history.edn"
+    records = [
+        f"{{:process 0, :type :{kind}, :f :{f}, :value {value}}}\n"
+        for f, *values in calls
+        for kind, value in zip(("invoke", "ok"), values, strict=True)
+    ]
+    path.write_text("".join(records) + "{:process :cluster, :type :info, :f :end-of-run}\n")
+    return str(path)
+
+
+def test_a_refusal_of_the_whole_history_names_a_line(tmp_path, capsys):
+    assert main([edn(tmp_path, ("put", '[:k "a"]', "nil"), ("get", "[:k nil]", '""')), "--model", "kv"]) == 2
+    assert "line 3: operation 2: get has the value [:k, null]" in capsys.readouterr().err
+
+
+def test_warnings_are_in_the_text_and_in_json(tmp_path, capsys):
+    assert main([edn(tmp_path, ("add", "1", "7")), "--model", "counter", "--json"]) == 0
+    printed = capsys.readouterr()
+    (warning,) = json.loads(printed.out)["warnings"]
+    assert f"warning: {warning}" in printed.err
+
+
+def test_following_starts_over_when_an_initial_key_turns_out_to_be_a_keyword(tmp_path, monkeypatch):
+    path = edn(tmp_path, ("txn", "[[:r :a nil]]", "[[:r :a 1]]"), ("txn", "[[:r :b nil]]", "[[:r :b 2]]"))
+    follow, initials = command.follow, []
+
+    def alarmed_at_first(*args, **named):
+        initials.append(repr(named["initial"]))
+        recorded, result, end = follow(*args, **named)
+        return recorded, result, command.End.VIOLATION if len(initials) == 1 else end
+
+    monkeypatch.setattr(command, "follow", alarmed_at_first)
+    assert main([path, "--model", "multi-register", "--follow", "--initial", '{"a": 1, "b": 2}']) == 0
+    assert initials == ["{'a': 1, 'b': 2}", "{:a: 1, :b: 2}"]

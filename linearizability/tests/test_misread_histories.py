@@ -1,0 +1,73 @@
+"""Histories that a model would misread are refused with the fix, and similar ones that are correct still pass."""
+
+from __future__ import annotations
+
+import pytest
+
+from linearizability import HistoryError, Verdict, check
+from linearizability.models import find
+from linearizability.tests.test_models import sequence
+from linearizability.values import Keyword
+
+PUT = (("put", ["k", "a"]), None)
+
+REFUSED = [
+    *[
+        (name, [PUT, (("get", key), nothing)], "Give the key alone")
+        for name, nothing in (("kv", ""), ("kv-whole", ""), ("map", None))
+        for key in (["k", None], ("k",), ["k", ""], {"k": "k"}, None)
+    ],
+    ("map", [PUT, (("delete", ["k", None]), False)], "Give the key alone"),
+    ("map", [(("put", {"key": "k", "val": 1}), None)], '"value": value'),
+    ("map", [(("put_if_absent", {"key": "k"}), True)], '"value": value'),
+    ("map", [(("cas", {"key": "k", "old": 1, "new": 2}), True)], "[old, new]"),
+    ("kv", [(("put", ("k", ("a", "b"))), None)], "Values are strings"),
+    ("multi-register", [(("txn", [["w", "k", 1]]), [["w", "k", 2]])], "the same steps"),
+    ("multi-register", [(("txn", [["r", "k"]]), [["r", "k"]])], "the same steps"),
+    ("group-log", [(("is_member", ("ann", None)), False)], "are strings"),
+    ("sparse-log", [(("read", {"start": 3}), [])], '"from"'),
+    ("unique-ids", [(("generate", None), False)], "fail"),
+    ("queue", [(("dequeue", None), Keyword("empty"))], "Record null"),
+    ("stack", [(("pop", None), False)], "Record null"),
+    ("register", [(("write", [1, 5]), None), (("read", [2, None]), [2, None])], "--partition 0"),
+    ("cas-register", [(("write", [1, 5]), None), (("cas", [1, [5, 6]]), True)], "--partition 0"),
+    ("register", [(("write", {"key": 1, "value": 5}), None), (("read", {"key": 1}), 5)], "--partition key"),
+    ("counter", [(("add", [1, 5]), None), (("read", [1, None]), [1, 5])], "--partition 0"),
+    ("mutex", [(("acquire", ["a", None]), None), (("acquire", ["b", None]), None)], "--partition 0"),
+    ("queue", [(("enqueue", [1, 5]), None), (("dequeue", [2, None]), [2, None])], "--partition 0"),
+]
+
+
+@pytest.mark.parametrize(("name", "calls", "fix"), REFUSED)
+def test_refused_with_the_fix(name, calls, fix):
+    with pytest.raises(HistoryError, match=r"^operation \d") as refused:
+        check(find(name), sequence(*calls))
+    assert fix in refused.value.advice
+
+
+@pytest.mark.parametrize(
+    ("name", "calls"),
+    [
+        ("kv", [(("put", [["k", 1], "a"]), None), (("get", ["k", 1]), "a"), (("get", ["k", 2]), "")]),
+        ("kv", [(("put", [["k", None], "a"]), None), (("get", ["k", None]), "a")]),
+        ("map", [PUT, (("get", {"key": ["k", None]}), None), (("put", {"key": "k", "value": None}), None)]),
+        ("queue", [(("enqueue", False), None), (("dequeue", (True, None)), False)]),
+    ],
+)
+def test_correct_histories_of_similar_shape_pass(name, calls):
+    result = check(find(name), sequence(*calls))
+    assert (result.verdict, result.warnings) == (Verdict.VALID, ())
+
+
+@pytest.mark.parametrize(
+    ("name", "calls", "verdict", "said"),
+    [
+        ("register", [(("write", [1, 5]), None), (("read", [1, None]), [1, 5])], Verdict.VALID, "--partition 0"),
+        ("mutex", [(("acquire", "a"), None), (("acquire", "b"), None)], Verdict.INVALID, "--partition"),
+        ("log", [(("append", "a"), 0)], Verdict.INVALID, "positions from 1"),
+    ],
+)
+def test_a_possible_misreading_gets_a_warning(name, calls, verdict, said):
+    result = check(find(name), sequence(*calls))
+    assert result.verdict is verdict
+    assert said in "".join(result.warnings)

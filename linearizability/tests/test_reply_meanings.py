@@ -1,0 +1,107 @@
+"""``--replies``: verdicts written down, the warning without it, and agreement with brute force."""
+
+from __future__ import annotations
+
+import pytest
+
+from linearizability import ModelError, Verdict, check
+from linearizability.models import find
+from linearizability.models.keyed import Keyed
+from linearizability.tests import test_against_brute_force, test_monitors
+from linearizability.tests.histories import SUBJECTS, Subject
+from linearizability.tests.test_models import sequence
+
+PUT, PAY = ("put", ["k", "a"]), ("deposit", {"account": "x", "amount": 5})
+
+# The model, the meaning, earlier calls, a request, its right reply, and a wrong one.
+CASES = [
+    ("counter", "new-value", [(("add", 4), 4)], ("add", -4), 0, 4),
+    ("counter", "old-value", [(("add", 4), 0)], ("add", 1), 4.0, 5),
+    ("register", "old-value", [(("write", [1]), None)], ("write", 2), (1.0,), None),
+    ("register", "new-value", [], ("write", 2), 2, 3),
+    ("cas-register", "old-value", [(("write", 1), None)], ("cas", [1, 2]), 1, 2),
+    ("cas-register", "old-value", [(("write", 1), None)], ("cas", [3, 2]), 1, 3),
+    ("cas-register", "old-value", [(("write", 1), None)], ("cas", [1, 2]), [1, 2], False),
+    ("map", "old-value", [(PUT, None)], ("put", ["k", "b"]), "a", None),
+    ("map", "old-value", [(PUT, None)], ("delete", "k"), "a", "b"),
+    ("map", "old-value", [(PUT, None)], ("put_if_absent", ["k", "b"]), "a", None),
+    ("map", "changed", [(PUT, 1)], PUT, 0, 1),
+    ("map", "changed", [(PUT, True)], ("delete", "k"), 1, 0),
+    ("map", "changed", [(PUT, True)], ("put_if_absent", ["k", "b"]), 0, 1),
+    ("kv", "new-value", [(PUT, None)], ("append", ["k", "b"]), "ab", "b"),
+    ("kv", "old-value", [(PUT, "")], ("cas", ["k", ["b", "c"]]), "a", "b"),
+    ("kv-whole", "old-value", [(PUT, "")], ("cas", ["k", ["b", "c"]]), "a", "b"),
+    ("kv-whole", "old-value", [(PUT, "")], ("append", ["k", "b"]), "a", "ab"),
+    ("set", "changed", [(("add", None), True)], ("add", None), False, True),
+    ("set", "changed", [(("add", 7), 1), (("read", None), [7])], ("remove", 8), 0, 1),
+    ("bank", "new-value", [(PAY, 5)], ("withdraw", {"account": "x", "amount": 5}), 0, 5),
+    ("bank", "old-value", [(PAY, 0)], PAY, 5, 0),
+    ("stack", "new-length", [(("push", "a"), 1)], ("push", "b"), 2, 1),
+    *[
+        (name, "new-length", [(("enqueue", "a"), 1)], ("enqueue", "b"), 2, 1)
+        for name in ("queue", "priority-queue", "unordered-queue", "bounded-queue")
+    ],
+]
+
+
+@pytest.mark.parametrize(("name", "meaning", "before", "asked", "right", "wrong"), CASES)
+def test_replies_are_checked(name, meaning, before, asked, right, wrong):
+    for fast in (True, False):
+        for reply, verdict in ((right, Verdict.VALID), (wrong, Verdict.INVALID)):
+            result = check(find(name, replies=meaning), sequence(*before, (asked, reply)), fast=fast)
+            assert (result.verdict, result.warnings) == (verdict, ())
+
+
+@pytest.mark.parametrize(
+    ("name", "asked", "reply", "option"),
+    [
+        ("counter", ("add", 1), 2, "--replies new-value"),
+        ("counter", ("add", 1), 0, "--replies old-value"),
+        ("register", ("write", 1), 6, "--replies old-value"),
+        ("set", ("add", 1), True, "--replies changed"),
+        ("map", ("delete", "k"), 1, "--replies changed"),
+        ("queue", ("enqueue", "a"), 3, "--replies new-length"),
+        ("bank", PAY, 9, "--replies new-value"),
+        ("mutex", ("acquire", None), 4, "--model fenced-lock"),
+    ],
+)
+def test_ignored_replies_get_a_warning(name, asked, reply, option):
+    (warning,) = check(find(name), sequence((asked, reply))).warnings
+    assert option in warning
+    assert check(find(name, replies="ack"), sequence((asked, reply))).warnings == ()
+    keyed = sequence(((asked[0], ["x", asked[1]]), ["x", reply]))
+    assert check(Keyed(find(name), "0"), keyed).warnings == (warning,)
+
+
+@pytest.mark.parametrize("reply", [None, True, "OK", "a", ["k", "a"]])
+def test_acknowledgements_and_echoes_get_no_warning(reply):
+    assert check(find("kv"), sequence((PUT, reply))).warnings == ()
+
+
+@pytest.mark.parametrize(("name", "meaning"), [("set", "new-value"), ("log", "changed"), ("counter", "new")])
+def test_a_meaning_that_does_not_apply_is_refused(name, meaning):
+    with pytest.raises(ModelError, match="does not apply"):
+        find(name, replies=meaning)
+
+
+@pytest.mark.parametrize(
+    ("name", "meaning", "replies"),
+    [
+        ("counter", "new-value", {"add": [1, 2, 3]}),
+        ("cas-register", "old-value", {"write": [None, 0, 1], "cas": [None, 0, 1]}),
+        ("map", "changed", {"put": [0, 1], "delete": [0, 1]}),
+        ("kv", "old-value", {"put": ["", "a", "b"], "append": ["", "a", None], "cas": ["", "a", False]}),
+        ("queue", "new-length", {"enqueue": [1, 2]}),
+        ("set", "changed", {"add": [0, 1], "remove": [0, 1]}),
+    ],
+)
+def test_searches_fast_paths_and_monitors_agree_with_brute_force(name, meaning, replies, monkeypatch):
+    plain = SUBJECTS[name]
+
+    def reply(rng, asked):
+        return rng.choice(replies[asked[0]]) if asked[0] in replies else plain.reply(rng, asked)
+
+    monkeypatch.setitem(SUBJECTS, name, Subject(lambda: find(name, replies=meaning), plain.request, reply))
+    test_against_brute_force.compare(name, range(120))
+    if name != "set":
+        test_monitors.compare(name, range(60))
