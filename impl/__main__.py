@@ -11,9 +11,11 @@ from __future__ import annotations
 
 import sys
 
+from impl.output import crash_guard
 from impl.starting import EXIT_INTERRUPTED, run_node, run_state_machine, without_garbage_collection
 
 
+@crash_guard()
 def main() -> None:
     """Run the command."""
     try:

@@ -19,6 +19,8 @@ from __future__ import annotations
 import io
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TextIO
 
 
@@ -96,6 +98,7 @@ def done(words: str) -> None:
 
 EXIT_STOPPED = 1
 EXIT_USAGE = 2
+EXIT_CRASHED = 3
 
 Errors = tuple[type[BaseException], ...]
 
@@ -117,3 +120,23 @@ def leaves(raised: BaseException) -> list[BaseException]:
     if isinstance(raised, BaseExceptionGroup):
         return [leaf for inner in raised.exceptions for leaf in leaves(inner)]
     return [raised]
+
+
+@contextmanager
+def crash_guard() -> Iterator[None]:
+    """Make an unexpected exception exit with code 3 (unknown). Python's own code is 1, which means *invalid*."""
+    try:
+        yield
+    except KeyboardInterrupt:
+        raise
+    except SystemExit as ended:
+        if ended.code == 1 and isinstance(ended.__context__, BrokenPipeError):  # how typer and rich handle it
+            sys.exit(EXIT_USAGE)
+        raise
+    except BaseException as error:
+        try:
+            sys.excepthook(type(error), error, error.__traceback__)
+            cause = "out of memory" if isinstance(error, MemoryError) else "internal error"
+            print(f"telegraft: {cause}; the command ended without a result", file=sys.stderr)
+        finally:  # printing can fail for the same reason as the command
+            sys.exit(EXIT_CRASHED)

@@ -92,7 +92,7 @@ def load_command(
             write_whole(out, render(report))
     except (NoCluster, CertificateUnusable, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(1) from None
+        raise typer.Exit(EXIT_CODES["unknown"] if check else 1) from None  # with --check, 1 means invalid
     if json:
         sys.stdout.write(msgspec.json.encode(report).decode() + "\n")
     else:

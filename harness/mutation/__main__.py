@@ -19,12 +19,14 @@ import trio
 from harness.mutation.changes import Change
 from harness.mutation.run import Trial, all_changes, draw, try_all
 from impl.ending import ended_in_order
+from impl.output import crash_guard
 
 FOLDERS = ("impl/raft", "impl/node", "impl/storage", "impl/http", "linearizability")
 DEVIATIONS = 3.0
 """A rate is below the floor when chance alone would not bring it there: one run in a thousand."""
 
 
+@crash_guard()
 def main(words: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="python -m harness.mutation", description="Do the tests notice random changes?"

@@ -22,6 +22,7 @@ from typing import Any
 from harness.faults.schedule import BREATH_S, LEAD_IN_S, LEAD_OUT_S
 from harness.systems import catalogue
 from impl.ending import ending_with_this_process
+from impl.output import crash_guard
 from linearizability.explanation import DRAWN_MOST
 
 ROUNDS = 5
@@ -33,6 +34,7 @@ BESIDE_TWO_FAULTS_S = LEAD_IN_S + BREATH_S[1] + LEAD_OUT_S
 AS_EXPECTED, WRONG, TOO_LITTLE = 0, 1, 3
 
 
+@crash_guard()
 def main(arguments: Sequence[str]) -> int:
     """Run all, and print the table as Markdown. Returns the exit status; wrong usage raises ``SystemExit(2)``."""
     parser = argparse.ArgumentParser(prog="python -m harness.systems.verdicts", description=__doc__)

@@ -118,6 +118,15 @@ def test_a_silent_cluster_is_named():
     assert f"{url} does not answer as a node" in result.output
 
 
+def test_a_checked_load_whose_nodes_fail_is_unknown(monkeypatch):
+    def fail(*arguments, **options):
+        raise OSError("node 1 has exited")
+
+    monkeypatch.setattr("harness.load.own_nodes.own_nodes", fail)
+    result = runner.invoke(bench_app, ["load", "--check"])
+    assert (result.exit_code, "node 1 has exited" in result.output) == (3, True)
+
+
 def forgetting(history):
     """The same history, in which nobody sent the last message that a read shows."""
     lines = history.read_text().splitlines(keepends=True)
