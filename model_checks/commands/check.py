@@ -31,6 +31,9 @@ from model_checks.explorer.system import ExplorerError, WorkerLost
 
 EXIT_CODES = {Verdict.VALID: 0, Verdict.INVALID: 1, Verdict.UNKNOWN: 3}
 
+DEFAULT_PROFILE = "election"
+"""Small enough to explore in a few seconds."""
+
 USAGE = 2
 
 UNKNOWN = EXIT_CODES[Verdict.UNKNOWN]
@@ -46,7 +49,7 @@ UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 
 
 def check_command(
-    profile: Annotated[str, typer.Option(help="Which model; 'list' names them all.", show_default=False)],
+    profile: Annotated[str, typer.Option(help="Which model; 'list' names them all.")] = DEFAULT_PROFILE,
     size: Annotated[str, typer.Option(help="ci: seconds. deep: as long as it takes.")] = "ci",
     servers: Annotated[int | None, typer.Option(min=1, help="How many servers.", show_default=False)] = None,
     values: Annotated[int | None, typer.Option(min=1, help="How many values clients ask for.")] = None,
