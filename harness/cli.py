@@ -8,6 +8,7 @@ from __future__ import annotations
 import difflib
 import random
 import sys
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
+from harness.options import RUNS, Json, Junit, Markdown, Out
 from harness.run_params import (
     ALL_FAULTS,
     FAMILY_NAMES,
@@ -26,21 +28,21 @@ from harness.run_params import (
     CustomParams,
     RunParams,
 )
+from harness.verify.cli import verify
 from impl.plain_help import PlainGroup
 from impl.starting import EXIT_INTERRUPTED
+from linearizability.ci_report import CheckResult, write_ci_reports
+from linearizability.verdict import Verdict
 from model_checks.gallery.names import DEMONSTRATED, IN_SESSIONS
 
 if TYPE_CHECKING:
     from harness.run.run import Run
-
-RUNS = Path("runs")
 
 SEEDS = 1_000_000
 """Seeds that the command draws by itself are below: short enough to be typed again."""
 
 Seed = Annotated[int | None, typer.Option("--seed", min=0, help="Decides the faults; drawn and shown if left out.")]
 Bug = Annotated[str, typer.Option("--bug", help=f"Run nodes with a planted bug: {', '.join(DEMONSTRATED)}.")]
-Json = Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")]
 Duration = Annotated[
     float,
     typer.Option(
@@ -50,7 +52,6 @@ Duration = Annotated[
         help="Seconds of workload and faults; longer if the machine is busy.",
     ),
 ]
-Out = Annotated[Path, typer.Option("--out", help="Where run folders are kept.")]
 Nodes = Annotated[int, typer.Option("--nodes", min=1, max=MAX_NODES, help="How many nodes.")]
 Trace = Annotated[
     bool, typer.Option("--trace", help="Nodes write down their steps in traces/, for `telegraft model trace`.")
@@ -64,8 +65,9 @@ harness_app = typer.Typer(
 
 
 def register(app: typer.Typer) -> None:
-    """Add ``demo`` and ``harness`` to the ``telegraft`` command."""
+    """Add ``demo``, ``verify`` and ``harness`` to the ``telegraft`` command."""
     app.command()(demo)
+    app.command()(verify)
     app.add_typer(harness_app, name="harness")
 
 
@@ -159,8 +161,10 @@ def run_command(
     list_systems: Annotated[
         bool, typer.Option("--list-systems", help="Say which systems can be tested, and what is missing for them.")
     ] = False,
+    junit: Junit = None,
+    markdown: Markdown = None,
 ) -> None:
-    """A run with everything to choose."""
+    """Run a fault-injection test. Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown."""
     if list_systems:
         from harness.systems.choosing import listed
 
@@ -231,7 +235,7 @@ def run_command(
             )
         except SystemUnusable as error:
             raise typer.BadParameter(str(error), param_hint=error.option) from None
-    raise typer.Exit(carry_out(params, out, json=json, report=not no_report))
+    raise typer.Exit(carry_out(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
 
 
 @harness_app.command("new-system")
@@ -320,16 +324,31 @@ def kind_of(params: RunParams) -> type[Run[Any]]:
     return ChatRun
 
 
-def carry_out(params: RunParams, out: Path, *, json: bool, report: bool) -> int:
+def carry_out(
+    params: RunParams, out: Path, *, json: bool, report: bool, junit: Path | None = None, markdown: Path | None = None
+) -> int:
     """Run, show the verdict, and return the exit code."""
     import trio
     from rich.console import Console
 
     from harness.run.display import LivePicture, PlainLines
     from harness.run.run import run
-    from harness.run.summary import show
+    from harness.run.summary import headline, show
     from linearizability.output import OutputLost, writing_to
 
+    started = time.monotonic()
+
+    def write_reports(verdict: Verdict, reason: str, *details: str) -> bool:
+        seconds, command = time.monotonic() - started, params.replay_command(out)
+        result = CheckResult(params.name, verdict, seconds, command, reason, "\n".join(details))
+        errors = write_ci_reports("telegraft harness run", [result], junit=junit, markdown=markdown)
+        for error in errors:
+            typer.echo(f"telegraft: {error}", err=True)
+        return not errors
+
+    # Fails early on a bad path, and replaces the reports of an earlier run even if this one is killed.
+    if not write_reports(Verdict.UNKNOWN, "the run did not finish"):
+        return 2
     words = Console(stderr=True)
     display = LivePicture(words) if words.is_terminal and not words.is_dumb_terminal else PlainLines(words)
     try:
@@ -342,18 +361,21 @@ def carry_out(params: RunParams, out: Path, *, json: bool, report: bool) -> int:
         return 2
     finally:
         display.close()
+    record = outcome.record
+    details = [*record.get("contradiction", []), f"Run folder: {record['run_dir']}"]
+    is_written = write_reports(Verdict(record["verdict"]), " ".join(headline(record)), *details)
     try:
         with writing_to(sys.stdout):
             if json:
-                sys.stdout.write(to_json(outcome.record) + "\n")
+                sys.stdout.write(to_json(record) + "\n")
             else:
-                show(outcome.record, Console())
+                show(record, Console())
     except OutputLost as lost:
         with suppress(OutputLost), writing_to(sys.stderr):
             typer.echo(f"telegraft: the verdict cannot be written to standard output ({lost}): ", err=True, nl=False)
             typer.echo(f"it is in {outcome.folder.verdict}", err=True)
         return 2
-    return outcome.exit_code
+    return outcome.exit_code if is_written else 2
 
 
 def chosen(seed: int | None) -> int:

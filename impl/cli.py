@@ -14,6 +14,7 @@ from typing import Annotated
 import typer
 
 from impl.operate import commands
+from impl.output import EXIT_USAGE, crash_guard
 from impl.plain_help import PlainGroup
 from impl.starting import EXIT_INTERRUPTED, run_node, run_state_machine
 
@@ -98,8 +99,6 @@ NEEDS_POSIX = (
     "telegraft: this command needs Linux or macOS; on Windows, `telegraft check` and `telegraft model check` run"
 )
 
-EXIT_USAGE = 2
-
 
 LISTED = {
     "linearizability.cli:register": {
@@ -108,6 +107,7 @@ LISTED = {
     },
     "harness.cli:register": {
         "demo": "Real nodes, clients that chat, random faults, and a verdict on everything the clients were told.",
+        "verify": "Check that the code conforms to the specification. Exit code: 0 valid, 1 invalid, 3 unknown.",
         "harness": "Break real clusters, and judge what they said meanwhile.",
     },
     "harness.bench.cli:register": {
@@ -150,6 +150,7 @@ def _list(commands: dict[str, str]) -> None:
             app.command(name, help=words)(lambda: None)
 
 
+@crash_guard()
 def main() -> None:
     """Run the command. A node starts without loading the packages that only judge it."""
     words = sys.argv[1:]

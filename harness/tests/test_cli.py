@@ -117,3 +117,21 @@ def test_ctrl_c_after_the_verdict_is_no_failure(tmp_path, monkeypatch):
 
     monkeypatch.setattr(afterwards, "look_on", look_on)
     cli._look_on(tmp_path)
+
+
+def test_a_run_that_cannot_be_recorded_replaces_the_ci_reports_of_an_earlier_one(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    junit = tmp_path / "junit.xml"
+    junit.write_text("an earlier, valid run")
+    result = runner.invoke(app, ["harness", "run", "--out", str(tmp_path / "file"), "--junit", str(junit)])
+    assert result.exit_code == 2
+    assert '<error type="unknown" message="the run did not finish">' in junit.read_text()
+
+
+def test_a_ci_report_that_cannot_be_written_is_refused_before_the_run(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    options = ["--out", str(tmp_path / "runs"), "--markdown", str(tmp_path / "file" / "summary.md")]
+    result = runner.invoke(app, ["harness", "run", *options])
+    assert result.exit_code == 2
+    assert "summary.md cannot be written" in result.output
+    assert not (tmp_path / "runs").exists()

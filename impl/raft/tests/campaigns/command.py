@@ -1,28 +1,53 @@
-"""Campaigns from the command line: one seed replayed aloud, or many seeds."""
+"""Campaigns from the command line: replay one seed step by step, or run many.
+
+Exit codes: 0 valid, 1 an invariant is violated, 2 usage, 3 the run crashed.
+"""
 
 from __future__ import annotations
 
 import argparse
+import json
+import sys
+import traceback
 from collections import Counter
 from collections.abc import Mapping
+from itertools import product
 
+from harness.simulation.world import Violation
 from impl.raft.tests.campaigns.faults import Campaign
+
+EXIT_CODES = {"valid": 0, "invalid": 1, "unknown": 3}
 
 
 def main(campaigns: Mapping[str, type[Campaign]]) -> None:
     parser = argparse.ArgumentParser(
-        description="Replay one seed of a campaign, every action and state printed; or run many, and say what they met."
+        description="Replay one seed of a campaign and print every action and state, or run many seeds."
     )
     parser.add_argument("seed", type=int)
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--kind", choices=[*campaigns, "all"], default="faults")
     parser.add_argument("--runs", type=int, default=1, help="the number of seeds, beginning with SEED")
+    parser.add_argument("--json", action="store_true", help="print the verdict as one JSON object")
     options = parser.parse_args()
     if options.runs < 1:
         parser.error("--runs: at least 1")
+    chosen = list(campaigns.values()) if options.kind == "all" else [campaigns[options.kind]]
+    verbose = options.runs == 1 and options.kind != "all" and not options.json
+    record = run_all(chosen, range(options.seed, options.seed + options.runs), options.nodes, verbose)
+    print(json.dumps(record) if options.json else record["reason"])
+    sys.exit(EXIT_CODES[record["verdict"]])
+
+
+def run_all(campaigns: list[type[Campaign]], seeds: range, nodes: int, verbose: bool) -> dict[str, str]:
+    """Run each campaign with each seed, up to the first failure."""
     reached: Counter[str] = Counter()
-    for kind in campaigns if options.kind == "all" else [options.kind]:
-        for seed in range(options.seed, options.seed + options.runs):
-            verbose = options.runs == 1 and options.kind != "all"
-            reached.update(campaigns[kind](seed, options.nodes, verbose=verbose).run().reached)
-    print(f"all invariants hold; reached: {dict(sorted(reached.items()))}")
+    for campaign, seed in product(campaigns, seeds):
+        try:
+            reached.update(campaign(seed, nodes, verbose=verbose).run().reached)
+        except Exception as error:
+            traceback.print_exc()
+            command = f"python -m {campaign.module} {seed} --nodes {nodes} --kind {campaign.kind}"
+            if isinstance(error, Violation):
+                return {"verdict": "invalid", "reason": str(error), "failed_command": command}
+            return {"verdict": "unknown", "reason": f"the run crashed: {error!r}", "failed_command": command}
+    return {"verdict": "valid", "reason": f"all invariants hold; reached: {dict(sorted(reached.items()))}"}

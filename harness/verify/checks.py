@@ -1,0 +1,94 @@
+"""The checks of ``telegraft verify``: the command of each, and how to summarize its JSON output."""
+
+from __future__ import annotations
+
+import shlex
+from operator import itemgetter
+from pathlib import Path
+
+from harness.run.summary import headline
+from harness.verify.runner import Check, Record
+from model_checks.profiles import PROFILES
+
+ALL_PROFILES = (*PROFILES, "two-phase-5")
+
+DEFAULT_PROFILES = ("election", "replication", "prevote", "membership", "transfer", "sessions", "liveness")
+"""Profiles that take seconds each."""
+
+
+def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:
+    """A fault-injection run with its linearizability check. The run is recorded in ``folder / name``."""
+    command = f"telegraft harness run --name {name} {options} --seed {seed} --out {shlex.quote(str(folder))}"
+    return Check(f"fault run {name}", command, _run_reason)
+
+
+def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:
+    """A fault run whose nodes record their steps, and the validation of these traces, which must run after it."""
+    run = fault_run(name, "--duration 15 --rate 10 --faults kill,pause,partition --trace", seed, folder)
+    command = f"telegraft model trace {shlex.quote(str(folder / name / 'latest'))}"
+    return run, Check(f"trace validation {name}", command, itemgetter("why"))
+
+
+def contracts() -> Check:
+    return Check("contracts", "telegraft model contracts", _contracts_reason)
+
+
+def edge_cover(size: str) -> Check:
+    name, option = ("edge cover", "") if size == "ci" else (f"edge cover {size}", f" --size {size}")
+    return Check(name, f"telegraft model cover{option}", _cover_reason)
+
+
+def model(profile: str, size: str) -> Check:
+    name, option = (profile, "") if size == "ci" else (f"{profile} {size}", f" --size {size}")
+    return Check(f"model {name}", f"telegraft model check --profile {profile}{option}", itemgetter("reason"))
+
+
+def lockstep(nodes: int, seed: int) -> Check:
+    """Random runs of Raft cores in which every step must be a step of the specification."""
+    command = f"python -m model_checks.conformance.tests.lockstep_campaign {seed} --nodes {nodes} --kind all --runs 3"
+    return Check(f"lockstep {nodes} nodes", command, itemgetter("reason"))
+
+
+def invariants(nodes: int, seed: int) -> Check:
+    """More random runs, which check Raft's safety properties and progress without the specification."""
+    command = f"python -m impl.raft.tests.campaigns {seed} --nodes {nodes} --kind all --runs 25"
+    return Check(f"invariants {nodes} nodes", command, itemgetter("reason"))
+
+
+def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
+    """The checks of one stage may run in parallel. The fault run has real timeouts, so it runs alone."""
+    run, traces = traced_run("chat", seed, folder)
+    sizes = (3, 4, 5) if full else (3,)
+    return [
+        [run],
+        [
+            contracts(),  # the longest check starts first
+            traces,
+            *(lockstep(nodes, seed) for nodes in sizes),
+            *(invariants(nodes, seed) for nodes in sizes),
+            edge_cover("ci"),
+            *(model(profile, "ci") for profile in (ALL_PROFILES if full else DEFAULT_PROFILES)),
+        ],
+    ]
+
+
+def _run_reason(record: Record) -> str:
+    return " ".join(headline(record))
+
+
+def _contracts_reason(record: Record) -> str:
+    found = [contract for contract in record["contracts"] if contract["verdict"] == record["verdict"]]
+    if record["verdict"] == "valid":
+        return f"{len(found)} contracts hold on all paths"
+    if record["verdict"] == "invalid":
+        return " ".join(f"contract {contract['name']} is violated: {contract['claim']}" for contract in found)
+    return f"undecided contracts: {', '.join(contract['name'] for contract in found)}"
+
+
+def _cover_reason(record: Record) -> str:
+    found = [model for model in record["models"] if model["verdict"] == record["verdict"]]
+    if record["verdict"] == "valid":
+        return f"{sum(model['covered'] for model in found):,} edges covered in {len(found)} models"
+    if record["verdict"] == "invalid":
+        return f"model {found[0]['model']}: {found[0]['failure']['problem']}"
+    return f"the core omits steps of the specification in: {', '.join(model['model'] for model in found)}"

@@ -1,0 +1,130 @@
+"""``make nightly``: fresh seeds, the slow tier, mutation testing and the large models, within a time budget.
+
+The four groups share the budget evenly: the next check comes from the group that has used the least time. The seed
+shuffles each group, so short runs cover all checks over time. Fresh seeds never run out and use any time that is left.
+A check that is still running at the end of the budget is stopped and has no verdict; the output names it.
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import shlex
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import count
+from pathlib import Path
+
+import trio
+
+from harness.mutation.__main__ import FOLDERS
+from harness.options import RUNS
+from harness.systems import catalogue
+from harness.verify import checks
+from harness.verify.results import Results
+from harness.verify.runner import Check
+from impl.output import crash_guard
+
+SLOW_SHARES = 48
+MAX_SEED = 1_000_000
+LONG_TIMEOUT_S = 3600.0
+
+Job = Sequence[Check]
+"""Checks that run one after the other."""
+
+
+@dataclass
+class Group:
+    """Jobs that share a part of the budget. ``total`` is their number, or None if they never run out."""
+
+    name: str
+    jobs: Iterator[Job]
+    total: int | None = None
+    finished: int = 0
+    spent_s: float = 0.0
+
+
+def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
+    """Every randomized check, with this seed."""
+    runs = {"demo": "--duration 30", "sessions": "--duration 20 --sessions", "secured": "--duration 30 --secured"}
+    single = [checks.fault_run(f"{name}-{seed}", options, seed, folder) for name, options in runs.items()]
+    single.append(Check(f"API fuzzing {seed}", f"python -m impl.http.tests.judged {seed} --max-time 60"))
+    for nodes in (3, 4, 5):
+        campaigns = checks.invariants(nodes, seed), checks.lockstep(nodes, seed)
+        single += [replace(check, name=f"{check.name} {seed}") for check in campaigns]
+    if not catalogue.load("etcd")().missing():
+        command = f"python -m harness.systems.verdicts etcd --rounds 1 --duration 20 --seed {seed}"
+        single.append(Check(f"etcd verdicts {seed}", f"{command} --out {shlex.quote(str(folder))}"))
+    return [checks.traced_run(f"traced-{seed}", seed, folder), *([check] for check in single)]
+
+
+def groups(seed: int, folder: Path) -> list[Group]:
+    rng = random.Random(seed)
+
+    def fresh_seeds() -> Iterator[Job]:
+        for round_seed in count(seed, 100):  # a campaign uses up to 25 consecutive seeds
+            jobs = fresh_seed_jobs(round_seed, folder)
+            yield from rng.sample(jobs, len(jobs))
+
+    shares = [f"{share}/{SLOW_SHARES}" for share in range(1, SLOW_SHARES + 1)]
+    slow, mutation = "python -m pytest -m slow -n 2 --dist worksteal", f"python -m harness.mutation --seed {seed}"
+    finite = {
+        "slow tier": [Check(f"slow tier {each}", f"{slow} --share {each}", None, LONG_TIMEOUT_S) for each in shares],
+        "large models": [
+            Check("spec mutants", "telegraft model mutants"),
+            checks.edge_cover("deep"),
+            *(checks.model(profile, size) for profile in checks.ALL_PROFILES for size in ("ci", "deep")),
+        ],
+        "mutation testing": [
+            Check(f"mutation {path}", f"{mutation} --changes 60 --floor 50 {path}", None, LONG_TIMEOUT_S)
+            for path in FOLDERS
+        ],
+    }
+    shuffled = {name: [[check] for check in rng.sample(found, len(found))] for name, found in finite.items()}
+    return [
+        Group("fresh seeds", fresh_seeds()),
+        *(Group(name, iter(jobs), len(jobs)) for name, jobs in shuffled.items()),
+    ]
+
+
+async def run_groups(all_groups: Sequence[Group], budget_s: float, results: Results) -> None:
+    """Run jobs until the budget is used up or no job is left."""
+    active, deadline = list(all_groups), trio.current_time() + budget_s
+    while active and (started := trio.current_time()) < deadline:
+        group = min(active, key=lambda group: group.spent_s)
+        job = next(group.jobs, None)
+        if job is None:
+            active.remove(group)
+            continue
+        for check in job:
+            with trio.move_on_at(deadline) as budget:
+                await results.run(check)
+            if budget.cancelled_caught:
+                del results.checks[check.name]
+                results.progress(f"{check.name}: stopped at the end of the time budget; to run it: {check.command}")
+                return
+        group.finished += 1
+        group.spent_s += trio.current_time() - started
+
+
+@crash_guard()
+def main(arguments: Sequence[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(prog="python -m harness.verify.nightly", description=__doc__)
+    parser.add_argument("--minutes", type=float, default=30, help="the time budget (default: 30)")
+    parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(MAX_SEED), help="default: random")
+    parser.add_argument("--out", type=Path, default=RUNS / "nightly", help="the folder for logs, runs and reports")
+    options = parser.parse_args(arguments)
+    if not options.minutes > 0 or options.seed < 0:
+        parser.error("--minutes must be positive, and --seed must not be negative")
+    results = Results("make nightly", options.out)
+    all_groups = groups(options.seed, results.folder)
+    results.progress(f"make nightly MINUTES={options.minutes:g} SEED={options.seed}")
+    results.collect(lambda: run_groups(all_groups, options.minutes * 60, results))
+    for group in all_groups:
+        results.progress(f"{group.name}: {group.finished}{f' of {group.total}' if group.total else ''} finished")
+    return results.report(as_json=False, junit=options.out / "junit.xml", markdown=options.out / "summary.md")
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,77 @@
+"""``make nightly``: the time budget, the replay commands, and what it covers."""
+
+from itertools import count, islice
+from pathlib import Path
+
+import pytest
+import trio
+
+from harness.tests.test_documents import mistake_in
+from harness.verify import nightly, results
+from harness.verify.nightly import Group
+from harness.verify.runner import Check
+from linearizability.ci_report import CheckResult
+from linearizability.verdict import Verdict
+
+ROOT = Path(__file__).parents[3]
+
+
+def commands(seed):
+    return {
+        group.name: [check.command for job in islice(group.jobs, group.total or 24) for check in job]
+        for group in nightly.groups(seed, Path("out"))
+    }
+
+
+def test_the_seed_decides_the_checks_and_their_order():
+    first, second = commands(1), commands(2)
+    assert first == commands(1)
+    assert set(first["fresh seeds"]).isdisjoint(second["fresh seeds"])
+    assert first["slow tier"] != second["slow tier"]
+    assert set(first["slow tier"]) == set(second["slow tier"])
+
+
+def test_all_shares_models_and_folders_are_covered_by_commands_that_exist():
+    found = commands(1)
+    assert [len(set(found[name])) for name in ("slow tier", "large models", "mutation testing")] == [48, 40, 5]
+    assert {mistake_in(line) for lines in found.values() for line in lines if line.startswith("telegraft")} == {""}
+
+
+async def test_groups_share_the_budget_and_the_last_check_is_stopped(tmp_path, monkeypatch, autojump_clock, capsys):
+    async def run_check(check, folder):
+        await trio.sleep(check.timeout_s)
+        return CheckResult(check.name, Verdict.VALID, check.timeout_s, check.command)
+
+    def jobs(name, seconds):
+        return ([Check(f"{name} {n}", f"run {name} {n}", timeout_s=seconds)] for n in count())
+
+    monkeypatch.setattr(results, "run_check", run_check)
+    groups = [
+        Group("short", jobs("short", 1)),
+        Group("long", jobs("long", 10)),
+        Group("few", islice(jobs("few", 1), 2)),
+    ]
+    collected = results.Results("nightly", tmp_path)
+    await nightly.run_groups(groups, 45, collected)
+    assert trio.current_time() == 45
+    assert [group.finished for group in groups] == [21, 2, 2]
+    assert len(collected.checks) == 25
+    assert "long 2: stopped at the end of the time budget; to run it: run long 2" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("exit_codes", "exit_code"), [((0,), 0), ((1, 0, 1), 1), ((), 3)])
+def test_every_failure_has_a_replay_command(script, tmp_path, monkeypatch, capsys, exit_codes, exit_code):
+    found = [script(f"check {n}", f"{n}; raise SystemExit({code})") for n, code in enumerate(exit_codes)]
+    monkeypatch.setattr(nightly, "groups", lambda seed, folder: [Group("all", ([check] for check in found))])
+    assert nightly.main(["--seed", "7", "--out", str(tmp_path)]) == exit_code
+    output = capsys.readouterr()
+    repeats = [line.removeprefix("  repeat: ") for line in output.out.splitlines() if line.startswith("  repeat: ")]
+    assert repeats == [check.command for check, code in zip(found, exit_codes, strict=True) if code]
+    assert "make nightly MINUTES=30 SEED=7" in output.err
+    assert (tmp_path / "junit.xml").exists()
+
+
+def test_the_gate_draws_no_seeds():
+    gate = (ROOT / ".ci" / "run").read_text()
+    assert "for target in test test-long test-smoke verify " in gate
+    assert not any(source in gate for source in ("RANDOM", "shuf", "sha1sum"))

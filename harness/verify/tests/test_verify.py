@@ -1,0 +1,135 @@
+"""``telegraft verify``: its output and exit codes, and one-line bugs in the Raft core that it has to find."""
+
+import json
+import shutil
+from dataclasses import replace
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+import typer
+from typer.testing import CliRunner
+
+import impl
+from harness.cli import register
+from harness.tests.test_documents import mistake_in
+from harness.verify import checks
+from harness.verify.runner import run_check
+
+app = typer.Typer()
+register(app)
+
+
+@pytest.fixture
+def verify(monkeypatch, tmp_path):
+    """Runs the command; with ``stages``, on these instead of its own."""
+
+    def run(*options, stages=None):
+        if stages is not None:
+            monkeypatch.setattr(checks, "stages", lambda **_: stages)
+        return CliRunner().invoke(app, ["verify", "--out", str(tmp_path), *map(str, options)])
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("exit_codes", "verdict", "exit_code"), [((0, 0), "valid", 0), ((0, 2), "unknown", 3), ((1, 3), "invalid", 1)]
+)
+def test_all_outputs_agree(verify, script, tmp_path, exit_codes, verdict, exit_code):
+    stage = [script(f"check {n}", f"print('why'); raise SystemExit({code})") for n, code in enumerate(exit_codes)]
+    junit, markdown = tmp_path / "junit.xml", tmp_path / "summary.md"
+    result = verify("--json", "--junit", junit, "--markdown", markdown, stages=[list(stage)])
+    record = json.loads(result.stdout)
+    assert (result.exit_code, record["verdict"]) == (exit_code, verdict)
+    assert [(each["name"], each["command"]) for each in record["checks"]] == [(c.name, c.command) for c in stage]
+    assert [case.get("name") for case in ElementTree.parse(junit).iter("testcase")] == ["check 0", "check 1"]
+    assert markdown.read_text().startswith(f"## telegraft verify: {verdict}")
+    assert "check 1: started" in result.stderr
+    assert f"{verdict.upper()}: " in result.stderr
+
+
+def test_the_table_has_the_command_of_each_check_and_the_reason_of_a_failure(verify, script):
+    good, bad = script("good", "pass"), script("bad", "raise SystemExit('two leaders')")
+    header, first, second, *rest = verify(stages=[[good], [bad]]).stdout.splitlines()
+    assert header.split() == ["check", "result", "time", "command"]
+    assert (first.split()[:2], first.endswith(good.command)) == (["good", "valid"], True)
+    assert (second.split()[:2], second.endswith(bad.command)) == (["bad", "invalid"], True)
+    assert "bad is invalid: two leaders" in rest
+
+
+def test_a_stage_starts_after_the_one_before(verify, script, tmp_path):
+    path = str(tmp_path / "trace")
+    first, second = script("a", f"import time; time.sleep(0.2); open({path!r}, 'w')"), script("b", f"open({path!r})")
+    assert verify("--jobs", 2, stages=[[first], [second]]).exit_code == 0
+
+
+def test_sigterm_leaves_the_remaining_checks_unknown(verify, script):
+    killer = script("b", "import os, time; os.kill(os.getppid(), 15); time.sleep(60)")
+    result = verify("--json", stages=[[script("a", "pass")], [killer], [script("c", "pass")]])
+    assert result.exit_code == 130
+    assert [each["verdict"] for each in json.loads(result.stdout)["checks"]] == ["valid", "unknown", "unknown"]
+
+
+def test_a_report_that_cannot_be_written_is_a_usage_error(verify, script, tmp_path):
+    (tmp_path / "file").touch()
+    result = verify("--junit", tmp_path / "file" / "junit.xml", stages=[[script("a", "pass")]])
+    assert result.exit_code == 2
+    assert "junit.xml cannot be written" in result.stderr
+
+
+def test_full_runs_all_profiles_and_every_command_exists(tmp_path):
+    default, full = (
+        [c for s in checks.stages(full=each, seed=1, folder=tmp_path) for c in s] for each in (False, True)
+    )
+    assert {check.command for check in default} < {check.command for check in full}
+    assert sum("model check --profile" in check.command for check in full) == 19
+    assert len({check.name for check in full}) == len(full)
+    assert [mistake_in(check.command) for check in full if check.command.startswith("telegraft")] == [""] * 23
+
+
+BUGS = {
+    "votes twice in a term": ("core.py", "free = self.voted_for in (NOBODY, message.source)", "free = True", "vote"),
+    "commits entries of earlier terms": (
+        "leader.py",
+        "if index <= core.commit_index or self._log.term_at(index) != self.term:",
+        "if index <= core.commit_index:",
+        "leader_commit",
+    ),
+    "votes for a shorter log": (
+        "log.py",
+        "return (last_term, last_index) >= (self.last_term, self.last_index)",
+        "return last_term >= self.last_term",
+        "up_to_date",
+    ),
+}
+"""File, line, replacement, and the contract that states the broken rule."""
+
+
+@pytest.fixture(params=BUGS)
+def broken_contract(request, tmp_path, monkeypatch):
+    """Subprocesses import a copy of ``impl`` with one line changed. Returns the name of the broken contract."""
+    file, line, replacement, contract = BUGS[request.param]
+    copy = shutil.copytree(Path(impl.__file__).parent, tmp_path / "copy" / "impl")
+    source = (copy / "raft" / file).read_text()
+    assert source.count(line) == 1
+    (copy / "raft" / file).write_text(source.replace(line, replacement))
+    monkeypatch.setenv("PYTHONPATH", str(copy.parent))
+    return contract
+
+
+@pytest.mark.long
+async def test_a_bug_in_the_core_is_found_and_its_rule_is_named(broken_contract, tmp_path):
+    contracts = checks.contracts()
+    one_contract = replace(contracts, command=f"{contracts.command} --target {broken_contract}")
+    result = await run_check(one_contract, tmp_path)
+    assert (result.verdict, result.reason.partition(":")[0]) == ("invalid", f"contract {broken_contract} is violated")
+
+
+@pytest.mark.slow
+def test_the_whole_command_finds_a_bug_in_the_core(verify, broken_contract):
+    result = verify("--json")
+    found = {check["name"]: check for check in json.loads(result.stdout)["checks"]}
+    assert result.exit_code == 1
+    assert f"contract {broken_contract} is violated" in found["contracts"]["reason"]
+    assert found["lockstep 3 nodes"]["reason"].startswith("refinement: ")
+    assert "--runs" not in found["lockstep 3 nodes"]["command"]
