@@ -8,25 +8,35 @@ SHARE  ?= 1/1
 WORKERS ?= 2
 TEST_LIMIT_S ?= 300
 SOAK_S ?= 600
+MINUTES ?= 30
+REPORTS ?= runs/verify
+NEWEST_PYTHON ?= 3.15
+CONDA ?= $(firstword $(foreach program,micromamba mamba conda,$(shell command -v $(program))))
+NEWEST := $(VENV)/python$(NEWEST_PYTHON)
 
 # Many processes are started here. Each would compile all sources again where the environment forbids to keep the result.
 export PYTHONDONTWRITEBYTECODE :=
 export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo soak test test-long test-slow test-browser mutation lint check style types clean
+.PHONY: help setup demo soak verify nightly mutation lint check style types clean
+.PHONY: test test-default test-long test-smoke test-newest-python test-slow test-browser
 
 help:
-	@echo "make demo   30 s of chat on three real nodes under random faults, then the verdict"
-	@echo "make soak   ten minutes of everything: TLS, clients that log in, others that listen, all faults; SOAK_S=60: one"
-	@echo "make test   linters, types, import rules and the default tier of tests, on two cores; WORKERS=1: on one"
-	@echo "make test-long  the tests that take seconds each: real nodes, whole campaigns; some eight minutes"
-	@echo "make test-slow  the tests that take longer, an hour or more in all; SHARE=2/3: the second third of them"
-	@echo "make test-browser  people use the web page in Chromium (Debian: apt install chromium) while a node is killed"
-	@echo "make mutation   do the tests notice random changes of the sources? up to half an hour; see docs/mutation.md"
-	@echo "make check  linters, types and import rules only"
-	@echo "make setup  the virtual environment in $(VENV), and nothing else"
-	@echo "make clean  remove $(VENV) (recorded runs in runs/ are kept)"
+	@echo "make demo          30 s of chat on three real nodes under random faults, then the verdict"
+	@echo "make soak          ten minutes with TLS, logins, subscribers and all faults (SOAK_S=60: one minute)"
+	@echo "make verify        check that the code conforms to the specification; reports go to $(REPORTS)"
+	@echo "make test          linters, types, import rules and the default test tier (WORKERS=1: on one core)"
+	@echo "make test-long     tests that take seconds each: real nodes, whole campaigns"
+	@echo "make test-smoke    one short run of every command"
+	@echo "make test-newest-python  the default tier on Python $(NEWEST_PYTHON); needs micromamba, mamba or conda"
+	@echo "make nightly       fresh seeds, the slow tier, mutation testing and large models (MINUTES=30, SEED=random)"
+	@echo "make test-slow     the slow tier, an hour or more (SHARE=2/3: its second third)"
+	@echo "make test-browser  the web UI in Chromium while a node is killed (Debian: apt install chromium)"
+	@echo "make mutation      mutation testing, up to half an hour; see docs/mutation.md"
+	@echo "make check         linters, types and import rules only"
+	@echo "make setup         create the virtual environment in $(VENV)"
+	@echo "make clean         remove $(VENV) (recorded runs in runs/ are kept)"
 
 # The pip that comes with Python 3.11 takes twice as long for the rest.
 $(READY): pyproject.toml constraints.txt
@@ -45,6 +55,12 @@ demo: $(READY)
 soak: $(READY)
 	$(BIN)/telegraft harness run --name soak --secured --duration $(SOAK_S)
 
+verify: $(READY)
+	$(BIN)/telegraft verify --junit $(REPORTS)/junit.xml --markdown $(REPORTS)/summary.md
+
+nightly: $(READY)
+	$(BIN)/python -m harness.verify.nightly --minutes $(MINUTES) $(if $(value SEED),--seed "$$SEED")
+
 check: style types
 
 lint: check
@@ -60,12 +76,27 @@ types: $(READY)
 # mypy uses one core, so it runs beside the tests. What it found is printed below them.
 test: style
 	$(BIN)/mypy > $(VENV)/types & types=$$!; \
-	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder \
-		-o faulthandler_timeout=$(TEST_LIMIT_S); status=$$?; \
+	$(MAKE) --no-print-directory test-default; status=$$?; \
 	wait $$types || status=1; cat $(VENV)/types; exit $$status
+
+test-default: $(READY)
+	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder -o faulthandler_timeout=$(TEST_LIMIT_S)
 
 test-long: $(READY)
 	$(BIN)/python -m pytest -m "long and not slow" -n $(WORKERS) --dist worksteal -o faulthandler_timeout=$(TEST_LIMIT_S)
+
+test-smoke: $(READY)
+	$(BIN)/python -m pytest -m smoke -n $(WORKERS) --dist worksteal -o faulthandler_timeout=$(TEST_LIMIT_S) \
+		harness/tests/test_smoke.py
+
+test-newest-python:
+ifeq ($(CONDA),)
+	@echo "NOT RUN: the tests on Python $(NEWEST_PYTHON) need micromamba, mamba or conda to install it from conda-forge"
+else
+	test -x $(NEWEST)/bin/python || \
+		$(CONDA) create --yes --quiet --prefix $(CURDIR)/$(NEWEST) --override-channels -c conda-forge python=$(NEWEST_PYTHON)
+	$(MAKE) --no-print-directory test-default PYTHON=$(NEWEST)/bin/python VENV=$(NEWEST)-venv
+endif
 
 test-slow: $(READY)
 	$(BIN)/python -m pytest -m slow --share $(SHARE) -n $(WORKERS) --dist worksteal

@@ -1,4 +1,4 @@
-"""``pytest --share K/N``, by which CI bounds the slow tier."""
+"""``pytest --share K/N``, by which ``make nightly`` bounds the slow tier."""
 
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,0 +1,42 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+    inputs:
+      seed:
+        description: The seed of an earlier run to repeat; empty for a fresh one
+        required: false
+
+permissions:
+  contents: read
+
+jobs:
+  nightly:
+    runs-on: ubuntu-latest
+    timeout-minutes: 330
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+          cache: pip
+          cache-dependency-path: constraints.txt
+      - name: Install etcd, which the harness also tests
+        run: sudo apt-get update && sudo apt-get install --yes etcd-server
+      - run: make nightly MINUTES=300
+        env:
+          SEED: ${{ inputs.seed }}
+      - name: Add the verdicts to the job summary
+        if: ${{ !cancelled() && hashFiles('runs/nightly/summary.md') != '' }}
+        run: cat runs/nightly/summary.md >> "$GITHUB_STEP_SUMMARY"
+      - name: Upload the reports
+        if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: nightly-reports
+          path: |
+            runs/
+            !runs/**/latest/**
+            !runs/**/*.data/**

@@ -1,0 +1,262 @@
+"""One short run of every command, in a real process and with fixed seeds: ``make test-smoke``.
+
+The ``smoke`` marker names the commands that a test runs. A test in the default tier fails if a command has none.
+"""
+
+import json
+import os
+import pty
+import select
+import shlex
+import subprocess
+import sys
+import time
+import urllib.request
+from contextlib import ExitStack
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+import tomli_w
+import typer.main
+
+from harness.cluster.ports import free_ports
+from harness.systems.adapters import programs
+from harness.tests.test_local_cluster import contiguous_ports
+from impl.cli import build
+
+TIMEOUT_S = 240.0
+PASSWORD = "a long password\n"
+
+RUN_BY_THE_GATE = {"verify"}
+"""``.ci/run`` runs these itself."""
+
+
+class Shell:
+    """Runs ``telegraft`` in a folder, and remembers the command lines."""
+
+    def __init__(self, folder, exit_stack):
+        self.folder = folder
+        self.exit_stack = exit_stack
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("TELEGRAFT_")}
+        self.lines = []
+
+    def popen(self, line, **options):
+        self.lines.append(line)
+        argv = [Path(sys.executable).with_name("telegraft"), *shlex.split(line)]
+        process = subprocess.Popen(argv, cwd=self.folder, env=self.environment, text=True, **options)
+        self.exit_stack.enter_context(process)
+        self.exit_stack.callback(process.terminate)
+        return process
+
+    def run(self, line, *, stdin="", exit_code=0):
+        """Returns the standard output."""
+        process = self.popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        output, errors = process.communicate(stdin, TIMEOUT_S)
+        assert process.returncode == exit_code, f"telegraft {line}\n{output}\n{errors}"
+        assert "Traceback" not in errors
+        return output
+
+    def json(self, line, **options):
+        return json.loads(self.run(f"{line} --json", **options))
+
+    def start(self, line):
+        """Start a server. Returns the path of its output."""
+        path = self.folder / f"server-{len(self.lines)}.log"
+        with path.open("w") as log:
+            self.popen(line, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        return path
+
+    def configure(self, name, node_id, *, cluster="smoke", founder=True, **options):
+        """Write the configuration ``name``.toml. Returns the node's URL."""
+        http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
+        config = {"cluster": cluster, "node_id": node_id, "data_dir": name, "http": http, "peer": peer, **options}
+        if founder:
+            config["peers"] = {str(node_id): peer}
+        (self.folder / f"{name}.toml").write_text(tomli_w.dumps(config))
+        return f"http://{http}"
+
+
+@pytest.fixture
+def shell(request, tmp_path):
+    with ExitStack() as exit_stack:
+        shell = Shell(tmp_path, exit_stack)
+        yield shell
+    for command in (command for mark in request.node.iter_markers("smoke") for command in mark.args):
+        assert any(f"{line} ".startswith(f"{command} ") for line in shell.lines), f"{command} was not run"
+
+
+def wait_for(condition):
+    deadline = time.monotonic() + TIMEOUT_S
+    while time.monotonic() < deadline:
+        try:
+            if result := condition():
+                return result
+        except OSError as error:
+            if hasattr(error, "close"):
+                error.close()
+        time.sleep(0.05)
+    raise AssertionError("timed out")
+
+
+def get(url):
+    with urllib.request.urlopen(url, timeout=10) as response:
+        return response.read()
+
+
+def status(url):
+    return json.loads(get(f"{url}/v1/status"))
+
+
+def commands_of(command, *path):
+    if not hasattr(command, "commands"):
+        return {" ".join(path)}
+    return set().union(*(commands_of(each, *path, name) for name, each in command.commands.items()))
+
+
+def test_every_command_has_a_smoke_test():
+    marks = [mark for test in globals().values() for mark in getattr(test, "pytestmark", ())]
+    covered = {command for mark in marks if mark.name == "smoke" for command in mark.args}
+    assert covered | RUN_BY_THE_GATE == commands_of(typer.main.get_command(build()))
+
+
+@pytest.mark.smoke("harness day")
+def test_scripted_day(shell):
+    assert shell.json("harness day --seed 2 --duration-scale 0.02")["day_passed"]
+
+
+@pytest.mark.smoke("demo", "check", "harness report", "model trace")
+def test_demo(shell):
+    assert "VALID" in shell.run("demo --seed 1 --duration 12 --trace --no-report")
+    assert shell.json("check runs/latest/history.jsonl --model chat")["operations"] > 100
+    assert (shell.folder / shell.run("harness report runs/latest").strip()).stat().st_size > 0
+    assert shell.json("model trace runs/latest")["committed"] > 100
+
+
+@pytest.mark.smoke("harness run")
+def test_secured_run(shell):
+    """With this seed, clients probed without a token before logins were required, which gave a false INVALID."""
+    shell.run("harness run --secured --seed 6 --duration 15 --junit junit.xml --markdown summary.md")
+    suite = ElementTree.parse(shell.folder / "junit.xml").getroot()
+    assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("1", "0", "0")
+    assert "telegraft harness run: valid" in (shell.folder / "summary.md").read_text()
+
+
+@pytest.mark.smoke("harness run", "harness replay")
+def test_an_injected_bug_is_found_and_replayed(shell):
+    line = "harness run --bug open-door --seed 1 --duration 4 --faults none --junit junit.xml"
+    assert shell.json(line, exit_code=1)["verdict"] == "invalid"
+    assert "--bug open-door" in ElementTree.parse(shell.folder / "junit.xml").find(".//failure").text
+    assert shell.json("harness replay runs/latest", exit_code=1)["seed"] == 1
+
+
+@pytest.mark.smoke("harness run", "harness new-system")
+def test_other_systems(shell):
+    assert "chat: installed" in shell.run("harness run --list-systems")
+    assert "--system mine.py" in shell.run("harness new-system mine.py")
+    assert shell.json("harness run --system chat --seed 1 --duration 12 --faults kill")["faults"]["kill"] > 0
+
+
+@pytest.mark.smoke("model check", "model mutants", "model contracts", "model cover")
+def test_model_checks(shell):
+    assert shell.json("model check")["exhaustive"]
+    assert "votes twice" in shell.run("model mutants --name 'votes twice'")
+    assert len(shell.json("model contracts --target up_to_date")["contracts"]) == 1
+    assert shell.json("model cover --model restarts")["models"][0]["covered"] > 0
+
+
+@pytest.mark.smoke("model explore", "model replay", "model why")
+def test_state_browser(shell):
+    (port,) = free_ports(1)
+    shell.start(f"model explore --profile election --port {port}")
+    (shell.folder / "path.json").write_bytes(wait_for(lambda: get(f"http://127.0.0.1:{port}/path.json?path=0.0")))
+    assert "Timeout" in shell.run("model replay path.json")
+    assert "Timeout" in shell.run("model why path.json 'Timeout(2)'")
+
+
+@pytest.mark.smoke("bench load", "bench compare", "bench peers")
+def test_load_benchmarks(shell):
+    short = "--workload send --clients 2 --seconds 0.5 --warm-up 0"
+    (shell.folder / "load.json").write_text(shell.run(f"bench load {short} --json"))
+    assert "send" in shell.run("bench compare load.json load.json")
+    shell.run(f"bench peers {short} --rounds 1", exit_code=0 if programs.find("etcd") else 2)  # 2: how to get etcd
+
+
+@pytest.mark.smoke("bench core", "bench model", "bench check")
+def test_quick_benchmarks(shell):
+    for line in ("core --trials 1", "model", "check --only reading"):
+        assert shell.json(f"bench {line} --quick")["figures"]
+
+
+@pytest.mark.smoke("cluster up", "chat", "certs")
+def test_terminal_chat(shell):
+    assert "certs" in shell.run("certs smoke 1=127.0.0.1 2 3")
+    port = contiguous_ports(6)
+    shell.start(f"cluster up --http-port {port} --peer-port {port + 3}")
+    url = f"http://127.0.0.1:{port}"
+    wait_for(lambda: get(f"{url}/readyz"))
+    screen, terminal = pty.openpty()
+    shell.exit_stack.callback(os.close, screen)
+    shell.exit_stack.callback(os.close, terminal)
+    chat = shell.popen(
+        f"chat ann --cluster {url}", stdin=terminal, stdout=terminal, stderr=terminal, start_new_session=True
+    )
+    for prompt, answer in (("Choose a password", PASSWORD), ("Type it again", PASSWORD), ("/help", "/quit\r")):
+        shown = b""
+        while prompt.encode() not in shown:
+            assert select.select([screen], [], [], TIMEOUT_S)[0], shown
+            shown += os.read(screen, 4096)
+        os.write(screen, answer.encode())
+    assert chat.wait(TIMEOUT_S) == 0
+
+
+@pytest.mark.smoke("init", "node", "statemachine", "transfer", "backup", "restore", "doctor")
+@pytest.mark.smoke("member list", "member add", "member promote", "member replace", "member remove")
+def test_operating_a_cluster(shell):
+    urls = {1: shell.configure("node1", 1, chat_process="separate")}
+    shell.run("init --config node1.toml")
+    shell.start("statemachine --data-dir node1")
+    shell.start("node --config node1.toml")
+    for node_id in (2, 3):
+        urls[node_id] = shell.configure(f"node{node_id}", node_id, founder=False)
+        shell.run(f"init --config node{node_id}.toml --join")
+        shell.start(f"node --config node{node_id}.toml")
+    wait_for(lambda: get(f"{urls[1]}/readyz") and status(urls[2]) and status(urls[3]))
+    shell.environment["TELEGRAFT_URL"] = urls[1]
+    shell.run(f"member add {urls[2]} --learner")
+    shell.run("member promote 2")
+    shell.run(f"member replace 2 {urls[3]}")
+    shell.run("transfer 3")
+    shell.environment["TELEGRAFT_URL"] = urls[3]
+    shell.run("member remove 1")
+    assert [member["node_id"] for member in shell.json("member list")["members"]] == [3]
+    shell.run("backup chat.backup")
+    shell.configure("restored", 1, cluster="restored")
+    shell.run("restore chat.backup --config restored.toml")
+    assert "restored" in shell.run("doctor restored")
+
+
+@pytest.mark.smoke("auth register", "auth log-in", "auth claim", "auth require", "auth demote", "auth password")
+@pytest.mark.smoke("auth close-registration", "auth open-registration", "auth close")
+@pytest.mark.smoke("auth token", "auth sessions", "auth end", "auth log-out")
+def test_accounts(shell):
+    url = shell.environment["TELEGRAFT_URL"] = shell.configure("node", 1, proxies=["127.0.0.2"])
+    shell.run("init --config node.toml")
+    shell.start("node --config node.toml")
+    wait_for(lambda: get(f"{url}/readyz") and (shell.folder / "node" / "first-administrator").exists())
+    shell.run("auth register ann", stdin=PASSWORD)
+    shell.environment["TELEGRAFT_TOKEN"] = shell.run("auth log-in ann", stdin=PASSWORD).strip()
+    shell.run("auth claim node/first-administrator")
+    shell.run("auth close-registration")
+    shell.run("auth register bob", stdin=PASSWORD, exit_code=1)
+    shell.run("auth open-registration")
+    shell.run("auth register bob", stdin=PASSWORD)
+    shell.run("auth require bob")
+    shell.run("auth demote bob")
+    shell.run("auth password bob", stdin=f"{PASSWORD}another {PASSWORD}")
+    shell.run("auth close bob", stdin=f"another {PASSWORD}")
+    shell.run("auth token bot")
+    (session,) = [line.split()[0] for line in shell.run("auth sessions").splitlines() if line.endswith("bot")]
+    shell.run(f"auth end {session}")
+    shell.run("auth log-out")
+    shell.run("auth sessions", exit_code=1)
