@@ -86,6 +86,9 @@ class ChatModel(Model[State]):
         chat = state.spec.chats[0]
         return f"chat {chat.chat_id} with {chat.as_of} messages and the members {sorted(chat.members)}"
 
+    def describe_partition(self, label: Hashable) -> str:
+        return str(label)
+
     def explanation_model(self) -> OpenWorld:
         return OpenWorld()
 

@@ -86,8 +86,8 @@ def test_violations_are_counted_only_in_invalid_histories() -> None:
     ("start_ms", "end_ms", "active", "sentence"),
     [
         (40, 50, [], "No fault had started yet."),
-        (25, 50, ["pause: pause of [2]"], "Faults active at the violation: pause: pause of [2]."),
-        (22, 25, [], "No fault was active at the violation. Last healed: pause: pause of [2]."),
+        (25, 50, ["pause of [2]"], "Faults active at the violation: pause of [2]."),
+        (22, 25, [], "No fault was active at the violation. Last healed: pause of [2]."),
     ],
 )
 def test_a_run_with_another_system_names_and_counts_stale_reads_and_gives_the_faults(
@@ -155,6 +155,11 @@ def test_the_report_has_the_same_headline_and_names_a_direct_chat_by_its_users(t
     ) in page
     assert page.count("applied twice") == 1
     assert "#None" not in page
+
+
+def test_partitions_of_the_chat_are_named_in_words() -> None:
+    labels = chat_model().partition(Script().operations)
+    assert list(map(chat_model().describe_partition, labels)) == ["the directory", f"chat {CHAT}"]
 
 
 def test_a_damaged_record_is_quoted_as_json() -> None:

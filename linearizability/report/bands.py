@@ -22,6 +22,7 @@ from itertools import pairwise
 from typing import Any
 
 from linearizability.report.palette import family_slots, node_slots
+from linearizability.values import literal
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +90,7 @@ class FaultPairing:
         words = str(said.get("description") or "")
         phase = said.get("phase")
         if not said and value is not None:
-            words = str(value)
+            words = value if isinstance(value, str) else literal(value)
         if phase == "start":
             self._open.setdefault(key, deque()).append((at, words))
         elif phase == "end" and self._open.get(key):

@@ -32,6 +32,9 @@ from linearizability.report.headline import UNCLASSIFIED
 from linearizability.values import as_value
 from linearizability.verdict import Result
 
+INITIAL_VALUES = (None, "")
+"""Of a register, and of a key of a key-value store."""
+
 Found: TypeAlias = Iterator[tuple[str, Operation]]
 """Violations: the class of each, and the operation that it is counted for."""
 
@@ -59,8 +62,7 @@ def census(
                 counts[anomaly] += 1
                 first = first or (anomaly if op.index in core else None)
     ranked = dict(sorted(counts.items(), key=lambda item: (-item[1], item[0])))
-    # An unclassified contradiction may be one of those counted, so it does not add to them.
-    first = first or next(iter(ranked), UNCLASSIFIED)
+    first = first or (UNCLASSIFIED if core else next(iter(ranked), UNCLASSIFIED))
     return {first: 1} | ranked
 
 
@@ -75,7 +77,8 @@ def _acknowledged_at(op: Operation) -> float:
 def _register(operations: Sequence[Operation]) -> Found:
     """Reads and compare-and-sets of a value that had certainly been overwritten before they were called."""
     written_until: dict[Hashable, float] = {}  # by value: when its last write returned
-    acknowledged: list[tuple[float, int]] = []  # acknowledgment and call of each write
+    written_from: dict[Hashable, int] = {}  # by value: when its first write was called
+    acknowledged: list[tuple[float, int]] = []  # of each write: when it was acknowledged or read, and its call
     observed: list[tuple[str, Operation, Any]] = []
     for op in operations:
         f, value = op.input
@@ -85,16 +88,20 @@ def _register(operations: Sequence[Operation]) -> Found:
             return  # an append makes values that no request names
         elif f != "cas" or not is_denial(op.output):
             new = as_value(value[1] if f == "cas" else value)
+            written_from.setdefault(new, op.call)
             written_until[new] = max(written_until.get(new, -inf), _acknowledged_at(op))
             if f != "cas" or _is_answered(op):
                 acknowledged.append((_acknowledged_at(op), op.call))
                 observed += [("lost-update", op, value[0])] if f == "cas" else []
+    for _, op, value in observed:
+        if value not in INITIAL_VALUES and written_from.get(as_value(value), inf) <= _acknowledged_at(op):
+            acknowledged.append((_acknowledged_at(op), written_from[as_value(value)]))
     acknowledged.sort()
     latest_call = list(accumulate((call for _, call in acknowledged), max, initial=-inf))
     for anomaly, op, value in observed:
         until = written_until.get(as_value(value), -inf)
         if until < latest_call[bisect_left(acknowledged, (op.call,))]:
-            yield anomaly if until > -inf or value in (None, "") else "phantom", op
+            yield anomaly if until > -inf or value in INITIAL_VALUES else "phantom", op
 
 
 def _set(operations: Sequence[Operation]) -> Found:

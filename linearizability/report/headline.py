@@ -98,11 +98,15 @@ def faults_at(faults: Sequence[Fault], core: Sequence[Operation], origin: int = 
     if not started:
         return FaultContext([], NO_FAULT_YET)
     during = (f for f in started if any(f.start <= end and f.until(last) >= begin for begin, end in spans))
-    active = list(dict.fromkeys(fault.words for fault in during))
+    active = list(dict.fromkeys(_named(fault) for fault in during))
     if active:
         more = f"; and {len(active) - FAULTS_NAMED} more" if len(active) > FAULTS_NAMED else ""
         return FaultContext(active, f"Faults active at the violation: {'; '.join(active[:FAULTS_NAMED])}{more}.")
     latest = max(started, key=lambda fault: fault.until(last))
     if any(fault.start == fault.end for fault in started):  # recorded without an end, so it may still have been active
         return FaultContext([], f"Last fault event before the violation: {latest.words}.")
-    return FaultContext([], f"No fault was active at the violation. Last healed: {latest.words}.")
+    return FaultContext([], f"No fault was active at the violation. Last healed: {_named(latest)}.")
+
+
+def _named(fault: Fault) -> str:
+    return fault.description if fault.description and fault.start != fault.end else fault.words

@@ -185,7 +185,7 @@ class Recording:
             try:
                 pairing.take(self.ticks(record.time), record.f, record.value)
             except ValueError:
-                pairing.take(self.ticks(record.time), record.f, str(record.value))
+                pairing.take(self.ticks(record.time), record.f, spelled(record.value))
         return pairing.faults()
 
     @cached_property

@@ -40,6 +40,11 @@ def in_sequence(calls: list[Call]) -> list[Operation]:
             [*ENQUEUED, ("dequeue", None, 0), ("dequeue", None, 0), ("dequeue", None, None)],
             {"duplicate-delivery": 1, "lost-write": 2},
         ),
+        (
+            "cas-register",
+            [("write", 1, None), ("cas", (1, 2), False), ("read", None, 2)],
+            {"not-linearizable": 1, "phantom": 1},
+        ),
         ("mutex", [("acquire", None, None)] * 2, {"not-linearizable": 1}),
     ],
 )
@@ -47,6 +52,12 @@ def test_counts_begin_with_the_class_of_the_contradiction(model: str, calls: lis
     operations = in_sequence(calls)
     found = census(find(model), operations, check(find(model), operations))
     assert list(found.items()) == list(expected.items())
+
+
+def test_a_read_is_stale_once_another_read_has_seen_a_newer_value() -> None:
+    operations = [*in_sequence([("write", 1, None)]), lost(1, 1, 10, "write", 2)]
+    operations += [done(2, 0, 20, 21, "read", None, 2), done(3, 0, 30, 31, "read", None, 1)]
+    assert census(find("register"), operations, check(find("register"), operations)) == {"stale-read": 1}
 
 
 def drawn(name: str, rng: random.Random) -> Call:
@@ -77,9 +88,12 @@ def test_no_rule_finds_a_violation_in_a_valid_history(name: str) -> None:
 
 def test_the_page_of_a_check_names_and_counts_and_gives_the_reason_once() -> None:
     operations = in_sequence([*OVERWRITTEN, ("read", None, 1), ("read", None, 1)])
-    page = page_of("register", history(operations, faults=(fault(7, "start", None),)))
+    page = page_of("register", history(operations, faults=(fault(7, "start", ["cut", None]),)))
     assert "<span>Violation: stale read.</span>" in page
     assert "Found at least 2 stale reads." in page
-    assert "Last fault event before the violation: start" in page, "it has no recorded end, so it may be active"
+    # It has no recorded end, so it may still be active.
+    assert "Last fault event before the violation: start: [&#x27;cut&#x27;, null]" in page, (
+        "it has no recorded end, so it may be active"
+    )
     banner = page[page.index('<p class="more">') :]
     assert page.lower().count(banner[len('<p class="more">') : banner.index(".</p>")].lower()) == 1
