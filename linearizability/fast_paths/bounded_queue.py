@@ -3,7 +3,8 @@
 The general search is slow here for two reasons. It follows a wrong guess at the capacity to its end before it tries
 another; and it tries every order of concurrent enqueues, although only later dequeues tell which is right. Here one
 search runs for each possible capacity, in turns, and no value is enqueued behind one whose dequeue was called after its
-own had returned. If no order is found within the budget, the general search decides.
+own had returned. Nor behind one whose calls and returns are all later: the two could as well change places. These rules
+only guide the search. If no order is found within the budget, the general search decides.
 """
 
 from __future__ import annotations
@@ -12,10 +13,11 @@ import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Any
+from operator import le
+from typing import Any, NamedTuple
 
 from linearizability.fast import FastResult
-from linearizability.fast_paths.instants import end
+from linearizability.fast_paths.instants import NEVER, end
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
@@ -34,21 +36,31 @@ MAX_CAPACITIES = 32
 """The most searches beside the first. The capacity is uncertain by about the number of concurrent calls."""
 
 
+class _Times(NamedTuple):
+    """The calls and returns of a value's enqueue and dequeue."""
+
+    put_call: float
+    put_end: float
+    take_call: float
+    take_end: float
+
+
 class _Guided(Wrapped):
     """The model from a state with a known capacity, without the enqueues that the dequeues rule out."""
 
-    def __init__(self, model: Model[Any], start: Any, takes: dict[Any, Operation]) -> None:
+    def __init__(self, model: Model[Any], start: Any, times: dict[Any, _Times]) -> None:
         super().__init__(model)
-        self._start, self._takes = start, takes
+        self._start, self._times = start, times
 
     def init(self) -> Any:
         return self._start
 
     def step(self, state: Any, input: Any, output: Any) -> Iterable[Any]:
-        if input[0] == "enqueue" and output is not UNKNOWN and input[1] in self._takes:
-            taken = end(self._takes[input[1]])
-            if any(ahead in self._takes and self._takes[ahead].call > taken for ahead in state.values):
-                return ()
+        own = self._times.get(input[1]) if input[0] == "enqueue" else None
+        if own is not None:
+            for ahead in filter(None, map(self._times.get, state.values)):
+                if own.take_end < ahead.take_call or (own != ahead and all(map(le, own, ahead))):
+                    return ()
         return self.model.step(state, input, output)
 
 
@@ -68,12 +80,23 @@ def check(
     budget = min(MAX_CONFIGURATIONS, CONFIGURATIONS_PER_OPERATION * len(operations))
     limits = Limits(clock, math.inf, budget, max_bytes=None)
     taken = {op.output: op for op in takes if op.outcome is OK}
+    unanswered = min((op.call for op in takes if op.outcome is not OK or op.output is UNKNOWN), default=NEVER)
+    times = {}
+    for put in puts:
+        if put.outcome is OK and put.output is not UNKNOWN:
+            take = taken.get(put.input[1])
+            span = (unanswered, NEVER) if take is None else (take.call, end(take))
+            times[put.input[1]] = _Times(put.call, end(put), *span)
     capacities = _capacities(operations, puts, takes)
-    searches = [Search(_Guided(model, empty(capacity), taken), operations, limits) for capacity in capacities]
+    searches = [Search(_Guided(model, empty(capacity), times), operations, limits) for capacity in capacities]
     with suppress(Exhausted):
         while searches:
+            furthest = max(searches, key=lambda search: search.explained)  # it gets half of the moves
             for search in searches:
-                if search.run(TURN_MOVES) and search.verdict is Verdict.VALID:
+                if (
+                    search.run(TURN_MOVES * (len(searches) if search is furthest else 1))
+                    and search.verdict is Verdict.VALID
+                ):
                     return FastResult(Verdict.VALID, METHOD, search.order())
             searches = [search for search in searches if search.verdict is Verdict.UNKNOWN]
     tick()  # raises again if the limit that was reached is the caller's

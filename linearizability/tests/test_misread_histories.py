@@ -26,6 +26,7 @@ REFUSED = [
     ("multi-register", [(("txn", [["r", "k"]]), [["r", "k"]])], "the same steps"),
     ("group-log", [(("is_member", ("ann", None)), False)], "are strings"),
     ("sparse-log", [(("read", {"start": 3}), [])], '"from"'),
+    ("log", [(("read", {"start": 3}), [])], '"from"'),
     ("unique-ids", [(("generate", None), False)], "fail"),
     ("queue", [(("dequeue", None), Keyword("empty"))], "Record null"),
     ("stack", [(("pop", None), False)], "Record null"),

@@ -98,7 +98,7 @@ def test_a_reply_that_a_model_does_not_know_is_refused(model, input, output):
     with pytest.raises(HistoryError) as refused:
         check(find(model), [Operation(7, 1, 0, 1, input, output)])
     assert refused.value.fault.startswith("operation 7: ")
-    assert literal(output).lower() in refused.value.fault.lower()
+    assert literal(output) in refused.value.fault
     assert refused.value.advice
 
 

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import random
 import re
+from dataclasses import replace
 from decimal import Decimal
 from fractions import Fraction
 
 import pytest
 
-from linearizability import Verdict, check
-from linearizability.models import find
+from linearizability import UNKNOWN, Outcome, Verdict, check
+from linearizability.models import BUILT_IN, find
 from linearizability.models.keyed import Keyed
 from linearizability.tests.histories import SUBJECTS, draw
+from linearizability.tests.test_beginning import BEGINNINGS
 from linearizability.tests.test_models import sequence
 from linearizability.values import ByContent, Keyword, Tagged, literal
 
@@ -54,6 +56,10 @@ USES = {
     "kv-whole, key": lambda a, b: [(("put", [a, "v"]), None), (("get", {"key": b}), "v")],
     "multi-register": lambda a, b: wrote_and_read("k", a, "k", b),
     "multi-register, key": lambda a, b: wrote_and_read(a, 9, b, 9),
+    "log": lambda a, b: [(("append", a), 1), (("read", None), [b])],
+    "log, contains": lambda a, b: [(("append", a), None), (("contains", b), True)],
+    "joined-logs": lambda a, b: [(("append", ["x", a]), 1), (("read", ["x", None]), [b])],
+    "sparse-log": lambda a, b: [(("append", a), 4), (("read", None), [[4, b]])],
     "logs, name": lambda a, b: [(("append", [a, "m"]), 1), (("size", [b, None]), 1)],
 }
 
@@ -105,6 +111,17 @@ def test_partition_keys_and_identifiers_are_compared_alike(one, same, other):
 )
 def test_whole_numbers_may_have_a_decimal_point(name, calls):
     assert check(find(name), sequence(*calls)).verdict is VALID
+
+
+@pytest.mark.parametrize("name", BUILT_IN)
+def test_no_python_notation_in_any_built_in_model(name):
+    """The calls are invalid without their initial value."""
+    _, calls = BEGINNINGS.get(name, (None, [(("generate", None), [None, True])] * 2))
+    model, operations = find(name), sequence(*calls)
+    lost = [replace(op, index=-1 - op.index, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN) for op in operations]
+    for fast in (True, False):
+        assert_no_python(model, operations, check(model, operations, fast=fast))
+        assert_no_python(model, [*operations, *lost], check(model, [*operations, *lost], fast=fast))
 
 
 @pytest.mark.parametrize("name", SUBJECTS)
