@@ -6,13 +6,18 @@ each fault that is made in this way finds out and says so, for a run must not pr
 
 from __future__ import annotations
 
+import mmap
 import shutil
 import subprocess
 from collections.abc import Mapping
+from contextlib import suppress
 from importlib.resources import as_file, files
 from pathlib import Path
 
 PRELOAD = "LD_PRELOAD"
+
+GO_MARK = b"\xff Go buildinf:"
+"""Begins the build information in every Go program since 1.13."""
 
 
 class NotPossible(RuntimeError):
@@ -38,3 +43,17 @@ def joined(environment: Mapping[str, str], more: Mapping[str, str]) -> dict[str,
     """Both environments. The libraries that either preloads are all preloaded."""
     libraries = [one[PRELOAD] for one in (more, environment) if one.get(PRELOAD)]
     return {**environment, **more} | ({PRELOAD: ":".join(libraries)} if libraries else {})
+
+
+def bypassed_by(process: int, mapped: Path) -> str:
+    """Why a preloaded library does not reach this process, or an empty string. The library maps the file ``mapped``."""
+    folder = Path("/proc", str(process))
+    with suppress(FileNotFoundError, ProcessLookupError):  # it has ended
+        name = (folder / "exe").readlink().name
+        with (folder / "exe").open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+            if content.find(GO_MARK) >= 0:
+                return f"{name} is written in Go"
+        maps = (folder / "maps").read_text()
+        if maps and str(mapped) not in maps:  # empty while it exits
+            return f"{name} takes no preloaded library (it is linked statically, or drops LD_PRELOAD)"
+    return ""

@@ -12,20 +12,14 @@ The file outlasts the processes: a node that is started again finds the clock as
 
 from __future__ import annotations
 
-import mmap
 import struct
 from collections.abc import Iterable
-from contextlib import suppress
 from pathlib import Path
 
 from harness.faults import preloaded
+from harness.faults.preloaded import GO_MARK as GO_MARK
 
 SECONDS = struct.Struct("=q")
-
-GO_MARK = b"\xff Go buildinf:"
-"""Begins the description of the build in every program that Go has made since 1.13."""
-
-PROC = Path("/proc")
 
 
 def compiled(folder: Path) -> Path:
@@ -56,24 +50,11 @@ class SteppedClock:
 
     def gap(self, processes: Iterable[int]) -> str:
         """Why not all of these processes see the steps, in words; empty if they do."""
-        not_in_go = set()
         for process in processes:
-            with suppress(FileNotFoundError, ProcessLookupError):  # it has ended
-                told = PROC / str(process)
-                program = (told / "exe").readlink()
-                if program not in not_in_go and is_in_go(told / "exe"):
-                    return f"{program.name} is written in Go, so it asks the kernel for the time, not the C library"
-                not_in_go.add(program)
-                if str(self._path) not in (told / "maps").read_text():
-                    return f"{program.name} takes no preloaded library: it is linked statically, or drops LD_PRELOAD"
+            if why := preloaded.bypassed_by(process, self._path):
+                return f"{why}, so it asks the kernel for the time, not the C library"
         return ""
 
     def remove(self) -> None:
         """Remove the clock's file; the node has ended for good."""
         self._path.unlink(missing_ok=True)
-
-
-def is_in_go(program: Path) -> bool:
-    """Whether Go has made this program."""
-    with program.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
-        return content.find(GO_MARK) >= 0

@@ -7,8 +7,9 @@ library stands before the C library's functions that write to files and sync the
 that will be overwritten to a journal, and after each sync a note of the part of the journal that is settled by it.
 harness/faults/unsynced.py undoes the rest.
 
-A write that is not seen here (by mmap, or within the C library's own buffered files) is only not lost. A sync that is not
-seen would lose synced bytes, so every function that syncs is here; io_uring is ruled out by the harness.
+A write that is not seen here (by mmap, or within the C library's own buffered files) cannot be lost, so writable shared
+mappings are recorded and the harness gives no verdict. A sync that is not seen would lose synced bytes, so every function
+that syncs is here; io_uring is ruled out by the harness.
 
 All processes of a node share the journal and a lock, which is a word in a mapped file. System calls are made directly:
 nothing here can call itself. */
@@ -27,7 +28,7 @@ nothing here can call itself. */
 #include <sys/uio.h>
 #include <unistd.h>
 
-enum { WRITTEN = 1, SYNCED = 2, ALL_SYNCED = 3 };
+enum { WRITTEN = 1, SYNCED = 2, ALL_SYNCED = 3, MAPPED = 4 };
 
 /* A record of the journal. "old" bytes follow a WRITTEN one. harness/faults/unsynced.py has the same. */
 struct record {
@@ -131,7 +132,8 @@ static size_t length_of(const struct iovec *parts, int count) {
     return sum;
 }
 
-static void settle(uint64_t kind, const struct statx *file, uint64_t size) {
+/* Append a record that has no old bytes. */
+static void note(uint64_t kind, const struct statx *file, uint64_t size) {
     struct record record = about(kind, file);
     sigset_t signals;
     record.size = size;
@@ -165,7 +167,7 @@ static uint64_t so_far(void) {
     int error = errno;                                                                                                 \
     release(&signals);                                                                                                 \
     if (done >= 0 && ((flags) & (RWF_SYNC | RWF_DSYNC) || syscall(SYS_fcntl, fd, F_GETFL) & O_DSYNC))                  \
-        settle(SYNCED, &file, so_far());                                                                               \
+        note(SYNCED, &file, so_far());                                                                               \
     errno = error;                                                                                                     \
     return done;
 
@@ -201,7 +203,7 @@ static int synced(int fd, long call) {
     uint64_t size = is_known ? so_far() : 0;
     int done = syscall(call, fd);
     if (is_known && done == 0)
-        settle(SYNCED, &file, size);
+        note(SYNCED, &file, size);
     return done;
 }
 
@@ -212,7 +214,7 @@ int fdatasync(int fd) { return synced(fd, SYS_fdatasync); }
 /* Of these nobody knows which files they reach: all. */
 static void all_settled(uint64_t size) {
     struct statx none = {0};
-    settle(ALL_SYNCED, &none, size);
+    note(ALL_SYNCED, &none, size);
 }
 
 void sync(void) {
@@ -236,4 +238,15 @@ int msync(void *from, size_t count, int flags) {
     if (journal && done == 0 && flags & MS_SYNC)
         all_settled(size);
     return done;
+}
+
+void *mmap64(void *at, size_t count, int protection, int flags, int fd, off64_t offset) {
+    struct statx file;
+    if (protection & PROT_WRITE && flags & MAP_SHARED && !(flags & MAP_ANONYMOUS) && is_file(fd, &file))
+        note(MAPPED, &file, 0);
+    return (void *)syscall(SYS_mmap, at, count, (long)protection, (long)flags, (long)fd, offset);
+}
+
+void *mmap(void *at, size_t count, int protection, int flags, int fd, off_t offset) {
+    return mmap64(at, count, protection, flags, fd, offset);
 }

@@ -7,8 +7,8 @@ before the C library in the processes of a node. It keeps a journal of what they
 ``Journal.undo`` takes back every write that was not synced, the last one first. A disk may lose any of these writes;
 here it loses all.
 
-Programs that make system calls themselves, as those in Go do, leave nothing in the journal. ``Journal.gap`` then says
-that such kills are not possible for them: a run must not pretend.
+Some writes leave nothing in the journal: those through a shared mapping, stdio or io_uring, and those of programs that
+make system calls themselves (Go, static linking). ``Journal.gap`` detects them, and the run is then ``unknown``.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from __future__ import annotations
 import ctypes
 import os
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -24,7 +24,10 @@ from typing import NamedTuple
 from harness.faults import preloaded
 from harness.faults.preloaded import NotPossible as NotPossible
 
-WRITTEN, SYNCED, ALL_SYNCED = 1, 2, 3
+WRITTEN, SYNCED, ALL_SYNCED, MAPPED = 1, 2, 3, 4
+
+NOT_DATA = ("-shm", "lock.mdb", ".mdb-lock")
+"""Suffixes of files that SQLite and LMDB map only to share memory, and rebuild after a crash."""
 
 RECORD = struct.Struct("=6Q")
 """Kind, inode, birth, offset, the number of old bytes that follow, and a size: as in ``unsynced.c``."""
@@ -65,11 +68,15 @@ class Journal:
     """What the processes of one node have written below its ``directory``. The files of the journal lie beside it."""
 
     def __init__(self, directory: Path, library: Path) -> None:
-        self._directory = directory
+        self._directory = directory.resolve()
         self._library = library
         self._journal = directory.with_suffix(".journal")
         self._shared = directory.with_suffix(".lock")
         self._before: dict[FileId, int] = {}  # files that were there when the node started, with their sizes
+        self._checked: dict[FileId, int] = {}  # the same at the last check for gaps
+        self._logs: set[Path] = set()  # files to which standard output or error is redirected
+        self.has_seen_writes = False
+        """Whether any check has found a recorded write to a file below the directory."""
 
     def begin(self) -> dict[str, str]:
         """Begin anew, before the node starts. Returns the environment that its processes need."""
@@ -77,7 +84,7 @@ class Journal:
         self._shared.write_bytes(bytes(SHARED.size))
         for file in (self._journal, self._shared):
             file.chmod(0o666)  # the node may run as another user
-        self._before = self._sizes()
+        self._before = self._checked = _sizes(self._files())
         return {
             preloaded.PRELOAD: str(self._library.resolve()),
             "UNSYNCED_JOURNAL": str(self._journal.resolve()),
@@ -87,22 +94,51 @@ class Journal:
     def gap(self, processes: Iterable[int]) -> str:
         """Why the writes of the node's processes are not all known, in words; empty if they are."""
         for process in processes:
-            with suppress(OSError):
-                for descriptor in os.scandir(f"/proc/{process}/fd"):
-                    if "[io_uring]" in os.readlink(descriptor.path):
-                        return "it writes through io_uring"
+            with suppress(OSError):  # it has ended
+                if gap := self._gap_of(process):
+                    return gap
         if self._is_damaged():
             return "a record of its writes is missing"
-        changed = {file for file, size in self._sizes().items() if size and size != self._before.get(file)}
-        if changed and changed.isdisjoint(write.file for _, write in _writes(self._journal.read_bytes())):
-            return "it does not write through the C library, as programs in Go do not"
+        files = {
+            file: path
+            for file, path in self._files().items()
+            if not path.name.endswith(NOT_DATA) and path not in self._logs
+        }
+        sizes = _sizes(files)  # before the journal is read: a record precedes its write
+        recorded = {record[:3] for _, record, _ in _records(self._journal.read_bytes())}
+        written = {file for file in sizes if (WRITTEN, *file) in recorded}
+        self.has_seen_writes |= bool(written)
+        checked, self._checked = self._checked, sizes
+        for file in sorted(sizes, key=files.__getitem__):
+            name = files[file].relative_to(self._directory)
+            if (MAPPED, *file) in recorded:
+                return f"it writes {name} through a shared memory mapping (mmap), which the harness cannot see"
+            # A new file may be a one-off, such as a pid file. One that keeps growing is a log.
+            has_grown = sizes[file] > checked.get(file, sizes[file])
+            has_changed = sizes[file] not in (0, self._before.get(file))
+            if file not in written and (has_grown or (has_changed and not written)):
+                return f"it does not write through the C library's write calls (Go, static linking, stdio): {name}"
+        return ""
+
+    def _gap_of(self, process: int) -> str:
+        """Why the library misses the writes of one running process, or an empty string."""
+        targets = {}
+        for descriptor in Path(f"/proc/{process}/fd").iterdir():
+            with suppress(FileNotFoundError):
+                targets[int(descriptor.name)] = descriptor.readlink()
+        if any("[io_uring]" in target.name for target in targets.values()):
+            return "it writes through io_uring"
+        self._logs.update(target for number, target in targets.items() if number in (1, 2))
+        has_data = any(target.is_relative_to(self._directory) for target in set(targets.values()) - self._logs)
+        if has_data and (why := preloaded.bypassed_by(process, self._shared)):
+            return f"it does not write through the C library: {why}"
         return ""
 
     def undo(self) -> int:
         """Take back all writes that were not synced; the node is down. Returns their number. Raises ``NotPossible`` if
-        not all syncs are known."""
-        if self._is_damaged():
-            raise NotPossible("a record of its writes is missing: nothing was taken back")
+        not all writes and syncs are known."""
+        if gap := self.gap(()):
+            raise NotPossible(f"{gap}; nothing was taken back")
         content = self._journal.read_bytes()
         settled = _settled(content)
         known = self._files()
@@ -128,16 +164,17 @@ class Journal:
     def _is_damaged(self) -> bool:
         return bool(SHARED.unpack_from(self._shared.read_bytes())[1])
 
-    def _sizes(self) -> dict[FileId, int]:
-        found = {}
-        for file, path in self._files().items():
-            with suppress(FileNotFoundError):
-                found[file] = path.stat().st_size
-        return found
-
     def _files(self) -> dict[FileId, Path]:
         found = (Path(folder, name) for folder, _, names in os.walk(self._directory) for name in names)
         return {file_id(path): path for path in found if path.is_file() and not path.is_symlink()}
+
+
+def _sizes(files: Mapping[FileId, Path]) -> dict[FileId, int]:
+    found = {}
+    for file, path in files.items():
+        with suppress(FileNotFoundError):
+            found[file] = path.stat().st_size
+    return found
 
 
 def _records(content: bytes) -> Iterator[tuple[int, tuple[int, ...], bytes]]:
@@ -162,7 +199,7 @@ def _settled(content: bytes) -> dict[FileId, int]:
     """By file, the part of the journal whose writes are synced; (0, 0) stands for all files."""
     found: dict[FileId, int] = {}
     for _, (kind, inode, birth, _, _, size), _ in _records(content):
-        if kind != WRITTEN:
+        if kind in (SYNCED, ALL_SYNCED):
             file = (0, 0) if kind == ALL_SYNCED else (inode, birth)
             found[file] = max(found.get(file, 0), size)
     return found
