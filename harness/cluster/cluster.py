@@ -156,8 +156,6 @@ class Cluster(AnyCluster[Node]):
         """``tls`` is that of clients, if the nodes speak it."""
         super().__init__(nodes, links)
         self.tls = tls
-        self.members = set(nodes)
-        """The nodes that are meant to be up."""
 
     def client_urls(self) -> dict[int, str]:
         """The URLs for clients: those of the proxies in front of the nodes."""

@@ -55,7 +55,7 @@ class AnyNode(ABC):
     node_id: int
     log_path: Path
     state: NodeState
-    crashed: str  # why it ended by itself since the last start, or empty
+    crashed: str  # why it ended by itself since the last start, or did not start; or empty
     disorders: list[str]  # in words, of all its processes; see ``take_disorders``
     move_on_after: TimeLimit  # applies the time limits of this module
     _log_offset: int  # where the log of the last start begins
@@ -175,6 +175,13 @@ class AnyCluster(Generic[N]):
     def __init__(self, nodes: dict[int, N], links: Links) -> None:
         self.nodes = nodes
         self.links = links
+        self.members = set(nodes)
+        """The nodes that are meant to be up."""
+
+    @property
+    def all_exited(self) -> bool:
+        """Whether every member has exited by itself or failed to start, as opposed to being killed by a fault."""
+        return all(self.nodes[member].crashed for member in self.members)
 
     @property
     def node_ids(self) -> tuple[int, ...]:
@@ -188,6 +195,7 @@ class AnyCluster(Generic[N]):
             try:
                 await node.start()
             except NodeFailed as failure:
+                node.crashed = str(failure)
                 failures.append(str(failure))
 
         async with trio.open_nursery() as nursery:

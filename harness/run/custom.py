@@ -105,7 +105,10 @@ class CustomRun(ChatRun):
             self.enter("healed; waiting for progress")
             self.liveness = await workload.wait_for_progress()
             self.enter("reading every key")
-            self.liveness = self.liveness or await workload.read_everything()
+            if self.liveness:
+                await workload.read_what_is_left()
+            else:
+                self.liveness = await workload.read_everything()
         self.enter("comparing the nodes")
         async with open_http(REQUEST_TIMEOUT_S) as http:
             try:

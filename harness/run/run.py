@@ -14,6 +14,9 @@ The phases follow each other and each has a bound, so that a run always ends:
     judge       the history against the model, in a process of its own with a deadline
     report      verdict.json and report.html
 
+If every node exits during the work, the faults stop at once and the nodes are restarted, since they may show what was
+lost. If they all exit in any other phase, nothing would restart them, and the run ends.
+
 If anything goes wrong, the nodes are ended, the folder is kept, and the verdict names the problem. A Ctrl-C or a
 SIGTERM ends the run the same way, with the history so far; a second one kills the nodes at once. While the report is
 written the verdict is already there: a Ctrl-C then costs the report alone.
@@ -36,7 +39,7 @@ from typing import Any, Generic, Protocol, TypeVar
 import trio
 
 from harness import log_times
-from harness.cluster.node import AnyCluster, NodeFailed
+from harness.cluster.node import CRASH_POLL_S, AnyCluster, NodeFailed
 from harness.faults.nemesis import Nemesis
 from harness.faults.plan import FaultPlan, Target
 from harness.faults.schedule import Schedule, draw_schedule
@@ -152,6 +155,7 @@ class Run(ABC, Generic[C]):
         self.problems: list[str] = []
         self.crashes: list[str] = []
         self.liveness = ""
+        self.all_exited = ""  # the reason, if the run ended early because no node was left
         self.succeeded_under_faults = 0
         self.interrupted = False
         self.duration_s = 0.0
@@ -160,6 +164,7 @@ class Run(ABC, Generic[C]):
         planned_s = None if params.planned_s is None else params.planned_s * self.time_scale
         self.view = View(params, planned_s=planned_s, recorder=recorder)
         self._scope = trio.CancelScope()  # of the phase that a signal ends
+        self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
 
     def enter(self, phase: str) -> None:
         """Begin a phase, and show it."""
@@ -199,7 +204,9 @@ class Run(ABC, Generic[C]):
         try:
             with trio.CancelScope() as self._scope:
                 await self._with_cluster()
-        except Exception as raised:
+        except BaseException as raised:  # also sys.exit() in an adapter, which must not set the exit code
+            if any(isinstance(error, trio.Cancelled | KeyboardInterrupt) for error in leaves(raised)):
+                raise
             for error in leaves(raised):
                 self._note_failure(error)
         finally:
@@ -262,12 +269,24 @@ class Run(ABC, Generic[C]):
         async with trio.open_nursery() as watchers:
             watchers.start_soon(self.observer.run)
             watchers.start_soon(cluster.watch_for_crashes, self._note_crash)
+            watchers.start_soon(self._end_when_all_exited, cluster)
             params = self.params.model_copy(
                 update={"operation_timeout_s": self.params.operation_timeout_s * self.time_scale}
             )
             await self.with_clients(cluster, params)
             self.enter("stopping the nodes")
             watchers.cancel_scope.cancel()
+
+    async def _end_when_all_exited(self, cluster: C) -> None:
+        """Stop the faults, or end the run with ``NodeFailed``, as soon as no node is left."""
+        while True:
+            await trio.sleep(CRASH_POLL_S)
+            if cluster.all_exited and self._faults_scope is not None:
+                self._faults_scope.cancel()
+            elif cluster.all_exited:
+                first = cluster.nodes[min(cluster.members)].crashed
+                self.all_exited = f"every node has exited, so the run was ended early: {first}"
+                raise NodeFailed(self.all_exited)
 
     async def work(self, workload: Workload, cluster: C) -> None:
         """Run workload and nemesis together; afterwards all faults are healed."""
@@ -277,7 +296,8 @@ class Run(ABC, Generic[C]):
         try:
             async with trio.open_nursery() as clients:
                 clients.start_soon(workload.run)
-                await self.while_chatting(cluster, self.observer)
+                with trio.CancelScope() as self._faults_scope:
+                    await self.while_chatting(cluster, self.observer)
                 workload.stop()
                 # Operations under way may end; those that are still open then are cancelled and stay pending.
                 clients.cancel_scope.deadline = (
@@ -295,6 +315,7 @@ class Run(ABC, Generic[C]):
             await cluster.start()
         except NodeFailed as failure:  # the others may still show what became of the messages
             self.problems.append(str(failure))
+        self._faults_scope = None
 
     def findings(self, judgement: Judgement) -> Findings:
         """Everything that was found."""
@@ -308,6 +329,7 @@ class Run(ABC, Generic[C]):
             faults_required=self.params.required_faults,
             leader_changes=self.observer.leader_changes if self.observer is not None else 0,
             split_terms=self.observer.split_terms if self.observer is not None else [],
+            all_exited=self.all_exited,
             crashes=self.crashes,
             problems=self.problems + (self.nemesis.problems if self.nemesis is not None else []),
             liveness=self.liveness,

@@ -7,6 +7,7 @@ of the system, and it loads to a subclass of ``System``. Nothing is imported bef
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
@@ -56,11 +57,24 @@ def load(system: str) -> type[System]:
         )
     try:
         found = point.load()
-    except Exception as error:
+    except (Exception, SystemExit) as error:
         raise SystemUnknown(f"the adapter {point.value} of {system} does not load: {words(error)}") from error
     if not (isinstance(found, type) and issubclass(found, System)):
         raise SystemUnknown(f"{point.value} is not a subclass of harness.systems.System")
     return found
+
+
+def create(system: str, model: str = "", chosen: Mapping[str, str] | None = None) -> System:
+    """An instance of this adapter, for a system that is installed. Raises ``SystemUnknown``."""
+    adapter = load(system)
+    try:
+        instance = adapter(model, chosen)
+        missing = instance.missing()
+    except (Exception, SystemExit) as error:
+        raise SystemUnknown(f"the adapter of {shown(system)} failed: {words(error)}") from error
+    if missing:
+        raise SystemUnknown(missing)
+    return instance
 
 
 def _from_file(path: Path) -> type[System]:
@@ -72,7 +86,7 @@ def _from_file(path: Path) -> type[System]:
     sys.modules[name] = module  # dataclasses look themselves up there
     try:
         spec.loader.exec_module(module)
-    except Exception as error:
+    except (Exception, SystemExit) as error:
         raise SystemUnknown(f"{path} does not load: {words(error)}") from error
     found = [
         value

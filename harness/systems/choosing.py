@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from harness.run_params import ON_REQUEST, SYSTEM_FAULTS, RunParams, SystemParams
-from harness.systems.catalogue import SystemUnknown, load, names
+from harness.systems.catalogue import SystemUnknown, create, load, names
 from harness.workloads.keyed import MIXES
 
 
@@ -57,8 +57,10 @@ def params_for(
             known = "; ".join(f"{known} ({what})" for known, what in adapter.options.items()) or "none"
             raise SystemUnusable(f"there is no option {name!r}: known are {known}", "--option")
         chosen[name] = value or "true"
-    if missing := adapter(model, chosen).missing():
-        raise SystemUnusable(missing, "--system")
+    try:
+        create(system, model, chosen)
+    except SystemUnknown as error:
+        raise SystemUnusable(str(error), "--system") from error
     possible = (*SYSTEM_FAULTS, *ON_REQUEST)
     foreign = [family for family in params.faults if family not in possible]
     if foreign and chose_faults:

@@ -10,9 +10,9 @@ them each link has an address of its own, the same port on another host of the l
 
 A door is open as long as somebody listens behind it: a node that is down refuses connections, as it does without doors.
 
-A connection from one node straight to the port of another is a *bypass*, which no partition can cut. Open connections
-are looked at twice a second. One that lasts for a single request is seen when it hangs at a node that is paused; and if
-all go past the harness, the links show it: they have carried nothing, or held nothing back.
+Traffic from one node straight to another is a *bypass*, which no partition can cut. ``harness.systems.bypasses`` looks
+for it twice a second. A connection that lasts for a single request is seen when it hangs at a node that is paused; and
+if all go past the harness, the links show it: they have carried nothing, or held nothing back.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from harness.cluster.children import family_of
 from harness.cluster.links import Links
 from harness.cluster.proxy import BOTH, Direction, Link, close_with_reset
 from harness.systems import sockets
+from harness.systems.bypasses import Bypass, BypassDetector
 from harness.systems.system import HOST, Site
 
 CLIENTS = 0
@@ -36,6 +37,9 @@ POLL_S = 0.05
 
 BYPASS_POLL_S = 0.5
 """Less than a node waits for an answer of one that is paused."""
+
+MAX_BYPASSES = 1000
+"""Polling stops after this many: some systems use a new port for each request."""
 
 
 class Doors(Links):
@@ -53,8 +57,8 @@ class Doors(Links):
             for source in (CLIENTS, *sites)  # a node may well reach itself by its public address
         }
         self.client = {target: self._links[CLIENTS, target, next(iter(site.bind))] for target, site in sites.items()}
-        self.bypasses: set[tuple[int, int, str]] = set()
-        """Connections that were seen past all links: from a node, to a node, and its port."""
+        self.bypasses: set[Bypass] = set()
+        """Traffic that was seen outside all links."""
 
     @property
     def every(self) -> tuple[Link, ...]:
@@ -138,18 +142,10 @@ class Doors(Links):
         return sockets.inodes(family_of(self._processes(node)))
 
     async def _look_for_bypasses(self) -> None:
-        real = {site.bind[port]: (node, port) for node, site in self._sites.items() for port in site.bind}
-        while True:
+        detector = BypassDetector(self._sites, self._processes)
+        while len(self.nodes) > 1 and len(self.bypasses) < MAX_BYPASSES:
+            self.bypasses |= await trio.to_thread.run_sync(detector.poll)
             await trio.sleep(BYPASS_POLL_S)
-            ends = sockets.all_in(sockets.ESTABLISHED)
-            direct = {end.inode: real[end.far_port] for end in ends if end.far_host == HOST and end.far_port in real}
-            if direct.keys() <= sockets.inodes([os.getpid()]):
-                continue  # those of the links; to look at the nodes' processes takes some 20 ms
-            for source in self.nodes:
-                for inode in self._held(source).intersection(direct):
-                    target, port = direct[inode]
-                    if target != source:
-                        self.bypasses.add((source, target, port))
 
     def cut(self, holder: Hashable, pairs: Iterable[tuple[int, int]]) -> None:
         wanted = set(pairs)

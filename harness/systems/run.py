@@ -3,7 +3,8 @@
 Theory of operation
 -------------------
 The phases are those of every run (``harness.run.run``). A system has to be whole before clients begin, and again after
-the last fault has healed; then clients read everything through each node.
+the last fault has healed; then clients read everything through each node. If it does not recover, they read what they
+can, because a lost write is a violation whether or not the system makes progress.
 
 Beside the doubts that every run may leave there is one more: connections that did not go through the harness. No fault
 has cut them, so the run has not shown what its faults say.
@@ -12,6 +13,7 @@ has cut them, so the run has not shown what its faults say.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
@@ -26,8 +28,8 @@ from harness.run.verdict import Findings
 from harness.run.watch import Watch
 from harness.run_params import RunParams, SystemParams
 from harness.systems import catalogue, contradiction, lost
+from harness.systems.bypasses import udp_socket
 from harness.systems.caller import SystemCaller
-from harness.systems.doors import Doors
 from harness.systems.first_look import FirstLook, failures, first_look, never_succeeded
 from harness.systems.mistakes import words
 from harness.systems.node import SystemCluster, prepare
@@ -47,6 +49,8 @@ TELLING_S = 5.0
 
 LEADER_POLL_S = 0.3
 LEADER_TIMEOUT_S = 1.0
+
+BYPASSES_SHOWN = 6
 
 
 class SystemWatch(Watch):
@@ -93,14 +97,17 @@ class SystemRun(Run[SystemCluster]):
 
     params: SystemParams
     first_look: FirstLook | None = None  # of a run without faults
+    _was_set_up_again = False
+    _version = ""
     _of_violation: Mapping[str, Any] = {}  # keys of verdict.json
 
     @cached_property
     def system(self) -> System:
-        return catalogue.load(self.params.adapter)(self.params.model, self.params.options)
+        return catalogue.create(self.params.adapter, self.params.model, self.params.options)
 
     async def prepared(self) -> SystemCluster:
         params = self.params
+        self._version = self.system.version()  # here, where an error in it still leads to a verdict
         lose_unsynced, step_clocks = params.lose_unsynced, "clock-step" in params.faults
         try:
             return await prepare(
@@ -117,13 +124,7 @@ class SystemRun(Run[SystemCluster]):
         if why := await self._missing(cluster, at_start=True):
             tails = "\n".join(f"node {number}:\n{node.log_tail()}" for number, node in cluster.nodes.items())
             raise SetUpFailed(f"the nodes did not work together{why}; the nodes' logs end:\n{tails}")
-        with self.machine.move_on_after(self.system.patience_s) as setting_up:
-            try:
-                await answer_of(self.system.set_up, cluster.sites)
-            except Exception as error:
-                raise SetUpFailed(f"`set_up` of the adapter failed: {words(error)}") from error
-        if setting_up.cancelled_caught:
-            raise SetUpFailed(f"what clients need was not made within {self.system.patience_s:g} s")
+        await self._set_up(cluster)
         await self._look_for_gaps(cluster)
         callers = [SystemCaller(self.system, cluster.sites, lane) for lane in range(params.clients)]
         mix = MIXES[self.params.model]
@@ -132,17 +133,43 @@ class SystemRun(Run[SystemCluster]):
             await self.work(workload, cluster)
             if self.params.is_first_look and never_succeeded(self.recorder.tallies):
                 return  # it is known already that the adapter does not work yet
-            self.enter(f"{'healed; ' if params.faults else ''}waiting until all nodes work together")
-            if why := await self._missing(cluster):
-                self.liveness = f"the nodes did not work together again{why}"
-            self.liveness = self.liveness or await workload.wait_for_progress()
-            self.enter("reading every key through each node")
-            self.liveness = self.liveness or await workload.read_everything()
+            await self._check_recovery(workload, cluster)
             await self._look_for_gaps(cluster)  # some write nothing before clients do
         finally:
             with trio.CancelScope(shield=True):
                 for caller in callers:
                     await caller.aclose()
+
+    async def _set_up(self, cluster: SystemCluster) -> None:
+        """Call the adapter's ``set_up``. Raises ``SetUpFailed``."""
+        with self.machine.move_on_after(self.system.patience_s) as setting_up:
+            try:
+                await answer_of(self.system.set_up, cluster.sites)
+            except Exception as error:
+                raise SetUpFailed(f"`set_up` of the adapter failed: {words(error)}") from error
+        if setting_up.cancelled_caught:
+            raise SetUpFailed(f"what clients need was not made within {self.system.patience_s:g} s")
+
+    async def _check_recovery(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
+        """Wait for progress and read every key. Without progress, find out whether the data is gone."""
+        succeeded = self.recorder.operations_succeeded
+        self.enter(f"{'healed; ' if self.params.faults else ''}waiting until all nodes work together")
+        if why := await self._missing(cluster):
+            self.liveness = f"the nodes did not work together again{why}"
+        self.liveness = self.liveness or await workload.wait_for_progress()
+        self.enter("reading every key through each node")
+        if not self.liveness:
+            self.liveness = await workload.read_everything()
+            return
+        await workload.read_what_is_left()
+        all_up = all(node.state == "up" for node in cluster.nodes.values())
+        if all_up and self.recorder.operations_succeeded == succeeded and type(self.system).set_up is not System.set_up:
+            # A system that came back empty has lost its table or stream too, and answers reads only with errors.
+            self.enter("no operation succeeds: running `set_up` again")
+            with suppress(SetUpFailed):
+                await self._set_up(cluster)
+                self._was_set_up_again = True
+                await workload.read_what_is_left()
 
     async def _look_for_gaps(self, cluster: SystemCluster) -> None:
         """Refuse to go on if a fault needs a library in the nodes' processes, and a node does without it."""
@@ -157,7 +184,7 @@ class SystemRun(Run[SystemCluster]):
     async def _missing(self, cluster: SystemCluster, *, at_start: bool = False) -> str:
         """Wait until all nodes work together. Returns why they do not, in words, or an empty string.
 
-        At the start there is no use in waiting if a node has ended by itself, or if the adapter cannot tell yet."""
+        There is no use in waiting if a node has ended by itself, or if at the start the adapter cannot tell yet."""
         said = shown = ""
         began_s = shown_s = trio.current_time()
         with self.machine.move_on_after(self.system.patience_s):
@@ -173,18 +200,24 @@ class SystemRun(Run[SystemCluster]):
                 if at_start and isinstance(error, NotImplementedError):
                     return f": {said}"
                 ended = [str(number) for number, node in cluster.nodes.items() if node.crashed]
-                if at_start and ended:
+                if ended:
                     return f": node {' and node '.join(ended)} ended by itself"
                 if said != shown and trio.current_time() - shown_s >= TELLING_S:
                     shown, shown_s = said, trio.current_time()
-                    self._note(f"after {shown_s - began_s:.0f} of at most {self.system.patience_s:g} s: {said}", "")
+                    self._note(f"after {shown_s - began_s:.0f} s: {said}", "")
                 await trio.sleep(POLL_S)
         return f" within {self.system.patience_s:g} s. {said}"
 
     def findings(self, judgement: Judgement) -> Findings:
         found = super().findings(judgement)
         if self.cluster is not None:
-            found.problems += self._leaks(self.cluster.links, found)
+            found.problems += self._leaks(self.cluster, found)
+            journals = [node.journal for node in self.cluster.nodes.values() if node.journal is not None]
+            if journals and found.operations and not any(journal.has_seen_writes for journal in journals):
+                found.problems.append(
+                    "--lose-unsynced had no effect: no write to a file in `site.directory` was seen on any node. "
+                    "Keep the nodes' data there"
+                )
         if in_vain := never_succeeded(found.operations):
             found.problems += failures(self.folder.history, in_vain)
         if self.params.is_first_look and not found.interrupted:
@@ -193,20 +226,31 @@ class SystemRun(Run[SystemCluster]):
             self.first_look = first_look(self.params, self.system, found, leaderless, self.folder.root)
         if judgement.verdict == "invalid":
             found.lost = lost.summary(self.folder.history) if MIXES[self.params.model].grows else ""
+            if self._was_set_up_again:
+                note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
+                found.judgement = msgspec.structs.replace(judgement, reason=f"{judgement.reason} ({note})")
             lines = contradiction.lines_of(self.folder.history, judgement.core[:DRAWN_MOST])
             self._of_violation = {"lost": found.lost, "contradiction": lines}
         return found
 
-    def _leaks(self, doors: Doors, found: Findings) -> Iterator[str]:
+    def _leaks(self, cluster: SystemCluster, found: Findings) -> Iterator[str]:
         """What has gone past the harness, in words."""
+        doors = cluster.links
         advice = "Tell each node the addresses of others from `advertise`, and its own real ports to nobody"
-        past = ", ".join(
-            f"node {source} to node {target} ({port})"
-            for source, target, port in sorted(doors.bypasses)
-            if port not in self.system.uncut
-        )
-        if past:
-            yield f"connections did not go through the harness, so no partition has cut them: {past}. {advice}"
+        uncut = set(self.system.uncut)
+        uncut |= {
+            udp_socket(port) for site in cluster.sites.values() for name, port in site.bind.items() if name in uncut
+        }
+        past = [bypass for bypass in doors.bypasses if bypass.socket not in uncut]
+        attributed = {(bypass.target, bypass.socket) for bypass in past if bypass.source}
+        named = sorted(str(one) for one in past if one.source or (one.target, one.socket) not in attributed)
+        if named:
+            more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
+            yield (
+                f"traffic did not go through the harness, so no partition has cut it: "
+                f"{', '.join(named[:BYPASSES_SHOWN])}{more}. Only TCP to the ports in `ports` can be cut. {advice}. "
+                "List a port that carries no data in `ports` and in `uncut`"
+            )
         elif found.faults.get("partition") and self.params.nodes > 1 and not doors.has_held_nodes:
             yield f"no partition has held anything back, so the nodes do not talk through the harness. {advice}"
         if any(tally.ok for tally in found.operations.values()) and not doors.has_carried_clients:
@@ -217,7 +261,7 @@ class SystemRun(Run[SystemCluster]):
 
     def more_to_tell(self) -> dict[str, Any]:
         system = self.system
-        named = {"name": system.name or catalogue.shown(self.params.adapter), "version": system.version()}
+        named = {"name": system.name or catalogue.shown(self.params.adapter), "version": self._version}
         more = {"model": self.params.model, "options": self.params.options, "uncut": list(system.uncut)}
         told: dict[str, Any] = {"system": named | more}
         told |= self._of_violation

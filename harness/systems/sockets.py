@@ -4,17 +4,21 @@ Theory of operation
 -------------------
 The kernel is asked through netlink (sock_diag(7)). It finds one connection by its addresses at once, and lists those in
 one state. /proc/net/tcp has all of them, and reading it takes 50 ms on a machine that has closed a thousand connections
-in the last minute; it is read where the kernel has no sock_diag.
+in the last minute; it is read where the kernel has no sock_diag. /proc/net/udp is short, and is always read.
 """
 
 from __future__ import annotations
 
+import ctypes
+import errno
+import fcntl
 import os
 import re
 import socket
 import struct
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, suppress
+from ipaddress import IPv6Address
 from pathlib import Path
 from typing import NamedTuple
 
@@ -22,7 +26,7 @@ from harness.cluster.proxy import Address
 
 PROC = Path("/proc")
 
-ESTABLISHED, LISTENING = 1, 10
+ESTABLISHED, TIME_WAIT, UNCONNECTED, LISTENING = 1, 6, 7, 10
 
 NETLINK_SOCK_DIAG = 4
 SOCK_DIAG_BY_FAMILY = 20
@@ -33,18 +37,26 @@ _HEADER = struct.Struct("=IHHII")  # length, type, flags, sequence, port id
 _REQUEST = struct.Struct("=BBxxI")  # family, protocol, states
 _ENDS = struct.Struct("!HH16s16s")  # ports and addresses of both ends
 _ANY_DEVICE_AND_COOKIE = bytes(4) + b"\xff" * 8
-_ANSWER = struct.Struct("!4xHH16x16s28x")  # the ports and the far address; the inode follows
+_ANSWER = struct.Struct("!4xHH16s16s28x")  # the ports and the addresses; the inode follows
 _INODE = struct.Struct("=I")
+_UNIX_REQUEST = struct.Struct("=BxxxI4xI8x")  # family, states, attributes to show
+_UNIX_ANSWER = struct.Struct("=4xI8x")  # the inode; attributes follow
+_ATTRIBUTE = struct.Struct("=HH")  # length, type
+UNIX_NAME, UNIX_PEER = 0, 2
+
+SYS_PIDFD_GETFD = 438
+SIOCGSTAMP = 0x8906
 
 RECEIVE_BYTES = 1 << 16
 
-ROW = re.compile(r"^ *\d+: \w+:(\w{4}) \w*(\w{8}):(\w{4}) (\w\w) \S+ \S+ \S+ +\d+ +\d+ (\d+)", re.MULTILINE)
-"""A socket in the tables of /proc: its port, the last bytes of the far address, its port, the state, and the inode."""
+ROW = re.compile(r"^ *\d+: (\w+):(\w{4}) (\w+):(\w{4}) (\w\w) \S+ \S+ \S+ +\d+ +\d+ (\d+)", re.MULTILINE)
+"""A socket in the tables of /proc: its address and port, those of the far end, the state, and the inode."""
 
 
 class End(NamedTuple):
-    """One end of a TCP connection, or a listener, whose far port is 0."""
+    """One end of a connection, or a listener, whose far port is 0."""
 
+    host: str
     port: int
     far_host: str
     far_port: int
@@ -74,7 +86,17 @@ def inode_of(near: Address, far: Address) -> int:
 def _asked(family: int, flags: int, states: int, ends: bytes = bytes(_ENDS.size)) -> list[End]:
     """The kernel's answer. Raises OSError: ``FileNotFoundError`` if there is no such connection."""
     body = _REQUEST.pack(family, socket.IPPROTO_TCP, states) + ends + _ANY_DEVICE_AND_COOKIE
-    found: list[End] = []
+    found = []
+    for answer in _answers(body, flags):
+        port, far_port, near, far = _ANSWER.unpack_from(answer)
+        size = 4 if answer[0] == socket.AF_INET else 16
+        (inode,) = _INODE.unpack_from(answer, _ANSWER.size)
+        found.append(End(_host(near[:size]), port, _host(far[:size]), far_port, inode))
+    return found
+
+
+def _answers(body: bytes, flags: int) -> Iterator[bytes]:
+    """The kernel's answers to one request, without their headers. Raises OSError."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
         kernel.send(_HEADER.pack(_HEADER.size + len(body), SOCK_DIAG_BY_FAMILY, REQUEST | flags, 1, 0) + body)
         while True:
@@ -83,33 +105,86 @@ def _asked(family: int, flags: int, states: int, ends: bytes = bytes(_ENDS.size)
                 length, kind, _, _, _ = _HEADER.unpack_from(answers, offset)
                 at = offset + _HEADER.size
                 if kind == DONE:
-                    return found
+                    return
                 if kind == ERROR:
                     number = -struct.unpack_from("=i", answers, at)[0]
                     raise OSError(number, os.strerror(number))
-                port, far_port, far = _ANSWER.unpack_from(answers, at)
-                far_host = socket.inet_ntoa(far[:4] if answers[at] == socket.AF_INET else far[12:])
-                found.append(End(port, far_host, far_port, _INODE.unpack_from(answers, at + _ANSWER.size)[0]))
+                yield answers[at : offset + length]
                 offset += length + -length % 4
             if not flags:
-                return found
+                return
 
 
-def _read(state: int, proc: Path = PROC) -> list[End]:
+def _host(packed: bytes) -> str:
+    """An address as text; an IPv4-mapped one as IPv4."""
+    if len(packed) == 4:
+        return socket.inet_ntoa(packed)
+    address = IPv6Address(packed)
+    return str(address.ipv4_mapped or address)
+
+
+def _read(state: int, proc: Path = PROC, protocol: str = "tcp") -> list[End]:
+    def host(digits: str) -> str:  # 32-bit words in host byte order
+        return _host(b"".join(_INODE.pack(int(digits[at : at + 8], 16)) for at in range(0, len(digits), 8)))
+
     table = ""
-    for name in ("tcp", "tcp6"):
+    for name in (protocol, f"{protocol}6"):
         with suppress(OSError):
             table += (proc / "net" / name).read_text()
     return [
-        End(int(near, 16), socket.inet_ntoa(bytes.fromhex(host)[::-1]), int(far, 16), int(inode))
-        for near, host, far, found, inode in ROW.findall(table)
+        End(host(near), int(port, 16), host(far), int(far_port, 16), int(inode))
+        for near, port, far, far_port, found, inode in ROW.findall(table)
         if int(found, 16) == state
     ]
 
 
+def all_udp() -> list[End]:
+    """The UDP sockets of this machine. The far port of an unconnected one is 0."""
+    return [end for state in (ESTABLISHED, UNCONNECTED) for end in _read(state, protocol="udp")]
+
+
+def unix_peers() -> dict[int, tuple[str, int]]:
+    """By inode, the name and the peer of each Unix socket; empty and 0 if it has none."""
+    found = {}
+    with suppress(OSError):  # the kernel has no unix_diag
+        for answer in _answers(_UNIX_REQUEST.pack(socket.AF_UNIX, 0xFFFFFFFF, 1 << UNIX_NAME | 1 << UNIX_PEER), DUMP):
+            attributes, at = {}, _UNIX_ANSWER.size
+            while at < len(answer):
+                length, kind = _ATTRIBUTE.unpack_from(answer, at)
+                attributes[kind] = answer[at + _ATTRIBUTE.size : at + length]
+                at += length + -length % 4
+            name = attributes.get(UNIX_NAME, b"").rstrip(b"\0").replace(b"\0", b"@").decode(errors="replace")
+            found[_UNIX_ANSWER.unpack_from(answer)[0]] = name, _INODE.unpack(attributes.get(UNIX_PEER, bytes(4)))[0]
+    return found
+
+
+def may_have_received(pid: int, descriptor: int) -> bool:
+    """Whether a datagram has ever been read from this UDP socket of a child process; True if the kernel does not say.
+
+    UDP has no counters per socket, but a socket has a timestamp only after its first datagram."""
+    try:
+        with ExitStack() as closing:
+            closing.callback(os.close, process := os.pidfd_open(pid))
+            copy = ctypes.CDLL(None, use_errno=True).syscall(SYS_PIDFD_GETFD, process, descriptor, 0)
+            if copy < 0:
+                raise OSError(ctypes.get_errno(), "pidfd_getfd")
+            closing.callback(os.close, copy)
+            fcntl.ioctl(copy, SIOCGSTAMP, bytes(16))
+    except OSError as error:  # ENOENT: no timestamp. The others: the process or the socket is gone
+        return error.errno not in (errno.ENOENT, errno.ESRCH, errno.EBADF, errno.ENOTTY)
+    except AttributeError:  # this Python was built without pidfd_open
+        pass
+    return True
+
+
 def inodes(processes: Iterable[int], proc: Path = PROC) -> set[int]:
     """The sockets that these processes hold."""
-    found = set()
+    return set(descriptors(processes, proc))
+
+
+def descriptors(processes: Iterable[int], proc: Path = PROC) -> dict[int, tuple[int, int]]:
+    """By inode, a process and a descriptor for each socket that these processes hold."""
+    found = {}
     for pid in processes:
         folder = f"{proc}/{pid}/fd/"
         with suppress(OSError):
@@ -117,5 +192,5 @@ def inodes(processes: Iterable[int], proc: Path = PROC) -> set[int]:
                 with suppress(OSError):
                     target = os.readlink(folder + descriptor)
                     if target.startswith("socket:["):
-                        found.add(int(target[len("socket:[") : -1]))
+                        found[int(target[len("socket:[") : -1])] = pid, int(descriptor)
     return found

@@ -18,6 +18,10 @@ _LIMITER = trio.CapacityLimiter(1000)
 """None waits for another one: an abandoned thread lasts as long as its library waits."""
 
 
+class AdapterCrashed(BaseException):
+    """An adapter ran out of memory. Not an ``Exception``: those only mean that one call has failed."""
+
+
 async def answer_of(
     function: Callable[..., Any], *arguments: Any, if_late: Callable[[Any], None] = lambda result: None
 ) -> Any:
@@ -25,6 +29,13 @@ async def answer_of(
 
     If the caller is cancelled while a thread is at work, the thread calls ``if_late`` with its result at its end, or
     with None after an error."""
+    try:
+        return await _answer_of(function, arguments, if_late)
+    except MemoryError as error:
+        raise AdapterCrashed("the adapter raised MemoryError") from error
+
+
+async def _answer_of(function: Callable[..., Any], arguments: tuple[Any, ...], if_late: Callable[[Any], None]) -> Any:
     if iscoroutinefunction(function):
         return await function(*arguments)
     lock = Lock()

@@ -452,6 +452,8 @@ class ChatWorkload:
             completion = await self._finally(person, "find_user", username=f"user-{person.lane}")
             if completion.reply_type != "users":
                 failed.append(f"the final look-up of user-{person.lane} failed: {completion.value}")
+                # A cluster that came back empty refuses every login, but lets a taken name be registered again.
+                await self._call(person, "create_user", username=f"user-{person.lane}")
 
         with self._move_on_after(FINAL_READ_TIMEOUT_S) as scope:
             await self._all(read_own)

@@ -37,6 +37,11 @@ KEYS = 4
 OPERATIONS_ON_KEYS = 40
 """Operations for each client before all change to other keys."""
 
+PROGRESS_KEY = "progress"
+
+MAX_FAILED_READS = 2
+"""The first read through a node may fail only because its connection is from before a restart."""
+
 VALUES_OF_CLIENT = 1_000_000
 """Numbers that one client writes: more than an hour's."""
 
@@ -162,7 +167,7 @@ class KeyedWorkload:
         with self._move_on_after(PROGRESS_TIMEOUT_S):
             while missing:
                 f, node = missing[0]
-                if await self._call(self._lanes[0], f, "progress", node):
+                if await self._call(self._lanes[0], f, PROGRESS_KEY, node):
                     del missing[0]
                 else:
                     await trio.sleep(RETRY_PAUSE_S)
@@ -186,3 +191,16 @@ class KeyedWorkload:
                     unread.pop()
         keys = {key for key, _ in unread}
         return f"{len(keys)} keys could not be read through every node at the end" if keys else ""
+
+    async def read_what_is_left(self) -> None:
+        """The final reads of a cluster that makes no progress: they may still show lost writes. Nothing is retried, and
+        a node is given up after ``MAX_FAILED_READS`` failures in a row."""
+        lane = self._lanes[0]
+        with self._move_on_after(FINAL_READ_TIMEOUT_S):
+            for node in range(1, self._params.nodes + 1):
+                unread, failures = sorted(self._keys - {PROGRESS_KEY}), 0
+                while unread and failures < MAX_FAILED_READS:
+                    succeeded = await self._call(lane, self._mix.read, unread[-1], node)
+                    failures = 0 if succeeded else failures + 1
+                    if not succeeded or not self._mix.takes or lane.seen[unread[-1]] is None:
+                        unread.pop()

@@ -74,6 +74,7 @@ class Chat(System):
     async def set_up(self, sites: Mapping[int, Site]) -> None:
         async with Client([_url(site.bind) for site in sites.values()]) as client:
             self._user = (await client.create_user("tester")).user_id
+        self._chats.clear()
 
     async def connect(self, site: Site) -> Client:
         client = Client(

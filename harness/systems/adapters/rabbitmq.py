@@ -205,6 +205,7 @@ class RabbitMQ(System):
 
     def set_up(self, sites: Mapping[int, Site]) -> None:
         self._is_set_up = True
+        self._queues.clear()
 
     def connect(self, site: Site) -> Any:
         import amqp

@@ -1,0 +1,145 @@
+"""Finds traffic between nodes that bypasses the proxies, so that no partition can cut it.
+
+Theory of operation
+-------------------
+The sockets of each node's processes and their children are polled. A bypass is one of these:
+
+* a TCP connection from a node to any listener on this machine other than a proxy or its own;
+* a closed connection (TIME_WAIT) to an undeclared listener of a node. This finds connections that are too short for a
+  poll. It does not say who connected, so ports that the adapter or the node itself has dialed are left out;
+* a UDP socket that is connected to another node, or is unconnected and has received a datagram;
+* a Unix socket whose peer is in another node.
+
+A listener that nobody uses is no bypass.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cache
+from typing import Any, NamedTuple
+
+from harness.cluster.children import family_of
+from harness.cluster.proxy import Address
+from harness.systems import sockets
+from harness.systems.system import HOST, Site
+
+UNKNOWN = 0
+"""In place of a node: the process is not known, or belongs to no node."""
+
+WILDCARDS = ("0.0.0.0", "::")
+
+
+class Bypass(NamedTuple):
+    source: int
+    target: int
+    socket: str  # the name of a declared TCP port, or the protocol and the port or path
+
+    def __str__(self) -> str:
+        source = f"node {self.source} to " if self.source else "to "
+        return f"{source}{f'node {self.target}' if self.target else 'a process outside the nodes'} ({self.socket})"
+
+
+def udp_socket(port: int) -> str:
+    """``Bypass.socket`` for a UDP port."""
+    return f"UDP port {port}"
+
+
+class BypassDetector:
+    """``processes`` returns the process ids of a node."""
+
+    def __init__(self, sites: Mapping[int, Site], processes: Callable[[int], Iterable[int]]) -> None:
+        self._sites = sites
+        self._processes = processes
+        self._declared = {port: (node, name) for node, site in sites.items() for name, port in site.bind.items()}
+        self._proxies = {(HOST, port) for site in sites.values() for port in site.advertise.values()}
+        for site in sites.values():
+            self._proxies |= {(site.host_of(n), port) for port, (n, _) in self._declared.items() if n != site.node}
+        self._dialed_by_adapter = _dialed_ports()
+        self._dialed_by_owner: set[Address] = set()
+        self._closed_before: dict[Address, set[sockets.End]] = {}  # by undeclared listener, when it was first seen
+
+    def poll(self) -> set[Bypass]:
+        """The bypasses that can be seen now. Blocks for some tens of milliseconds."""
+        listening = sockets.all_in(sockets.LISTENING)  # first, or a node's new listener would seem to have no owner
+        held = {node: sockets.descriptors(family_of(self._processes(node))) for node in self._sites}
+        owners = {inode: node for node, inodes in held.items() for inode in inodes}
+        listeners = _by_address(listening, owners)
+        found = {*self._open_tcp(listeners, owners), *self._closed_tcp(listeners)}
+        return found | {*_udp(held, owners), *_unix(owners)}
+
+    def _open_tcp(self, listeners: Mapping[Address, int], owners: Mapping[int, int]) -> Iterator[Bypass]:
+        for end in sockets.all_in(sockets.ESTABLISHED):
+            source = owners.get(end.inode)
+            if source is None or (end.far_host, end.far_port) in self._proxies:
+                continue
+            listener = _bound(listeners, end.far_host, end.far_port)
+            if listener is None or _bound(listeners, end.host, end.port):  # remote, or the accepted end
+                continue
+            target, name = self._declared.get(end.far_port, (listeners[listener], f"TCP port {end.far_port}"))
+            if target == source:
+                self._dialed_by_owner.add(listener)
+            else:
+                yield Bypass(source, target, name)
+
+    def _closed_tcp(self, listeners: Mapping[Address, int]) -> Iterator[Bypass]:
+        undeclared = [
+            (host, port)
+            for (host, port), node in listeners.items()
+            if node and port not in self._declared and (host, port) not in self._dialed_by_owner
+        ]
+        closed = sockets.all_in(sockets.TIME_WAIT) if undeclared else []
+        for listener in undeclared:
+            port = listener[1]
+            ends = {
+                end
+                for end in closed
+                if port in (end.port, end.far_port)
+                and listener in (_bound(listeners, end.host, end.port), _bound(listeners, end.far_host, end.far_port))
+            }
+            if ends - self._closed_before.setdefault(listener, ends) and port not in self._dialed_by_adapter:
+                yield Bypass(UNKNOWN, listeners[listener], f"TCP port {port}")
+
+
+def _udp(held: Mapping[int, Mapping[int, tuple[int, int]]], owners: Mapping[int, int]) -> Iterator[Bypass]:
+    ends = [end for end in sockets.all_udp() if end.inode in owners]
+    bound = _by_address(ends, owners)
+    for end in ends:
+        node = owners[end.inode]
+        if not end.far_port:
+            if sockets.may_have_received(*held[node][end.inode]):
+                yield Bypass(UNKNOWN, node, udp_socket(end.port))
+        elif (far := _bound(bound, end.far_host, end.far_port)) and bound[far] != node:
+            yield Bypass(node, bound[far], udp_socket(end.far_port))
+
+
+def _unix(owners: Mapping[int, int]) -> Iterator[Bypass]:
+    found = sockets.unix_peers()
+    for inode, (_, peer) in found.items():
+        name = found.get(peer, ("", 0))[0]  # only the server's end has one
+        if name and inode in owners and owners.get(peer, owners[inode]) != owners[inode]:
+            yield Bypass(owners[inode], owners[peer], f"Unix socket {name}")
+
+
+def _by_address(ends: Iterable[sockets.End], owners: Mapping[int, int]) -> dict[Address, int]:
+    """The node of each of these sockets, by its local address."""
+    return {(end.host, end.port): owners.get(end.inode, UNKNOWN) for end in ends}
+
+
+def _bound(addresses: Mapping[Address, int], host: str, port: int) -> Address | None:
+    """The one of these local addresses that receives what is sent to this host and port."""
+    return next(((one, port) for one in (host, *WILDCARDS) if (one, port) in addresses), None)
+
+
+@cache
+def _dialed_ports() -> set[int]:
+    """The ports to which this process connects from now on; the set grows."""
+    ports: set[int] = set()
+
+    def note(event: str, arguments: tuple[Any, ...]) -> None:
+        if event == "socket.connect" and isinstance(arguments[1], tuple):
+            ports.add(arguments[1][1])
+
+    sys.addaudithook(note)
+    return ports
