@@ -49,6 +49,7 @@ from harness.run.display import CRASH_COLOUR, FAULT_COLOUR, HEALED_COLOUR, REFRE
 from harness.run.guests import MAX_ACCOUNTS
 from harness.run.judge import Judgement, judge
 from harness.run.runs import RunFolder, create
+from harness.run.summary import headline
 from harness.run.verdict import EXIT_CODES, Findings, verdict_record
 from harness.run.watch import Watch
 from harness.run_params import RunParams
@@ -117,6 +118,7 @@ async def run(
         duration_s=running.duration_s,
     )
     record |= running.more_to_tell()
+    record["headline"] = headline(record)
     folder.write_json(folder.verdict, record)
     interrupted = findings.interrupted
     if report:
