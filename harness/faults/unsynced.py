@@ -26,8 +26,8 @@ from harness.faults.preloaded import NotPossible as NotPossible
 
 WRITTEN, SYNCED, ALL_SYNCED, MAPPED = 1, 2, 3, 4
 
-NOT_DATA = ("-shm", "lock.mdb", ".mdb-lock")
-"""Suffixes of files that SQLite and LMDB map only to share memory, and rebuild after a crash."""
+NOT_DATA = ("*-shm", "lock.mdb", "*.mdb-lock", "pg_dynshmem/*")
+"""Patterns of the files that SQLite, LMDB and PostgreSQL map only to share memory, and rebuild after a crash."""
 
 RECORD = struct.Struct("=6Q")
 """Kind, inode, birth, offset, the number of old bytes that follow, and a size: as in ``unsynced.c``."""
@@ -102,7 +102,7 @@ class Journal:
         files = {
             file: path
             for file, path in self._files().items()
-            if not path.name.endswith(NOT_DATA) and path not in self._logs
+            if not any(map(path.match, NOT_DATA)) and path not in self._logs
         }
         sizes = _sizes(files)  # before the journal is read: a record precedes its write
         recorded = {record[:3] for _, record, _ in _records(self._journal.read_bytes())}

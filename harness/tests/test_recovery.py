@@ -193,6 +193,8 @@ import sys
 from harness.tests.test_recovery import Table
 
 class Crashing(Table):
+    def close(self, connection): ...
+
     def {}(self, *arguments):
         {}
 """

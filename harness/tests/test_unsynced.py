@@ -105,9 +105,16 @@ def test_a_file_that_is_written_through_mmap_is_named(then, journal, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "access"), [("log", "ACCESS_READ"), ("log", "ACCESS_COPY"), ("chat.db-shm", "ACCESS_WRITE")]
+    ("name", "access"),
+    [
+        ("log", "ACCESS_READ"),
+        ("log", "ACCESS_COPY"),
+        ("chat.db-shm", "ACCESS_WRITE"),
+        ("pg_dynshmem/mmap.1", "ACCESS_WRITE"),
+    ],
 )
 def test_a_mapping_that_stores_no_data_is_no_gap(name, access, journal, tmp_path):
+    (tmp_path / "1" / "pg_dynshmem").mkdir()
     for pid in killed(tmp_path / "1", journal.begin(), program(MAPS.format(name, access))):
         assert journal.gap([pid]) == ""
     assert journal.has_seen_writes
