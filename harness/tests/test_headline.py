@@ -12,8 +12,10 @@ import pytest
 from harness.chat_model import chat_model
 from harness.report import write_report
 from harness.report.tests.fixtures import ALICE, GENERAL, History
-from harness.run.judge import check_history
+from harness.run.judge import Judgement, check_history
 from harness.run.summary import headline
+from harness.run.verdict import Findings, verdict_record
+from harness.run_params import RunParams
 from harness.tests.chat_histories import WIDE, perturbed, simulate
 from harness.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
 from linearizability import HistoryError, Verdict
@@ -167,3 +169,13 @@ def test_a_damaged_record_is_quoted_as_json() -> None:
     script.write(20, 21, "send", ANN, "t6", 6, as_of=None)
     with pytest.raises(HistoryError, match="field 'as_of' is not a count but null"):
         judged(script.operations)
+
+
+def test_verdict_json_counts_the_violations_of_the_history_and_of_the_other_checks() -> None:
+    judgement = Judgement("invalid", "why", core=[1], violations={"stale-read": 3}, active_faults=["kill -9 of node 1"])
+    findings = Findings(judgement, {}, {"kill": 1}, 0, lost_marker="it went back", split_terms=["term 2", "term 5"])
+    record = verdict_record(RunParams(seed=1), findings, run_dir="x", replay="y", duration_s=5)
+    assert (record["class"], record["anomaly"]) == ("not-linearizable", "stale-read")
+    assert record["violations"] == {"stale-read": 3, "read-marker-regression": 1, "election-safety": 2}
+    assert record["active_faults"] == ["kill -9 of node 1"]
+    assert headline(record)[0] == "INVALID  Stale read."
