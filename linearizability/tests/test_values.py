@@ -7,6 +7,7 @@ import re
 from dataclasses import replace
 from decimal import Decimal
 from fractions import Fraction
+from pathlib import PurePosixPath
 
 import pytest
 
@@ -130,3 +131,9 @@ def test_no_python_notation_in_the_reasons_of_random_histories(name):
     for seed in range(25):
         operations = draw(random.Random(f"notation {name} {seed}"), SUBJECTS[name])
         assert_no_python(model, operations, check(model, operations, fast=seed % 2 == 0))
+
+
+def test_a_partition_label_keeps_its_own_text():
+    model = find("register")
+    labels = (PurePosixPath("a/b"), (1, None), "x")
+    assert [model.describe_partition(label) for label in labels] == ["a/b", "[1, null]", "x"]
