@@ -58,4 +58,6 @@ def test_a_closed_pipe_is_not_a_verdict():
     reader, writer = os.pipe()
     os.close(reader)
     with open(writer, "wb") as closed:
-        assert subprocess.run([sys.executable, "-m", "impl", "--help"], stdout=closed, check=False).returncode == 2
+        assert (
+            subprocess.run([sys.executable, "-P", "-m", "impl", "--help"], stdout=closed, check=False).returncode == 2
+        )

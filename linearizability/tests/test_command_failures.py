@@ -50,7 +50,7 @@ def test_a_process_that_runs_out_of_memory_exits_with_3(tmp_path):
     record = json.dumps({"process": 0, "type": "invoke", "f": "write", "value": [[]] * 3_000_000})
     path.write_text(record + "\n")
     ended = subprocess.run(
-        [sys.executable, "-m", "linearizability", str(path), "--model", "register"],
+        [sys.executable, "-P", "-m", "linearizability", str(path), "--model", "register"],
         preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_AS, (120 << 20, 120 << 20)),
         capture_output=True,
         text=True,
