@@ -36,13 +36,15 @@ time.sleep(1000)
 """
 
 
-def killed(directory, environment, program=PROGRAM):
+def killed(directory, environment, source=PROGRAM):
     """The journal's words on the program above before it is killed."""
-    command = [sys.executable, "-P", "-c", program, str(directory)]
+    command = [sys.executable, "-P", "-c", source, str(directory)]
     with subprocess.Popen(command, env=os.environ | environment, stdout=subprocess.PIPE) as program:
         assert program.stdout.readline() == b"ready\n"
-        yield program.pid
-        program.kill()
+        try:
+            yield program.pid
+        finally:
+            program.kill()
 
 
 def contents(directory):
