@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import re
 import shutil
-import subprocess
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
 import pytest
+import quickjs
 
 from harness.report import ReportError, write_report
 from harness.report.data import read_run
@@ -204,31 +204,19 @@ def test_the_script_draws_the_quantile_lines_of_the_key() -> None:
     ]
 
 
-def test_the_script_has_no_syntax_errors(tmp_path: Path) -> None:
-    node = shutil.which("node")
-    if node is None:
-        print("node is not installed: the syntax of the report's script was not checked")
-        return
-    path = tmp_path / "script.js"
-    path.write_text(script())
-    done = subprocess.run([node, "--check", str(path)], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
+def test_the_script_has_no_syntax_errors() -> None:
+    assert quickjs.Context().eval(f"typeof new Function({json.dumps(script())})") == "function"
 
 
 def test_on_narrow_screens_a_row_of_faults_is_not_labeled_as_a_node() -> None:
-    node = shutil.which("node")
-    if node is None:
-        print("node is not installed: the labels of table cells were not checked")
-        return
     table = """
         const cell = (spans) => ({ cellIndex: 0, dataset: {}, hasAttribute: (name) => spans && name === "colspan" });
         const cells = [cell(true), cell(false)], tHead = { rows: [{ cells: [{ textContent: "node 1" }] }] };
         const table = { tHead, tBodies: [{ rows: cells.map((one) => ({ cells: [one] })) }], classList: new Set() };
         const document = { querySelectorAll: () => [table] };
     """
-    code = f"{table}{asset('tables.js')}console.log(JSON.stringify(cells.map((one) => one.dataset)));"
-    done = subprocess.run([node, "-e", code], capture_output=True, text=True, check=True)
-    assert json.loads(done.stdout) == [{}, {"name": "node 1"}]
+    code = f"{table}{asset('tables.js')}JSON.stringify(cells.map((one) => one.dataset));"
+    assert json.loads(quickjs.Context().eval(code)) == [{}, {"name": "node 1"}]
 
 
 def test_the_script_writes_texts_and_never_markup() -> None:
