@@ -69,8 +69,8 @@ def junit_report(title: str, results: Sequence[CheckResult]) -> str:
     return f'<?xml version="1.0" encoding="UTF-8"?>\n{ElementTree.tostring(root, encoding="unicode")}\n'
 
 
-def markdown_report(title: str, results: Sequence[CheckResult]) -> str:
-    """A table of the checks, then the reason and details of each check that is not valid, or of the only one."""
+def markdown_report(title: str, results: Sequence[CheckResult], notes: Sequence[str] = ()) -> str:
+    """A table of the checks, the notes, and the reason and details of each check that is not valid or the only one."""
     lines = [f"## {_text(title)}: {overall_verdict(results)}", "", "| check | result | time | command |"]
     lines.append("|---|---|--:|---|")
     for result in results:
@@ -78,6 +78,7 @@ def markdown_report(title: str, results: Sequence[CheckResult]) -> str:
         command = _one_line(result.command).replace("|", "\\|")
         ticks = _fence(command, 1)
         lines.append(f"| {_text(result.name)} | {verdict} | {result.seconds:.1f} s | {ticks} {command} {ticks} |")
+    lines += [f"\n{_text(note)}" for note in notes]
     for result in results:
         if result.verdict is not Verdict.VALID or len(results) == 1:
             body = _printable("\n\n".join(part for part in (result.reason, result.details) if part))
@@ -87,16 +88,19 @@ def markdown_report(title: str, results: Sequence[CheckResult]) -> str:
 
 
 def write_ci_reports(
-    title: str, results: Sequence[CheckResult], *, junit: Path | None, markdown: Path | None
+    title: str, results: Sequence[CheckResult], *, junit: Path | None, markdown: Path | None, notes: Sequence[str] = ()
 ) -> list[str]:
     """Write the requested reports, creating their folders. Returns an error message for each that failed."""
     errors = []
-    for option, path, render in (("--junit", junit, junit_report), ("--markdown", markdown, markdown_report)):
+    for option, path, text in (
+        ("--junit", junit, junit_report(title, results)),
+        ("--markdown", markdown, markdown_report(title, results, notes)),
+    ):
         if path is None:
             continue
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(render(title, results), encoding="utf-8")
+            path.write_text(text, encoding="utf-8")
         except OSError as error:
             errors.append(f"{option} {path} cannot be written: {error.strerror or error}. Choose another path")
     return errors

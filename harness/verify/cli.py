@@ -32,13 +32,16 @@ def verify(
     from harness.verify.runner import Check
 
     try:
-        results = Results("telegraft verify", out / "verify")
+        results = Results("telegraft verify", out / "verify", junit=junit, markdown=markdown)
     except OSError as error:
         raise typer.BadParameter(f"{out} cannot be written: {error.strerror}", param_hint="--out") from None
     plan = stages(full=full, seed=seed, folder=results.folder)
     for stage in plan:
         for check in stage:
             results.expect(check)
+    if errors := results.save():
+        typer.echo(f"telegraft: {errors[0]}", err=True)
+        raise typer.Exit(2)
 
     async def work_off(checks: list[Check]) -> None:
         while checks:
@@ -52,4 +55,4 @@ def verify(
 
     results.progress(f"running {len(results.checks)} checks on the code in {Path(__file__).parents[2]}")
     results.collect(run_stages)
-    raise typer.Exit(results.report(as_json=json, junit=junit, markdown=markdown))
+    raise typer.Exit(results.report(as_json=json))

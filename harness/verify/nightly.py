@@ -2,7 +2,7 @@
 
 The four groups share the budget evenly: the next check comes from the group that has used the least time. The seed
 shuffles each group, so short runs cover all checks over time. Fresh seeds never run out and use any time that is left.
-A check that is still running at the end of the budget is stopped and has no verdict; the output names it.
+A check that is still running at the end of the budget is stopped and has no verdict; the reports name it.
 """
 
 from __future__ import annotations
@@ -29,6 +29,8 @@ from impl.output import crash_guard
 SLOW_SHARES = 48
 MAX_SEED = 1_000_000
 LONG_TIMEOUT_S = 3600.0
+SEED_TIMEOUT_S = 600.0
+"""Well below the default budget: a seed that hangs has to end as ``unknown``, not be stopped without a verdict."""
 
 Job = Sequence[Check]
 """Checks that run one after the other."""
@@ -56,7 +58,8 @@ def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
     if not catalogue.load("etcd")().missing():
         command = f"python -m harness.systems.verdicts etcd --rounds 1 --duration 20 --seed {seed}"
         single.append(Check(f"etcd verdicts {seed}", f"{command} --out {shlex.quote(str(folder))}"))
-    return [checks.traced_run(f"traced-{seed}", seed, folder), *([check] for check in single)]
+    jobs: list[Job] = [checks.traced_run(f"traced-{seed}", seed, folder), *([check] for check in single)]
+    return [[replace(check, timeout_s=SEED_TIMEOUT_S) for check in job] for job in jobs]
 
 
 def groups(seed: int, folder: Path) -> list[Group]:
@@ -102,7 +105,7 @@ async def run_groups(all_groups: Sequence[Group], budget_s: float, results: Resu
                 await results.run(check)
             if budget.cancelled_caught:
                 del results.checks[check.name]
-                results.progress(f"{check.name}: stopped at the end of the time budget; to run it: {check.command}")
+                results.notes.append(f"{check.name}: stopped at the end of the time budget; to run it: {check.command}")
                 return
         group.finished += 1
         group.spent_s += trio.current_time() - started
@@ -117,13 +120,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     if not options.minutes > 0 or options.seed < 0:
         parser.error("--minutes must be positive, and --seed must not be negative")
-    results = Results("make nightly", options.out)
+    results = Results("make nightly", options.out, junit=options.out / "junit.xml", markdown=options.out / "summary.md")
     all_groups = groups(options.seed, results.folder)
-    results.progress(f"make nightly MINUTES={options.minutes:g} SEED={options.seed}")
+    command = f"make nightly MINUTES={options.minutes:g} SEED={options.seed}"
+    results.progress(command)
+    results.notes.append(f"To repeat this run: {command}")
     results.collect(lambda: run_groups(all_groups, options.minutes * 60, results))
     for group in all_groups:
-        results.progress(f"{group.name}: {group.finished}{f' of {group.total}' if group.total else ''} finished")
-    return results.report(as_json=False, junit=options.out / "junit.xml", markdown=options.out / "summary.md")
+        results.notes.append(f"{group.name}: {group.finished}{f' of {group.total}' if group.total else ''} finished")
+    return results.report(as_json=False)
 
 
 if __name__ == "__main__":

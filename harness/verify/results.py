@@ -29,12 +29,14 @@ MAX_REASON_CHARS = 600
 class Results:
     """The results of one invocation. ``folder`` holds its logs and recorded runs."""
 
-    def __init__(self, title: str, out: Path) -> None:
+    def __init__(self, title: str, out: Path, *, junit: Path | None = None, markdown: Path | None = None) -> None:
         """Creates a new folder in ``out``, so that no check can read the files of an earlier invocation."""
         out.mkdir(parents=True, exist_ok=True)
         self.title = title
         self.folder = make_unique(out, datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"))
         self.checks: dict[str, CheckResult] = {}
+        self.notes: list[str] = []  # what the verdict does not cover
+        self._junit, self._markdown = junit, markdown
         self._started = time.monotonic()
         self._interrupted = False
 
@@ -44,9 +46,15 @@ class Results:
 
     async def run(self, check: Check) -> None:
         self.expect(check)
+        self.save()  # if this process is killed, the reports say unknown
         self.progress(f"{check.name}: started")
         result = self.checks[check.name] = await run_check(check, self.folder)
         self.progress(f"{check.name}: {result.verdict} ({result.seconds:.0f} s)")
+
+    def save(self) -> list[str]:
+        """Write the requested CI reports with the results so far. Returns an error message for each that failed."""
+        results = list(self.checks.values())
+        return write_ci_reports(self.title, results, junit=self._junit, markdown=self._markdown, notes=self.notes)
 
     def progress(self, message: str) -> None:
         minutes, seconds = divmod(int(time.monotonic() - self._started), 60)
@@ -61,14 +69,15 @@ class Results:
             self._interrupted = True
             self.progress("interrupted")
 
-    def report(self, *, as_json: bool, junit: Path | None, markdown: Path | None) -> int:
+    def report(self, *, as_json: bool) -> int:
         """Print the results and write the requested files. Returns the exit code."""
         results = list(self.checks.values())
         verdict, seconds = overall_verdict(results), time.monotonic() - self._started
-        errors = write_ci_reports(self.title, results, junit=junit, markdown=markdown)
+        errors = self.save()
         counts = Counter(result.verdict for result in results)
         totals = ", ".join(f"{counts[each]} {each}" for each in Verdict if counts[each]) or "no check finished"
-        text = "\n".join([*_table(results), "", f"{verdict.upper()}: {totals}; {seconds:.0f} s; logs in {self.folder}"])
+        last_line = f"{verdict.upper()}: {totals}; {seconds:.0f} s; logs in {self.folder}"
+        text = "\n".join([*_table(results), "", *self.notes, last_line])
         if as_json:
             ERROR.say(text)
             checks = [asdict(result) | {"seconds": round(result.seconds, 3)} for result in results]

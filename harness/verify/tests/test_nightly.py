@@ -37,7 +37,7 @@ def test_all_shares_models_and_folders_are_covered_by_commands_that_exist():
     assert {mistake_in(line) for lines in found.values() for line in lines if line.startswith("telegraft")} == {""}
 
 
-async def test_groups_share_the_budget_and_the_last_check_is_stopped(tmp_path, monkeypatch, autojump_clock, capsys):
+async def test_groups_share_the_budget_and_the_last_check_is_stopped(tmp_path, monkeypatch, autojump_clock):
     async def run_check(check, folder):
         await trio.sleep(check.timeout_s)
         return CheckResult(check.name, Verdict.VALID, check.timeout_s, check.command)
@@ -56,7 +56,19 @@ async def test_groups_share_the_budget_and_the_last_check_is_stopped(tmp_path, m
     assert trio.current_time() == 45
     assert [group.finished for group in groups] == [21, 2, 2]
     assert len(collected.checks) == 25
-    assert "long 2: stopped at the end of the time budget; to run it: run long 2" in capsys.readouterr().err
+    assert collected.notes == ["long 2: stopped at the end of the time budget; to run it: run long 2"]
+
+
+def test_the_reports_say_what_the_budget_left_out(script, tmp_path, monkeypatch, capsys):
+    slow = Group("slow tier", iter([[script("share", "import time; time.sleep(60)")]]), 1)
+    monkeypatch.setattr(nightly, "groups", lambda seed, folder: [slow])
+    assert nightly.main(["--seed", "7", "--minutes", "0.001", "--out", str(tmp_path)]) == 3
+    for text in (capsys.readouterr().out, (tmp_path / "summary.md").read_text()):
+        assert all(part in text for part in ("stopped at the end of the time budget", "0 of 1 finished", "SEED=7"))
+
+
+def test_a_seed_that_hangs_times_out_within_the_default_budget():
+    assert max(check.timeout_s for job in nightly.fresh_seed_jobs(1, Path("out")) for check in job) <= 30 * 60 / 3
 
 
 @pytest.mark.parametrize(("exit_codes", "exit_code"), [((0,), 0), ((1, 0, 1), 1), ((), 3)])

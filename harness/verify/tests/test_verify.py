@@ -75,6 +75,15 @@ def test_a_report_that_cannot_be_written_is_a_usage_error(verify, script, tmp_pa
     result = verify("--junit", tmp_path / "file" / "junit.xml", stages=[[script("a", "pass")]])
     assert result.exit_code == 2
     assert "junit.xml cannot be written" in result.stderr
+    assert "started" not in result.stderr
+
+
+def test_the_reports_of_an_earlier_run_are_replaced_before_a_check_starts(verify, script, tmp_path):
+    markdown, copy = tmp_path / "summary.md", tmp_path / "copy.md"
+    markdown.write_text("## telegraft verify: valid")
+    check = script("a", f"import shutil; shutil.copy({str(markdown)!r}, {str(copy)!r})")
+    assert verify("--markdown", markdown, stages=[[check]]).exit_code == 0
+    assert copy.read_text().startswith("## telegraft verify: unknown")
 
 
 def test_full_runs_all_profiles_and_every_command_exists(tmp_path):
