@@ -1,115 +1,71 @@
-"""What a person wants to read first: which acknowledged writes are gone, who had acknowledged them, and when.
+"""Describes the acknowledged writes that a set or a queue has lost: how many, and which node acknowledged them when.
 
-Sets and queues tell; a register's old value may have been overwritten. Nobody removes from a set, so an add is lost if
-it was acknowledged before the last read began, and is missing from it. A value of a queue is lost if the queue was
-found empty after it was acknowledged, and no client got it or may have got it.
+``linearizability.report.census`` finds them. A register has none: its old value may have been overwritten.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
-from harness.recorder import NEMESIS
+from linearizability import Operation, Outcome, models
+from linearizability.formats import jsonl
+from linearizability.models.keyed import Keyed
+from linearizability.report.census import violations
+from linearizability.report.headline import faults_at
+from linearizability.report.recording import Recording
 
 SAME_EPISODE_S = 2.0
 """Acknowledgements of one node that are further apart belong to different episodes."""
 
-WRITES = {"add": "adds", "enqueue": "enqueues"}
+MODELS = {"add": "set", "enqueue": "unordered-queue"}
+"""By the name of the model's write."""
 
 
 class Write(NamedTuple):
-    """One that was acknowledged."""
+    """An acknowledged write."""
 
-    f: str
-    key: str
-    value: Any
+    operation: Operation
     at_s: float
     node: int | None
 
 
-@dataclass
-class Episode:
-    """Lost writes that one node acknowledged one after the other."""
-
-    node: int | None
-    begin_s: float
-    end_s: float
-    writes: int = 0
-
-
 def summary(history: Path) -> str:
     """The loss in one or two sentences; empty if nothing is lost, or if the history is not one of sets or queues."""
-    with history.open("rb") as lines:
-        records = [msgspec.json.decode(line) for line in lines]
-    writes, lost = _acknowledged_and_lost(records)
+    recorded = jsonl.read(history)
+    writes = [op for op in recorded.operations if op.input[0] in MODELS and op.outcome is Outcome.OK]
+    if not writes:
+        return ""
+    f = writes[0].input[0]
+    found = violations(Keyed(models.find(MODELS[f]), "key"), recorded.operations)
+    lost = [op for anomaly, op in found if anomaly == "lost-write"]
     if not lost:
         return ""
-    words = f"{len(lost):,} of {len(writes):,} acknowledged {WRITES[lost[0].f]} {'is' if len(lost) == 1 else 'are'}"
-    worst = max(_episodes(lost), key=lambda episode: episode.writes)
-    who = "somebody" if worst.node is None else f"node {worst.node}"
-    if worst.writes == 1:
-        words += f" missing; {'it' if len(lost) == 1 else 'one'} was acknowledged by {who} at {worst.begin_s:.1f} s"
+    words = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing; "
+    worst = max(_episodes(history, lost), key=len)
+    who = "somebody" if worst[0].node is None else f"node {worst[0].node}"
+    if len(worst) == 1:
+        words += f"{'it' if len(lost) == 1 else 'one'} was acknowledged by {who} at {worst[0].at_s:.1f} s"
     else:
-        share = "all" if worst.writes == len(lost) else f"{worst.writes:,}"
-        words += f" missing; {share} of them were acknowledged by {who}"
-        words += f" between {worst.begin_s:.1f} and {worst.end_s:.1f} s"
-    faults = [fault for fault, begin_s, end_s in _faults(records) if begin_s <= worst.end_s and end_s >= worst.begin_s]
+        share = "all" if len(worst) == len(lost) else f"{len(worst):,}"
+        words += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
+    recording = Recording(recorded)
+    faults = faults_at(recording.faults, [write.operation for write in worst], recording.origin).active
     return f"{words}, during: {'; '.join(faults)}" if faults else words
 
 
-def _acknowledged_and_lost(records: Iterable[Mapping[str, Any]]) -> tuple[list[Write], list[Write]]:
-    writes: list[Write] = []
-    calls: dict[Any, Mapping[str, Any]] = {}  # of each process, unless it is known how the call ended
-    looked_s: dict[str, float] = {}  # by key: when the last call began that shows all that is there
-    found: dict[str, set[Any]] = {}
-    for record in records:
-        if record["type"] == "invoke":
-            calls[record["process"]] = record
-        if record["type"] not in ("ok", "fail"):
-            continue
-        call, f, told = calls.pop(record["process"]), record["f"], record["value"]
-        if record["type"] == "fail":
-            continue
-        key = told["request"]["key"]
-        if f in WRITES:
-            writes.append(Write(f, key, told["request"]["value"], record["time"] / 1e9, told.get("node")))
-        elif f == "read" and isinstance(told["reply"], list):
-            looked_s[key], found[key] = call["time"] / 1e9, set(told["reply"])
-        elif f == "dequeue":
-            found.setdefault(key, set()).add(told["reply"])
-            if told["reply"] is None:
-                looked_s[key] = call["time"] / 1e9
-    for call in calls.values():
-        if call["f"] == "dequeue":  # it may have taken any value
-            looked_s.pop(call["value"]["key"], None)
-    seen_after = [write for write in writes if write.at_s < looked_s.get(write.key, 0.0)]
-    return writes, [write for write in seen_after if write.value not in found[write.key]]
-
-
-def _episodes(lost: Iterable[Write]) -> list[Episode]:
-    found: list[Episode] = []
-    for write in sorted(lost, key=lambda write: (write.node or 0, write.at_s)):
-        if not found or found[-1].node != write.node or write.at_s - found[-1].end_s > SAME_EPISODE_S:
-            found.append(Episode(write.node, write.at_s, write.at_s))
-        found[-1].end_s = write.at_s
-        found[-1].writes += 1
+def _episodes(history: Path, lost: Iterable[Operation]) -> list[list[Write]]:
+    """Runs of lost writes that one node acknowledged one after the other."""
+    with history.open("rb") as lines:
+        replies = (record for record in map(msgspec.json.decode, lines) if record["type"] == "ok")
+        nodes = {(reply["process"], reply["time"]): reply["value"].get("node") for reply in replies}
+    writes = (Write(op, op.ret / 1e9, nodes[op.process, op.ret]) for op in lost if op.ret is not None)
+    found: list[list[Write]] = []
+    for write in sorted(writes, key=lambda write: (write.node or 0, write.at_s)):
+        if not found or found[-1][-1].node != write.node or write.at_s - found[-1][-1].at_s > SAME_EPISODE_S:
+            found.append([])
+        found[-1].append(write)
     return found
-
-
-def _faults(records: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, float, float]]:
-    """Each fault in words, with its start and its end in seconds."""
-    begun: dict[str, float] = {}
-    for record in records:
-        if record["process"] != NEMESIS:
-            continue
-        value, at_s = record["value"], record["time"] / 1e9
-        if value["phase"] == "start":
-            begun[value["description"]] = at_s
-        elif value["description"] in begun:
-            yield value["description"], begun.pop(value["description"]), at_s
-    yield from ((description, begin_s, float("inf")) for description, begin_s in begun.items())

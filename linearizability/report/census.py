@@ -13,6 +13,7 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import accumulate
 from math import inf
 from time import monotonic
@@ -27,13 +28,11 @@ from linearizability.models.kv import KeyValue
 from linearizability.models.queue import Queue
 from linearizability.models.ranked_queue import UnorderedQueue
 from linearizability.models.register import Register
+from linearizability.models.reply_meanings import WithReplies
 from linearizability.models.set import Set
 from linearizability.report.headline import UNCLASSIFIED
 from linearizability.values import as_value
 from linearizability.verdict import Result
-
-INITIAL_VALUES = (None, "")
-"""Of a register, and of a key of a key-value store."""
 
 Found: TypeAlias = Iterator[tuple[str, Operation]]
 """Violations: the class of each, and the operation that it is counted for."""
@@ -52,18 +51,26 @@ def census(
     the checker's memory cap, the counts so far are returned."""
     counts: Counter[str] = Counter()
     first, core = result.anomaly, {op.index for op in result.core}
-    rule = RULES.get(type(model.model if isinstance(model, Keyed) else model))
     with suppress(Exhausted):
         operations = Limits(monotonic, deadline_s).watched(validated(operations))
         if isinstance(model, CountsViolations):
             counts.update(model.count_violations(operations))
-        elif rule is not None:
-            for anomaly, op in (found for part in model.partition(operations).values() for found in rule(part)):
-                counts[anomaly] += 1
-                first = first or (anomaly if op.index in core else None)
+        for anomaly, op in violations(model, operations):
+            counts[anomaly] += 1
+            first = first or (anomaly if op.index in core else None)
     ranked = dict(sorted(counts.items(), key=lambda item: (-item[1], item[0])))
     first = first or (UNCLASSIFIED if core else next(iter(ranked), UNCLASSIFIED))
     return {first: 1} | ranked
+
+
+def violations(model: Model[Any], operations: Sequence[Operation]) -> Found:
+    """What the rules find in validated operations; nothing for a model without rules."""
+    inner = model
+    while isinstance(inner, Keyed | WithReplies):  # both accept no order that their model rejects
+        inner = inner.model
+    if rule := RULES.get(type(inner)):
+        for part in model.partition(operations).values():
+            yield from rule(part)
 
 
 def _is_answered(op: Operation) -> bool:
@@ -74,7 +81,7 @@ def _acknowledged_at(op: Operation) -> float:
     return op.ret if op.outcome is OK and op.ret is not None else inf
 
 
-def _register(operations: Sequence[Operation]) -> Found:
+def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
     """Reads and compare-and-sets of a value that had certainly been overwritten before they were called."""
     written_until: dict[Hashable, float] = {}  # by value: when its last write returned
     written_from: dict[Hashable, int] = {}  # by value: when its first write was called
@@ -94,14 +101,14 @@ def _register(operations: Sequence[Operation]) -> Found:
                 acknowledged.append((_acknowledged_at(op), op.call))
                 observed += [("lost-update", op, value[0])] if f == "cas" else []
     for _, op, value in observed:
-        if value not in INITIAL_VALUES and written_from.get(as_value(value), inf) <= _acknowledged_at(op):
+        if value != initial and written_from.get(as_value(value), inf) <= _acknowledged_at(op):
             acknowledged.append((_acknowledged_at(op), written_from[as_value(value)]))
     acknowledged.sort()
     latest_call = list(accumulate((call for _, call in acknowledged), max, initial=-inf))
     for anomaly, op, value in observed:
         until = written_until.get(as_value(value), -inf)
         if until < latest_call[bisect_left(acknowledged, (op.call,))]:
-            yield anomaly if until > -inf or value in INITIAL_VALUES else "phantom", op
+            yield anomaly if until > -inf or value == initial else "phantom", op
 
 
 def _set(operations: Sequence[Operation]) -> Found:
@@ -144,7 +151,8 @@ def _queue(operations: Sequence[Operation]) -> Found:
 
 
 RULES: Mapping[type, Callable[[Sequence[Operation]], Found]] = {
-    **dict.fromkeys((Register, CasRegister, KeyValue), _register),
+    **dict.fromkeys((Register, CasRegister), partial(_register, None)),
+    KeyValue: partial(_register, ""),
     **dict.fromkeys((Queue, UnorderedQueue), _queue),
     Set: _set,
 }

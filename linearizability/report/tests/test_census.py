@@ -9,7 +9,8 @@ import pytest
 
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
-from linearizability.report.census import RULES, census
+from linearizability.models.reply_meanings import WithReplies
+from linearizability.report.census import census, violations
 from linearizability.report.tests.fixtures import done, fault, history, lost, page_of
 
 Call = tuple[str, Any, Any]
@@ -31,6 +32,7 @@ def in_sequence(calls: list[Call]) -> list[Operation]:
             [*OVERWRITTEN, ("read", None, 9), ("read", None, 1), ("read", None, None), ("read", None, 2)],
             {"phantom": 1, "stale-read": 2},
         ),
+        ("register", [*OVERWRITTEN, ("read", None, "")], {"phantom": 1}),
         ("cas-register", [*OVERWRITTEN, ("cas", (1, 3), True)], {"lost-update": 1}),
         ("kv", [("put", ("k", "a"), None), ("get", "k", ""), ("get", "other", "")], {"stale-read": 1}),
         ("set", [*ADDED, ("read", None, [0, 1])], {"lost-write": 2}),
@@ -60,6 +62,12 @@ def test_a_read_is_stale_once_another_read_has_seen_a_newer_value() -> None:
     assert census(find("register"), operations, check(find("register"), operations)) == {"stale-read": 1}
 
 
+def test_violations_are_named_and_counted_if_replies_have_a_meaning() -> None:
+    model = WithReplies(find("register"), "old-value")
+    operations = in_sequence([("write", 1, None), ("write", 2, 1), ("read", None, 1), ("read", None, 1)])
+    assert census(model, operations, check(model, operations)) == {"stale-read": 2}
+
+
 def drawn(name: str, rng: random.Random) -> Call:
     value, other = rng.randrange(3), rng.randrange(3)
     choices: dict[str, list[Call]] = {
@@ -80,7 +88,7 @@ def test_no_rule_finds_a_violation_in_a_valid_history(name: str) -> None:
             is_lost = rng.random() < 0.2
             operations.append(lost(n, n, at, *call[:2]) if is_lost else done(n, n, at, at + rng.randrange(4), *call))
         operations.sort(key=lambda op: op.call)
-        if any(list(RULES[type(model)](part)) for part in model.partition(operations).values()):
+        if list(violations(model, operations)):
             found += 1
             assert check(model, operations).verdict is Verdict.INVALID, operations
     assert found > 20
@@ -91,7 +99,6 @@ def test_the_page_of_a_check_names_and_counts_and_gives_the_reason_once() -> Non
     page = page_of("register", history(operations, faults=(fault(7, "start", ["cut", None]),)))
     assert "<span>Violation: stale read.</span>" in page
     assert "Found at least 2 stale reads." in page
-    # It has no recorded end, so it may still be active.
     assert "Last fault event before the violation: start: [&#x27;cut&#x27;, null]" in page, (
         "it has no recorded end, so it may be active"
     )
