@@ -333,7 +333,7 @@ def carry_out(
 
     from harness.run.display import LivePicture, PlainLines
     from harness.run.run import run
-    from harness.run.summary import headline, show
+    from harness.run.summary import headline_text, show
     from linearizability.output import OutputLost, writing_to
 
     started = time.monotonic()
@@ -363,7 +363,7 @@ def carry_out(
         display.close()
     record = outcome.record
     details = [*record.get("contradiction", []), f"Run folder: {record['run_dir']}"]
-    is_written = write_reports(Verdict(record["verdict"]), " ".join(headline(record)), *details)
+    is_written = write_reports(Verdict(record["verdict"]), headline_text(record), *details)
     try:
         with writing_to(sys.stdout):
             if json:

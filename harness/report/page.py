@@ -21,7 +21,7 @@ from harness.report.node_logs import node_logs
 from linearizability.history import CheckError, validated
 from linearizability.report import document
 from linearizability.report.document import section
-from linearizability.report.headline import faults_at, split_reason
+from linearizability.report.headline import faults_at
 from linearizability.report.staircase import Stairs, chosen
 from linearizability.report.tables import faults
 from linearizability.report.text import count, duration, plural
@@ -136,6 +136,5 @@ def contradictions(run: RecordedRun) -> str:
     """The operations that contradict each other; nothing when the verdict names none."""
     if not run.core:
         return ""
-    reason, lost = run.verdict.reason or "", run.verdict.lost
-    details = reason.removeprefix(f"{lost}: ") if lost else split_reason(reason, run.verdict.violation)[1]
+    details = violation.details(_record(run))
     return document.contradiction(run, contradiction.rows(run), run.names.put_into(details))

@@ -25,3 +25,11 @@ def statements(record: Mapping[str, Any]) -> list[str]:
     if ", during: " in lost:  # it names the faults itself
         faults = ""
     return list(filter(None, [lost or reason, counted(record.get("violations", {})), faults]))
+
+
+def details(record: Mapping[str, Any]) -> str:
+    """The part of the reason that ``statements`` leaves out."""
+    reason = record.get("reason") or ""
+    if record.get("lost"):
+        return reason.removeprefix(f"{record['lost']}: ")
+    return split_reason(reason, record.get("class"))[1] if record.get("core") else ""

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import io
 import random
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+from rich.console import Console
 
 from harness.chat_model import chat_model
 from harness.report import write_report
 from harness.report.tests.fixtures import ALICE, GENERAL, History
 from harness.run.judge import Judgement, check_history
-from harness.run.summary import headline
+from harness.run.summary import headline, headline_text, show
 from harness.run.verdict import Findings, verdict_record
 from harness.run_params import RunParams
 from harness.tests.chat_histories import WIDE, perturbed, simulate
@@ -138,6 +140,23 @@ def test_a_violation_without_operations_does_not_claim_to_know_the_faults() -> N
         "it went back",
         "The time of the violation is not known. Faults in this run: kill 2.",
     ]
+
+
+def test_the_headline_for_ci_reports_is_one_line_of_sentences() -> None:
+    assert headline_text(RECORD | {"violations": {"duplicate": 2}}) == (
+        "INVALID  Duplicate message. In chat 7: 'Hi. There' was applied twice. Found at least 2 duplicate messages."
+    )
+
+
+@pytest.mark.parametrize(("lost", "anomaly"), [("", "stale-read"), ("2 of 9 adds are missing", "lost-write")])
+def test_the_terminal_has_the_whole_reason_once_and_the_title_of_verdict_json(lost: str, anomaly: str) -> None:
+    judgement = Judgement("invalid", "why. A caveat", core=[1], violations={"stale-read": 3, "lost-write": 2})
+    findings = Findings(judgement, {}, {}, 0, lost=lost)
+    record = verdict_record(RunParams(seed=1), findings, run_dir="x", replay="y", duration_s=5) | {"lost": lost}
+    show(record, Console(file=(terminal := io.StringIO()), width=300))
+    assert (record["anomaly"], record["violations"]["lost-write"]) == (anomaly, 2)
+    assert terminal.getvalue().lower().startswith(f"invalid  {anomaly.replace('-', ' ')}.")
+    assert [terminal.getvalue().lower().count(part) for part in ("why", "a caveat")] == [1, 1]
 
 
 def test_the_report_has_the_same_headline_and_names_a_direct_chat_by_its_users(tmp_path: Path) -> None:

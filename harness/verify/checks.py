@@ -6,7 +6,7 @@ import shlex
 from operator import itemgetter
 from pathlib import Path
 
-from harness.run.summary import headline
+from harness.run.summary import headline_text
 from harness.verify.runner import Check, Record
 from model_checks.profiles import PROFILES
 
@@ -19,7 +19,7 @@ DEFAULT_PROFILES = ("election", "replication", "prevote", "membership", "transfe
 def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:
     """A fault-injection run with its linearizability check. The run is recorded in ``folder / name``."""
     command = f"telegraft harness run --name {name} {options} --seed {seed} --out {shlex.quote(str(folder))}"
-    return Check(f"fault run {name}", command, _run_reason)
+    return Check(f"fault run {name}", command, headline_text)
 
 
 def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:
@@ -70,10 +70,6 @@ def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
             *(model(profile, "ci") for profile in (ALL_PROFILES if full else DEFAULT_PROFILES)),
         ],
     ]
-
-
-def _run_reason(record: Record) -> str:
-    return " ".join(headline(record))
 
 
 def _contracts_reason(record: Record) -> str:
