@@ -82,7 +82,7 @@ def _acknowledged_at(op: Operation) -> float:
 
 
 def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
-    """Reads and compare-and-sets of a value that had certainly been overwritten before they were called."""
+    """Reads and compare-and-sets of a value that nobody wrote, or that was overwritten before they were called."""
     written_until: dict[Hashable, float] = {}  # by value: when its last write returned
     written_from: dict[Hashable, int] = {}  # by value: when its first write was called
     acknowledged: list[tuple[float, int]] = []  # of each write: when it was acknowledged or read, and its call
@@ -107,8 +107,10 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
     latest_call = list(accumulate((call for _, call in acknowledged), max, initial=-inf))
     for anomaly, op, value in observed:
         until = written_until.get(as_value(value), -inf)
-        if until < latest_call[bisect_left(acknowledged, (op.call,))]:
-            yield anomaly if until > -inf or value == initial else "phantom", op
+        if until == -inf and value != initial:
+            yield "phantom", op
+        elif until < latest_call[bisect_left(acknowledged, (op.call,))]:
+            yield anomaly, op
 
 
 def _set(operations: Sequence[Operation]) -> Found:

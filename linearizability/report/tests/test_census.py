@@ -32,6 +32,7 @@ def in_sequence(calls: list[Call]) -> list[Operation]:
             [*OVERWRITTEN, ("read", None, 9), ("read", None, 1), ("read", None, None), ("read", None, 2)],
             {"phantom": 1, "stale-read": 2},
         ),
+        ("register", [("read", None, 9)], {"phantom": 1}),
         ("register", [*OVERWRITTEN, ("read", None, "")], {"phantom": 1}),
         ("cas-register", [*OVERWRITTEN, ("cas", (1, 3), True)], {"lost-update": 1}),
         ("kv", [("put", ("k", "a"), None), ("get", "k", ""), ("get", "other", "")], {"stale-read": 1}),
