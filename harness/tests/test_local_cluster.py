@@ -160,8 +160,7 @@ def test_acknowledged_messages_survive_kill_9_of_the_leader_and_of_all(killed: K
 
 def test_the_lines_of_the_readme_work(running: Cluster) -> None:
     if shutil.which("curl") is None:
-        print("curl is not installed: the README's lines were not run")
-        return
+        pytest.skip("the README's lines need curl (Debian: apt install curl)")
     block, _with_accounts = re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
     lines = re.sub(r"localhost:810(\d)", lambda found: f"127.0.0.1:{running.first + int(found[1]) - 1}", block)
     assert lines.count("curl ") == 6

@@ -32,6 +32,7 @@ import tomli_w
 
 from harness.load.own_nodes import own_nodes
 from impl.http import openapi, wire
+from impl.output import crash_guard
 
 CONFIGURATION = Path(__file__).with_name("schemathesis.toml")
 EVENTS = "events.ndjson"
@@ -195,6 +196,7 @@ def prepared(url: str, name: str, caller: dict[str, str]) -> Known:
     )
 
 
+@crash_guard()
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m impl.http.tests.judged", description="Judge the API.")
     parser.add_argument("seed", type=int)
