@@ -6,7 +6,7 @@ from collections.abc import Hashable, Sequence
 from typing import Any
 
 from linearizability.history import Operation
-from linearizability.model import Model, beginning_of
+from linearizability.model import Model, beginning_of, whole_of
 
 
 class Beginnings:
@@ -26,7 +26,11 @@ class Beginnings:
             for op in beginning_of(self._model, self._initial, [first]):
                 for own, projected in (self._model.projections(op) or {}).items():
                     self._by_label.setdefault(own, []).append(projected)
-        return self._by_label.get(label, [])
+        if label != whole_of(label):
+            return self._by_label.get(label, [])
+        # A whole object starts with all of its parts, such as the elements of a set.
+        parts = (part for own, part in self._by_label.items() if whole_of(own) == label)
+        return sorted((op for part in parts for op in part), key=lambda op: op.index)
 
     def _is_of_another(self, label: Hashable) -> bool:
         """Whether the operations are those of a single other partition: keys such as 1 and true look the same."""

@@ -31,7 +31,7 @@ from linearizability.growing import Growing
 from linearizability.history import Operation, Outcome
 from linearizability.inherited import about_of
 from linearizability.limits import Limits
-from linearizability.model import WHOLE, Model
+from linearizability.model import WHOLE, Model, whole_of
 from linearizability.verdict import PartitionResult, Result, Verdict
 from linearizability.wrapped import Held
 
@@ -57,7 +57,8 @@ class Parts:
         self._meanwhile, self._bounded = meanwhile, bounded
         self._waiting: list[Operation] = []
         self._is_split = True  # by ``Model.projections``
-        self._is_joined = False  # all partitions have become one
+        self._starts_whole: dict[Hashable, bool] = {}  # for each object: whether its first operation was on all of it
+        self._joined: set[Hashable] = set()  # the objects whose partitions have become one
         self._labels: dict[int, Iterable[Hashable]] = {}  # the partitions of the open operations
         self._parts: dict[Hashable, Growing | Excerpt | Continued | None] = {}  # None: to be made from the history
         self._changed: dict[Hashable, None] = {}  # the partitions with news, in their order
@@ -77,6 +78,7 @@ class Parts:
         """Tell the partitions of an operation."""
         labels = self._labels.pop(op.index, ())
         if op.outcome is Outcome.FAIL:  # the model is not asked about it
+            labels = (whole if (whole := whole_of(label)) in self._joined else label for label in labels)
             projected = dict.fromkeys((WHOLE,) if WHOLE in self._parts else labels, op)
         else:
             projected = self._projected(op)
@@ -98,11 +100,14 @@ class Parts:
                 self._is_split = False
                 self._parts = {WHOLE: None}
             return {WHOLE: op}
-        is_mixed = WHOLE not in found if WHOLE in self._parts else WHOLE in found and bool(self._parts)
-        if is_mixed and not self._is_joined:
-            self._is_joined = True
-            self._parts = {WHOLE: None}
-        return {WHOLE: next(iter(found.values()))} if self._is_joined else dict(found)
+        if not found:
+            return {}
+        whole = whole_of(next(iter(found)))
+        if whole not in self._joined and self._starts_whole.setdefault(whole, whole in found) != (whole in found):
+            self._joined.add(whole)
+            self._parts = {label: part for label, part in self._parts.items() if whole_of(label) != whole}
+            self._parts[whole] = None
+        return {whole: next(iter(found.values()))} if whole in self._joined else dict(found)
 
     def is_any_violated(self, settled: Callable[[], Sequence[Operation]]) -> bool:
         """Check the partitions with news. ``settled`` gives all operations that were told so far."""

@@ -22,8 +22,10 @@ from linearizability.formats.reader import CLUSTER, END_OF_RUN
 from linearizability.history import UNKNOWN
 from linearizability.log.tests import histories as logs
 from linearizability.models import find
+from linearizability.models.keyed import Keyed
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.layouts import LAYOUTS, json_lines
+from linearizability.tests.test_models import sequence
 from linearizability.watch import PAUSE_S
 
 MARK = {"process": CLUSTER, "type": "info", "f": END_OF_RUN, "value": None}
@@ -68,8 +70,10 @@ class Recording:
             file.write(self.pieces.pop(0))
         self.written += 1
 
-    def followed(self, model: Model[Any], format: str | None = None) -> tuple[Verdict, End]:
-        _, result, end = follow(model, self.path, format, clock=self.clock, sleep=self.sleep, waiting=self.said.append)
+    def followed(self, model: Model[Any], format: str | None = None, initial: Any = None) -> tuple[Verdict, End]:
+        _, result, end = follow(
+            model, self.path, format, clock=self.clock, sleep=self.sleep, initial=initial, waiting=self.said.append
+        )
         return result.verdict, end
 
 
@@ -367,3 +371,20 @@ def test_ctrl_c_in_the_real_command(values: tuple[int, ...], tmp_path: Path) -> 
     assert "Traceback" not in said
     assert (found["verdict"], process.returncode) == (("valid", 0) if values == (2, 2) else ("invalid", 1))
     assert found["followed_to"] == "interrupt"
+
+
+@pytest.mark.parametrize("is_keyed", [False, True])
+@pytest.mark.parametrize("initial", [None, ["a"]])
+@pytest.mark.parametrize("reads_first", [False, True])
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_read_of_a_set_sees_its_initial_and_added_elements(is_keyed, initial, reads_first, is_lost, tmp_path):
+    def keyed(value: Any) -> Any:
+        return ["k", value] if is_keyed else value
+
+    before = initial or []
+    calls = [(("read", keyed(None)), keyed(before))] if reads_first else []
+    calls += [(("add", keyed("b")), None), (("read", keyed(None)), keyed(before if is_lost else [*before, "b"]))]
+    calls += [(("contains", keyed("c")), False)]
+    model = Keyed(find("set"), "0") if is_keyed else find("set")
+    ended = Recording(tmp_path / "history", lines_of(sequence(*calls))).followed(model, initial=initial)
+    assert ended == ((Verdict.INVALID, End.VIOLATION) if is_lost else (Verdict.VALID, End.MARK))
