@@ -25,7 +25,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import IntEnum
-from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -41,7 +40,6 @@ from linearizability.models.reply_meanings import MEANINGS
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
 from linearizability.report.clock import NS_PER_S, clock_of
-from linearizability.values import equal
 from linearizability.verdict import Result, Verdict, checked, statements
 
 DEADLINE_S = 60.0
@@ -240,21 +238,11 @@ def _with_beginning(model: Model[Any], recorded: History, initial: Any) -> Histo
 
 
 def _follow(model: Model[Any], inquiry: Inquiry, initial: Any) -> tuple[History, Result, End]:
-    @cache  # say it once
     def began() -> None:
         _say(f"following {inquiry.history}; Ctrl-C ends it with a last check of what is there by then")
 
     file, format, deadline_s = inquiry.history, inquiry.format or None, inquiry.deadline_s
-    while True:
-        recorded, result, end = follow(
-            model, file, format, deadline_s=deadline_s, began=began, initial=initial, waiting=_say
-        )
-        # How the history writes an initial key or value shows only as it grows: the alarm may be due to that alone.
-        if end is not End.VIOLATION or initial is None:
-            return recorded, result, end
-        given, initial = initial, model.match_initial(initial, recorded.operations)
-        if equal(given, initial):
-            return recorded, result, end
+    return follow(model, file, format, deadline_s=deadline_s, began=began, initial=initial, waiting=_say)
 
 
 def _write_report(model: Model[Any], recorded: History, result: Result, inquiry: Inquiry) -> str:

@@ -26,6 +26,8 @@ from linearizability.checker import check
 from linearizability.formats.tail import Tail
 from linearizability.history import History, HistoryError
 from linearizability.model import Model
+from linearizability.review import reviewed
+from linearizability.values import equal
 from linearizability.verdict import Result
 from linearizability.watch import Watch
 
@@ -76,7 +78,13 @@ def follow(
         if end is not End.VIOLATION:
             operations = recorded.operations or recorded.failed
             return recorded, check(model, operations, deadline_s=deadline_s, initial=initial), end
-        return recorded, watch.verdict(recorded), end
+    # How the history writes an initial key or value shows only as it grows: the violation may be due to that alone.
+    matched = None if initial is None else model.match_initial(initial, recorded.operations)
+    if not equal(matched, initial):
+        return follow(
+            model, path, format, deadline_s=deadline_s, clock=clock, sleep=sleep, initial=matched, waiting=waiting
+        )
+    return recorded, reviewed(model, recorded.operations, watch.verdict(recorded)), end
 
 
 class _Ended(BaseException):

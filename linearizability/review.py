@@ -7,9 +7,10 @@ Where the verdict cannot be trusted the history is refused; otherwise the result
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
-from linearizability.history import OK, UNKNOWN, HistoryError, Operation
+from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
 from linearizability.model import INITIAL, Model
 from linearizability.models import BUILT_IN, kv
 from linearizability.models import map as map_model
@@ -19,7 +20,7 @@ from linearizability.models.keys import key_and_value, refuse_misread_keys
 from linearizability.models.replies import YES, is_word
 from linearizability.models.reply_meanings import ACK, UPDATES, WithReplies
 from linearizability.values import Keyword, equal, literal
-from linearizability.verdict import Verdict
+from linearizability.verdict import Result, Verdict
 
 KEY_VALUE = {"kv": kv.KNOWN, "kv-whole": kv.KNOWN, "map": map_model.KNOWN}
 
@@ -29,8 +30,15 @@ WITH_KEYS = (*KEY_VALUE, "logs", "joined-logs")
 WITHOUT_ARGUMENT = ("read", "dequeue", "pop", "peek", "acquire", "generate", "size")
 
 
-def review(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> list[str]:
-    """The warnings about operations that the model has accepted. Raises ``HistoryError`` instead of a false verdict."""
+def reviewed(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
+    """The result of a check, with its warnings. Raises ``HistoryError`` instead of returning a false verdict."""
+    if result.verdict is Verdict.UNKNOWN:
+        return result
+    warnings = _warnings(model, [op for op in operations if op.outcome is not FAIL], result.verdict)
+    return replace(result, warnings=tuple(warnings))
+
+
+def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> list[str]:
     keyed = model if isinstance(model, Keyed) else None
     inner = keyed.model if keyed is not None else model
     base = inner.model if isinstance(inner, WithReplies) else inner

@@ -110,17 +110,3 @@ def test_warnings_are_in_the_text_and_in_json(tmp_path, capsys):
     printed = capsys.readouterr()
     (warning,) = json.loads(printed.out)["warnings"]
     assert f"warning: {warning}" in printed.err
-
-
-def test_following_starts_over_when_an_initial_key_turns_out_to_be_a_keyword(tmp_path, monkeypatch):
-    path = edn(tmp_path, ("txn", "[[:r :a nil]]", "[[:r :a 1]]"), ("txn", "[[:r :b nil]]", "[[:r :b 2]]"))
-    follow, initials = command.follow, []
-
-    def alarmed_at_first(*args, **named):
-        initials.append(repr(named["initial"]))
-        recorded, result, end = follow(*args, **named)
-        return recorded, result, command.End.VIOLATION if len(initials) == 1 else end
-
-    monkeypatch.setattr(command, "follow", alarmed_at_first)
-    assert main([path, "--model", "multi-register", "--follow", "--initial", '{"a": 1, "b": 2}']) == 0
-    assert initials == ["{'a': 1, 'b': 2}", "{:a: 1, :b: 2}"]

@@ -26,7 +26,7 @@ from linearizability.models.keyed import Keyed
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.layouts import LAYOUTS, json_lines
 from linearizability.tests.test_models import sequence
-from linearizability.watch import PAUSE_S
+from linearizability.watch import PAUSE_S, SHORT
 
 MARK = {"process": CLUSTER, "type": "info", "f": END_OF_RUN, "value": None}
 
@@ -388,3 +388,25 @@ def test_a_read_of_a_set_sees_its_initial_and_added_elements(is_keyed, initial, 
     model = Keyed(find("set"), "0") if is_keyed else find("set")
     ended = Recording(tmp_path / "history", lines_of(sequence(*calls))).followed(model, initial=initial)
     assert ended == ((Verdict.INVALID, End.VIOLATION) if is_lost else (Verdict.VALID, End.MARK))
+
+
+def edn_calls(*calls: tuple[str, str, str]) -> list[str]:
+    """The two lines of each call, given as its name, request and reply."""
+    record = "{{:process 0, :type :{}, :f :{}, :value {}}}\n".format
+    return [record("invoke", f, request) + record("ok", f, reply) for f, request, reply in calls]
+
+
+@pytest.mark.parametrize(
+    ("last", "ended"), [("2", (Verdict.VALID, End.INTERRUPT)), ("3", (Verdict.INVALID, End.VIOLATION))]
+)
+def test_initial_keys_are_matched_as_they_appear(last, ended, tmp_path):
+    pieces = edn_calls(("txn", "[[:r :a nil]]", "[[:r :a 1]]"), ("txn", "[[:r :b nil]]", f"[[:r :b {last}]]"))
+    recording = Recording(tmp_path / "history", [*pieces, *IDLE])
+    assert recording.followed(find("multi-register"), initial={"a": 1, "b": 2}) == ended
+
+
+@pytest.mark.long
+def test_a_long_history_that_needs_a_partition_is_refused(tmp_path):
+    calls = edn_calls(*[("write", "[1 5]", "[1 5]")] * SHORT, ("read", "[2 nil]", "[2 nil]"))
+    with pytest.raises(HistoryError, match="--partition 0"):
+        Recording(tmp_path / "history", ["".join(calls), *IDLE]).followed(find("register"))
