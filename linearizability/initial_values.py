@@ -1,8 +1,9 @@
 """Match an initial value, given as JSON, with the values that a history recorded.
 
-JSON has no keywords and no sets, and the keys of its objects are strings. So ``"a"`` may stand for ``:a``, ``[1]`` for
-``#{1}`` and the key ``"1"`` for 1. An initial value matters only where it equals a recorded one: it stands for itself
-if the history has it, and otherwise for the first recorded value that JSON would write this way.
+JSON has no keywords, tags or sets, and the keys of its objects are strings. So ``"a"`` may stand for ``:a`` or
+``#uuid "a"``, ``[1]`` for ``#{1}``, the key ``"1"`` for 1 and the key ``":a"`` for ``:a``. An initial value matters only
+where it equals a recorded one: it stands for itself if the history has it, and otherwise for the first recorded value
+that JSON would write this way.
 """
 
 from __future__ import annotations
@@ -12,9 +13,12 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from linearizability.history import Operation
-from linearizability.values import ByContent, Keyword, as_key, equal, field_name, value_key
+from linearizability.values import ByContent, Keyword, Tagged, as_key, equal, field_name, value_key
 
 COLLECTIONS = (list, tuple, set, frozenset)
+
+STRINGS = (str, Keyword, Tagged)
+"""The types that a JSON string may stand for."""
 
 
 def match_values(given: Any, operations: Sequence[Operation]) -> Any:
@@ -24,9 +28,9 @@ def match_values(given: Any, operations: Sequence[Operation]) -> Any:
     if not isinstance(given, list | tuple) or not any(isinstance(value, str | list | dict) for value in given):
         return given
     candidates: dict[Hashable, dict[Hashable, Any]] = {_outline(value): {} for value in given}
-    kinds = (str, Keyword) if all(isinstance(value, str) for value in given) else (str, Keyword, dict, *COLLECTIONS)
+    kinds = STRINGS if all(isinstance(value, str) for value in given) else (*STRINGS, dict, *COLLECTIONS)
     for op in operations:
-        for value in _parts((op.input[1:] if type(op.input) is tuple else op.input, op.output)):
+        for value in _parts((*op.input[1:], op.output) if type(op.input) is tuple else (op.input, op.output)):
             if isinstance(value, kinds) and (found := candidates.get(_outline(value))) is not None:
                 found.setdefault(value_key(value), value)
 
@@ -42,7 +46,8 @@ def match_keys(given: Any, keys: Iterable[Any]) -> Any:
     if not isinstance(given, Mapping):
         return given
     recorded = dict.fromkeys(map(as_key, keys))
-    by_name = {field_name(key): key for key in reversed(recorded)}
+    by_name: dict[str, Hashable] = {repr(key): key for key in recorded if isinstance(key, Keyword)}
+    by_name |= {field_name(_unwrapped(key)): key for key in reversed(recorded)}
     return {name if name in recorded else by_name.get(name, name): value for name, value in given.items()}
 
 
@@ -54,10 +59,13 @@ def _parts(value: Any) -> Iterator[Any]:
             yield from _parts(part)
 
 
+def _unwrapped(value: Any) -> Any:
+    return _unwrapped(value.value) if isinstance(value, ByContent | Tagged) else value
+
+
 def _outline(value: Any) -> Hashable:
     """A hash key that is equal for a value and its JSON form. It ignores the order of elements."""
-    if isinstance(value, ByContent):
-        value = value.value
+    value = _unwrapped(value)
     if isinstance(value, COLLECTIONS):
         return list, frozenset(Counter(map(_outline, value)).items())
     if isinstance(value, dict):
@@ -67,8 +75,7 @@ def _outline(value: Any) -> Hashable:
 
 def _fits(given: Any, recorded: Any) -> bool:
     """Whether ``given`` is the JSON form of ``recorded``."""
-    if isinstance(recorded, ByContent):
-        recorded = recorded.value
+    recorded = _unwrapped(recorded)
     if isinstance(given, list) and isinstance(recorded, COLLECTIONS) and len(given) == len(recorded):
         if isinstance(recorded, list | tuple):
             return all(map(_fits, given, recorded))

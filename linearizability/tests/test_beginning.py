@@ -13,7 +13,7 @@ from linearizability.models.keyed import Keyed
 from linearizability.recording import Recording
 from linearizability.search import ENGINES
 from linearizability.tests.test_models import sequence
-from linearizability.values import Keyword
+from linearizability.values import Keyword, Tagged
 
 BEGINNINGS = {  # the value, and replies that only an object with it can give
     "register": (0, [(("read", None), 0)]),
@@ -121,6 +121,9 @@ AS_RECORDED = [
     ("kv", {"a": "1", "1": "a"}, [(("get", A), "1"), (("get", 1), "a")]),
     ("kv-whole", {"a": "x"}, [(("get", A), "x")]),
     ("map", {"1": "b"}, [(("get", 1), B)]),
+    ("map", {"1": [1]}, [(("get", 1), frozenset({1}))]),
+    ("map", {":a": 1}, [(("get", A), 1)]),
+    ("map", {"1f": "2e"}, [(("get", Tagged("uuid", "1f")), Tagged("uuid", "2e"))]),
     ("map", {"1": 5}, [(("get", 1), None), (("get", "1"), 5)]),
     ("multi-register", {"a": 0, "7": 1}, [(("txn", (("r", A, None), ("r", 7, None))), (("r", A, 0), ("r", 7, 1)))]),
     ("logs", {"a": ["b"]}, [(("read", (A, None)), (B,))]),
