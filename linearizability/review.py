@@ -19,13 +19,16 @@ from linearizability.models.keyed import Keyed
 from linearizability.models.keys import key_and_value, refuse_misread_keys
 from linearizability.models.replies import YES, is_word
 from linearizability.models.reply_meanings import ACK, UPDATES, WithReplies
-from linearizability.values import Keyword, equal, literal
+from linearizability.values import Keyword, Tagged, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
 
 KEY_VALUE = {"kv": kv.KNOWN, "kv-whole": kv.KNOWN, "map": map_model.KNOWN}
 
 WITH_KEYS = (*KEY_VALUE, "logs", "joined-logs")
 """The models whose requests have keys of their own."""
+
+ELEMENTS = {"set": ("add", ("contains", "remove")), "log": ("append", ("contains",))}
+"""For models of elements: the operation that adds one, and those that look for one."""
 
 WITHOUT_ARGUMENT = ("read", "dequeue", "pop", "peek", "acquire", "generate", "size")
 
@@ -49,6 +52,8 @@ def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
         return warnings
     if base.name in KEY_VALUE:
         refuse_misread_keys(operations, KEY_VALUE[base.name])
+    if base.name in ELEMENTS:
+        _refuse_wrapped_elements(operations, *ELEMENTS[base.name])
     if (missing := missing_partition(model, operations)) is not None:
         if verdict is Verdict.INVALID:
             raise missing
@@ -72,7 +77,7 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
         f, value = op.input if type(op.input) is tuple and len(op.input) == 2 else (None, None)
         if isinstance(value, dict) and "key" in value:
             field, is_sign = "key", f in WITHOUT_ARGUMENT
-        elif isinstance(value, list | tuple) and len(value) == 2 and type(value[0]) in (int, str, Keyword):
+        elif isinstance(value, list | tuple) and len(value) == 2 and type(value[0]) in (int, str, Keyword, Tagged):
             is_keyed_cas = f == "cas" and isinstance(value[1], list | tuple) and len(value[1]) == 2
             field, is_sign = "0", is_keyed_cas or (f in WITHOUT_ARGUMENT and value[1] is None)
         else:
@@ -125,6 +130,22 @@ def _is_informative(name: str, op: Operation) -> bool:
     return not (reply in (None, "", {}) or equal(reply, sent) or (isinstance(word, str) and word.lower() in YES))
 
 
+def _refuse_wrapped_elements(operations: Sequence[Operation], adds: str, looks: tuple[str, ...]) -> None:
+    """Raise ``HistoryError`` for a request such as ``contains [element, null]`` where only scalars were added. It finds
+    nothing, so it would hide every lost element."""
+    suspects = [op for op in operations if type(op.input[1]) in (list, tuple, dict) and op.input[0] in looks]
+    added = [op.input[1] for op in operations if op.input[0] == adds] if suspects else []
+    if any(isinstance(element, list | tuple | dict) for element in added):
+        return
+    elements = set(map(value_key, added))
+    for op in suspects:
+        parts = op.input[1].values() if isinstance(op.input[1], dict) else op.input[1]
+        if not elements.isdisjoint(map(value_key, parts)):
+            raise HistoryError(
+                f"{_request(op)}, which wraps an element", advice=f"Give the element alone, as for {adds}"
+            )
+
+
 def _refuse_empty_replies(model: Collection[Any], operations: Sequence[Operation]) -> None:
     """Raise ``HistoryError`` for a take that was answered false or "empty", unless that value was put in."""
 
@@ -145,7 +166,8 @@ def _likely_causes(model: Model[Any], operations: Sequence[Operation]) -> list[s
         f, value = op.input
         if model.name in ("log", "logs", "joined-logs") and f == "append" and equal(op.output, 0):
             return [f"operation {op.index} was appended at position 0, but this model counts positions from 1"]
-        if model.name in UPDATES and f in WITHOUT_ARGUMENT and value is not None and not equal(value, op.output):
+        is_ignored = f in WITHOUT_ARGUMENT and (f != "read" or model.name in UPDATES)  # a read of a log has a window
+        if is_ignored and value is not None and not equal(value, op.output):
             return [f"{_request(op)}, which the model ignores. If it names one of several objects, use --partition"]
     return []
 

@@ -25,6 +25,7 @@ from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Claims, Flaw,
 from linearizability.log.content import Fault, noticed
 from linearizability.log.contradictions import ANOMALIES, crossed
 from linearizability.log.decision import Crossed, Explained, decide
+from linearizability.log.operations import is_window
 from linearizability.log.sparse import NOBODY, Gap, Window, by_rank
 from linearizability.log.witness import order_of
 from linearizability.model import WHOLE, Model, ModelError
@@ -237,7 +238,7 @@ def _validate(op: Operation) -> None:
         window = value if isinstance(value, dict) else {}
         start, limit = window.get("from", 1), window.get("limit")
         good &= type(start) is int and start > 0 and (limit is None or (type(limit) is int and limit >= 0))
-        good &= value is None or (isinstance(value, dict) and value.keys() <= {"from", "limit"})
+        good &= value is None or is_window(value)
     if not good:
         raise HistoryError(
             f"operation {op.index}: {f} {literal(value)} has the reply {literal(output)}",

@@ -7,7 +7,7 @@ import pytest
 from linearizability import HistoryError, Verdict, check
 from linearizability.models import find
 from linearizability.tests.test_models import sequence
-from linearizability.values import Keyword
+from linearizability.values import Keyword, Tagged
 
 PUT = (("put", ["k", "a"]), None)
 
@@ -27,6 +27,11 @@ REFUSED = [
     ("group-log", [(("is_member", ("ann", None)), False)], "are strings"),
     ("sparse-log", [(("read", {"start": 3}), [])], '"from"'),
     ("log", [(("read", {"start": 3}), [])], '"from"'),
+    ("log", [(("read", {"from": 1, "count": 3}), [])], '"limit"'),
+    ("log", [(("append", "a"), 1), (("contains", ["a", None]), False)], "element alone"),
+    ("set", [(("add", "a"), None), (("contains", {"value": "a"}), False)], "element alone"),
+    ("set", [(("add", "a"), None), (("remove", ["a"]), None), (("read", None), ["a"])], "element alone"),
+    ("register", [(("read", [Tagged("uuid", "1f"), None]), [Tagged("uuid", "1f"), None])], "--partition 0"),
     ("unique-ids", [(("generate", None), False)], "fail"),
     ("queue", [(("dequeue", None), Keyword("empty"))], "Record null"),
     ("stack", [(("pop", None), False)], "Record null"),
@@ -52,6 +57,10 @@ def test_refused_with_the_fix(name, calls, fix):
         ("kv", [(("put", [["k", 1], "a"]), None), (("get", ["k", 1]), "a"), (("get", ["k", 2]), "")]),
         ("kv", [(("put", [["k", None], "a"]), None), (("get", ["k", None]), "a")]),
         ("map", [PUT, (("get", {"key": ["k", None]}), None), (("put", {"key": "k", "value": None}), None)]),
+        ("log", [(("read", {"from": 1, "node": "n1"}), []), (("read", {"from": 1, "limit": 2, "try": 1}), [])]),
+        ("sparse-log", [(("read", {"limit": 2, "node": "n1"}), [])]),
+        ("set", [(("add", "a"), None), (("add", ["b"]), None), (("contains", ["a"]), False)]),
+        ("set", [(("add", "a"), None), (("contains", ["b"]), False)]),
         ("queue", [(("enqueue", False), None), (("dequeue", (True, None)), False)]),
     ],
 )
@@ -65,6 +74,8 @@ def test_correct_histories_of_similar_shape_pass(name, calls):
     [
         ("register", [(("write", [1, 5]), None), (("read", [1, None]), [1, 5])], Verdict.VALID, "--partition 0"),
         ("mutex", [(("acquire", "a"), None), (("acquire", "b"), None)], Verdict.INVALID, "--partition"),
+        ("fenced-lock", [(("acquire", "a"), 1), (("acquire", "b"), 2)], Verdict.INVALID, "--partition"),
+        ("unique-ids", [(("generate", "a"), 1), (("generate", "b"), 1)], Verdict.INVALID, "--partition"),
         ("log", [(("append", "a"), 0)], Verdict.INVALID, "positions from 1"),
     ],
 )
