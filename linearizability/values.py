@@ -106,7 +106,11 @@ def as_value(value: Any) -> Hashable:
 
 
 def as_key(value: Any) -> Hashable:
-    """Like ``as_value``, but never None: for the keys of partitions and the messages of logs."""
+    """For the keys of partitions and the messages of logs: like ``as_value``, but never None, and a list is a tuple."""
+    if isinstance(value, ByContent):
+        value = value.value
+    if type(value) in (list, tuple):
+        return tuple([part if type(part) in PLAIN else as_key(part) for part in value])
     return Value(None, None) if value is None else as_value(value)
 
 

@@ -137,3 +137,9 @@ def test_a_partition_label_keeps_its_own_text():
     model = find("register")
     labels = (PurePosixPath("a/b"), (1, None), "x")
     assert [model.describe_partition(label) for label in labels] == ["a/b", "[1, null]", "x"]
+
+
+@pytest.mark.parametrize("name", ["kv", "map"])
+def test_a_composite_key_labels_its_partition(name):
+    result = check(find(name), sequence((("put", [("t", (1, None)), "v"]), None)))
+    assert [part.label for part in result.partitions] == [("t", (1, None))]
