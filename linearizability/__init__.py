@@ -26,18 +26,22 @@ How a history passes through this package:
       follow      reads a file still being written, and ``watch`` checks it meanwhile, by ``watched_parts``
 """
 
-from linearizability.checker import check
-from linearizability.history import (
-    UNKNOWN,
-    CheckError,
-    History,
-    HistoryError,
-    Operation,
-    Outcome,
-    Record,
-)
-from linearizability.model import Model, ModelError
-from linearizability.verdict import PartitionResult, Result, Verdict
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from linearizability.checker import check
+    from linearizability.history import (
+        UNKNOWN,
+        CheckError,
+        History,
+        HistoryError,
+        Operation,
+        Outcome,
+        Record,
+    )
+    from linearizability.model import Model, ModelError
+    from linearizability.verdict import PartitionResult, Result, Verdict
 
 __all__ = [
     "check",
@@ -54,3 +58,18 @@ __all__ = [
     "UNKNOWN",
     "Verdict",
 ]
+
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Import on first use. ``python -m linearizability`` runs this file before it can catch a crash, and Python's
+        exit code for one, 1, means invalid."""
+        for module in ("history", "model", "verdict", "checker") if name in __all__ else ():
+            found = vars(import_module(f"{__name__}.{module}"))
+            if name in found:
+                return globals().setdefault(name, found[name])
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})

@@ -43,6 +43,15 @@ def test_a_crash_is_no_verdict(owner, name, error, cause, tmp_path, monkeypatch,
     assert junit_tag(tmp_path / "r.xml") == "error"
 
 
+def test_a_crash_while_the_package_is_imported_exits_with_3():
+    program = (
+        "import runpy, sys; sys.modules['linearizability.history'] = None; "
+        "runpy.run_module('linearizability', run_name='__main__')"
+    )
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
+    assert (ended.returncode, ended.stderr.partition(",")[0]) == (3, "the checker crashed")
+
+
 @pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems do not enforce the limit on address space")
 def test_a_process_that_runs_out_of_memory_exits_with_3(tmp_path):
