@@ -1,9 +1,9 @@
 """Match an initial value, given as JSON, with the values that a history recorded.
 
 JSON has no keywords, tags or sets, and the keys of its objects are strings. So ``"a"`` may stand for ``:a`` or
-``#uuid "a"``, ``[1]`` for ``#{1}``, the key ``"1"`` for 1 and the key ``":a"`` for ``:a``. An initial value matters only
-where it equals a recorded one: it stands for itself if the history has it, and otherwise for the first recorded value
-that JSON would write this way.
+``#uuid "a"``, ``[1]`` for ``#{1}``, the key ``"1"`` for 1 and the key ``":a"`` for ``:a``. An initial value matters
+only where it equals a recorded one: it stands for itself if the history has it, and otherwise for the first recorded
+value that JSON would write this way.
 """
 
 from __future__ import annotations

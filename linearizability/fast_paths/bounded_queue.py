@@ -93,10 +93,8 @@ def check(
         while searches:
             furthest = max(searches, key=lambda search: search.explained)  # it gets half of the moves
             for search in searches:
-                if (
-                    search.run(TURN_MOVES * (len(searches) if search is furthest else 1))
-                    and search.verdict is Verdict.VALID
-                ):
+                moves = TURN_MOVES * (len(searches) if search is furthest else 1)
+                if search.run(moves) and search.verdict is Verdict.VALID:
                     return FastResult(Verdict.VALID, METHOD, search.order())
             searches = [search for search in searches if search.verdict is Verdict.UNKNOWN]
     tick()  # raises again if the limit that was reached is the caller's

@@ -131,4 +131,4 @@ class BoundedQueue(Collection[Bounded]):
 
     def describe_state(self, state: Bounded) -> str:
         room = f"at least {max(state.most, 1)}" if state.capacity is None else state.capacity
-        return f"{literal(list(state.values))} with room for {room} in all"
+        return f"{literal(state.values)} with room for {room} in all"

@@ -105,8 +105,6 @@ class Collection(Model[State]):
             return f"{f} {literal(value)}{perhaps}"
         if f == "empty":
             return "found it empty"
-        return (
-            f"{f}, reply unknown{perhaps}"
-            if operation.output is UNKNOWN
-            else f"{f} {literal(operation.output)}{perhaps}"
-        )
+        if operation.output is UNKNOWN:
+            return f"{f}, reply unknown{perhaps}"
+        return f"{f} {literal(operation.output)}{perhaps}"

@@ -4,8 +4,7 @@ Theory of operation
 -------------------
 Inputs are ``("add", amount)`` and ``("read", anything)``; a read's output is the sum so far. The output of an add says
 that it was done (``replies``); a number in it, such as the new sum, is checked only with ``reply_meanings``.
-Amounts are integers, also negative
-ones; an amount of null is 1. The counter starts at 0.
+Amounts are integers, also negative ones; an amount of null is 1. The counter starts at 0.
 """
 
 from __future__ import annotations

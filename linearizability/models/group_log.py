@@ -94,13 +94,10 @@ class GroupLog(Model[State]):
 
     def describe_operation(self, operation: Operation) -> str:
         (f, value), output = operation.input, operation.output
-        asked = (
-            f"{f} {literal(value[1])} by {literal(value[0])}"
-            if f in WRITES
-            else f
-            if value is None
-            else f"{f} {literal(value)}"
-        )
+        if f in WRITES:
+            asked = f"{f} {literal(value[1])} by {literal(value[0])}"
+        else:
+            asked = f if value is None else f"{f} {literal(value)}"
         return f"{asked}: {NO_REPLY[operation.outcome] if output is UNKNOWN else literal(output)}"
 
     def describe_state(self, state: State) -> str:

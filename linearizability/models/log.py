@@ -251,10 +251,6 @@ def describe(operation: Operation) -> str:
 def shown(messages: Sequence[Any]) -> str:
     """A list of messages in words; only the ends of a long one."""
     if len(messages) <= SHOWN_MESSAGES:
-        return "[" + ", ".join(literal(m) for m in messages) + "]"
-    ends = [
-        *(literal(m) for m in messages[:2]),
-        f"... {len(messages) - 4} more ...",
-        *(literal(m) for m in messages[-2:]),
-    ]
+        return literal(list(messages))
+    ends = [*map(literal, messages[:2]), f"... {len(messages) - 4} more ...", *map(literal, messages[-2:])]
     return "[" + ", ".join(ends) + "]"
