@@ -131,19 +131,22 @@ def _is_informative(name: str, op: Operation) -> bool:
 
 
 def _refuse_wrapped_elements(operations: Sequence[Operation], adds: str, looks: tuple[str, ...]) -> None:
-    """Raise ``HistoryError`` for a request such as ``contains [element, null]`` where only scalars were added. It finds
-    nothing, so it would hide every lost element."""
-    suspects = [op for op in operations if type(op.input[1]) in (list, tuple, dict) and op.input[0] in looks]
+    """Raise ``HistoryError`` for a request such as ``contains [element, null]`` or ``contains {"value": element}``, if
+    the element was added and nothing of that shape was. It finds nothing, so it would hide every lost element."""
+    suspects = [op for op in operations if op.input[0] in looks and _wrapped_element(op.input[1]) is not None]
     added = [op.input[1] for op in operations if op.input[0] == adds] if suspects else []
-    if any(isinstance(element, list | tuple | dict) for element in added):
+    if any(_wrapped_element(element) is not None for element in added):
         return
     elements = set(map(value_key, added))
     for op in suspects:
-        parts = op.input[1].values() if isinstance(op.input[1], dict) else op.input[1]
-        if not elements.isdisjoint(map(value_key, parts)):
-            raise HistoryError(
-                f"{_request(op)}, which wraps an element", advice=f"Give the element alone, as for {adds}"
-            )
+        if value_key(_wrapped_element(op.input[1])) in elements:
+            raise HistoryError(f"{_request(op)}, which wraps an element", advice="Give the element alone")
+
+
+def _wrapped_element(value: Any) -> Any:
+    if type(value) is dict:
+        return next((value[name] for name in ("value", "element", "key") if name in value), None)
+    return value[0] if type(value) in (list, tuple) and len(value) == 2 and value[1] is None else None
 
 
 def _refuse_empty_replies(model: Collection[Any], operations: Sequence[Operation]) -> None:
