@@ -18,15 +18,13 @@ import trio
 from harness.recorder import EndType, Value
 from harness.systems.mistakes import words
 from harness.systems.system import NotDone, Site, System
-from harness.systems.threads import answer_of
+from harness.systems.threads import CLOSE_TIMEOUT_S, answer_of
 from harness.workloads.calls import Completion
 
 READS = ("read", "get")
 
 CONNECT_TIMEOUT_S = 1.0
 """Of an operation's 2.5 s: after a node that does not answer, there is time for the next one."""
-
-CLOSE_TIMEOUT_S = 0.5
 
 PAUSE_S = 0.1
 """Between two attempts to connect: a node that is down refuses at once."""
@@ -84,9 +82,8 @@ class SystemClient:
         else:
             self.node = getattr(self._connection, "node", site.node)
 
-    def _close_late(self, connection: Any) -> None:
-        if connection is not None:
-            self._system.close(connection)
+    def _close_late(self, connection: Any) -> object:
+        return None if connection is None else self._system.close(connection)
 
     async def aclose(self) -> None:
         """Close the connection; one that cannot be closed is left behind."""

@@ -6,9 +6,9 @@ touched by anybody else until it ends: client libraries crash over that. So the 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from inspect import isawaitable, iscoroutinefunction
+from inspect import isawaitable, iscoroutine, iscoroutinefunction
 from threading import Lock
 from typing import Any
 
@@ -17,28 +17,30 @@ import trio
 _LIMITER = trio.CapacityLimiter(1000)
 """None waits for another one: an abandoned thread lasts as long as its library waits."""
 
+CLOSE_TIMEOUT_S = 0.5
+
 
 class AdapterCrashed(BaseException):
     """An adapter ran out of memory. Not an ``Exception``: those only mean that one call has failed."""
 
 
 async def answer_of(
-    function: Callable[..., Any], *arguments: Any, if_late: Callable[[Any], None] = lambda result: None
+    function: Callable[..., Any], *arguments: Any, if_late: Callable[[Any], object] = lambda result: None
 ) -> Any:
     """The result of an adapter's function.
 
     If the caller is cancelled while a thread is at work, the thread calls ``if_late`` with its result at its end, or
-    with None after an error."""
+    with None after an error. ``if_late`` may return an awaitable, which then runs in trio."""
     try:
         return await _answer_of(function, arguments, if_late)
     except MemoryError as error:
         raise AdapterCrashed("the adapter raised MemoryError") from error
 
 
-async def _answer_of(function: Callable[..., Any], arguments: tuple[Any, ...], if_late: Callable[[Any], None]) -> Any:
+async def _answer_of(function: Callable[..., Any], arguments: tuple[Any, ...], if_late: Callable[[Any], object]) -> Any:
     if iscoroutinefunction(function):
         return await function(*arguments)
-    lock = Lock()
+    lock, token = Lock(), trio.lowlevel.current_trio_token()
     is_over = is_late = False
     result: Any = None
 
@@ -55,7 +57,12 @@ async def _answer_of(function: Callable[..., Any], arguments: tuple[Any, ...], i
 
     def clean_up() -> None:
         with suppress(Exception):
-            if_late(result)
+            if isawaitable(rest := if_late(result)):
+                try:
+                    trio.from_thread.run(_finish, rest, trio_token=token)
+                except trio.RunFinishedError:
+                    if iscoroutine(rest):
+                        rest.close()
 
     try:
         answer = await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=_LIMITER)
@@ -68,3 +75,8 @@ async def _answer_of(function: Callable[..., Any], arguments: tuple[Any, ...], i
                 await trio.to_thread.run_sync(clean_up, abandon_on_cancel=True, limiter=_LIMITER)
         raise
     return await answer if isawaitable(answer) else answer
+
+
+async def _finish(closing: Awaitable[object]) -> None:
+    with trio.move_on_after(CLOSE_TIMEOUT_S):
+        await closing

@@ -388,6 +388,30 @@ async def test_a_thread_that_nobody_waits_for_closes_its_connection_itself():
     assert await trio.to_thread.run_sync(closed.wait, 10)
 
 
+@pytest.mark.parametrize("slow", ["connect", "ask"])
+async def test_an_async_close_is_awaited_after_a_blocking_call_that_timed_out(slow):
+    entered, may_end, closed = threading.Event(), threading.Event(), trio.Event()
+
+    def block(*_):
+        entered.set()
+        may_end.wait(10)
+        return "connection"
+
+    async def close(connection):
+        await trio.lowlevel.checkpoint()
+        closed.set()
+
+    system = SimpleNamespace(**{"connect": lambda site: "connection", "ask": None, "close": close, slow: block})
+    caller = SystemCaller(system, {1: Site(1, Path(), {}, {})}, 0)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(lambda: caller.call("read", {"key": "x"}, node=None, timeout_s=10))
+        await trio.to_thread.run_sync(entered.wait, 10)
+        nursery.cancel_scope.cancel()
+    may_end.set()
+    with trio.fail_after(5):
+        await closed.wait()
+
+
 # --- doors -----------------------------------------------------------------------------------------------------
 
 
