@@ -12,9 +12,11 @@ has cut them, so the run has not shown what its faults say.
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -30,6 +32,7 @@ from harness.run_params import RunParams, SystemParams
 from harness.systems import catalogue, contradiction, lost
 from harness.systems.bypasses import udp_socket
 from harness.systems.caller import SystemCaller
+from harness.systems.canary import set_up_keeps_data
 from harness.systems.first_look import FirstLook, failures, first_look, never_succeeded
 from harness.systems.mistakes import words
 from harness.systems.node import SystemCluster, prepare
@@ -90,6 +93,12 @@ def _told(function: str, answer: Any, error: Exception | None) -> str:
     """The outcome of such a question in words."""
     ended = f"returned {answer!r}" if error is None else f"failed: {words(error)}"
     return f"`{function}` of the adapter {ended}"
+
+
+def _copy_data(directory: Path) -> None:
+    """Keep a node's files as they are now, for inspection."""
+    with suppress(OSError):  # sockets and files that vanish are left out; the rest is copied
+        shutil.copytree(directory, directory.with_suffix(".before-set-up"), symlinks=True)
 
 
 class SystemRun(Run[SystemCluster]):
@@ -164,12 +173,25 @@ class SystemRun(Run[SystemCluster]):
         await workload.read_what_is_left()
         all_up = all(node.state == "up" for node in cluster.nodes.values())
         if all_up and self.recorder.operations_succeeded == succeeded and type(self.system).set_up is not System.set_up:
-            # A system that came back empty has lost its table or stream too, and answers reads only with errors.
-            self.enter("no operation succeeds: running `set_up` again")
-            with suppress(SetUpFailed):
-                await self._set_up(cluster)
-                self._was_set_up_again = True
-                await workload.read_what_is_left()
+            await self._read_after_set_up(workload, cluster)
+
+    async def _read_after_set_up(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
+        """A system that came back empty has lost its table or stream too, and answers reads only with errors. Create
+        the table again and read it, but only if it cannot be ``set_up`` that has emptied it."""
+        self.enter("no operation succeeds: running `set_up` again")
+        for site in cluster.sites.values():
+            await trio.to_thread.run_sync(_copy_data, site.directory, abandon_on_cancel=True)
+        try:
+            await self._set_up(cluster)
+        except SetUpFailed:
+            return
+        if await set_up_keeps_data(self.system, cluster.sites, self.machine.move_on_after):
+            self._was_set_up_again = True
+            await workload.read_what_is_left()
+        else:
+            self.liveness += (
+                "; whether data was lost is not known: `set_up` may delete data, or did not restore service"
+            )
 
     async def _look_for_gaps(self, cluster: SystemCluster) -> None:
         """Refuse to go on if a fault needs a library in the nodes' processes, and a node does without it."""

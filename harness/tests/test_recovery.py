@@ -61,7 +61,17 @@ class Table(System):
         await trio.sleep(0.01)
         if self.rows is None or f in self.refuses:
             raise LookupError("no such table")
-        return self.rows.get(key) if f == "read" else self.rows.update({key: value})
+        if f in ("add", "enqueue"):
+            return self.rows.setdefault(key, []).append(value)
+        if self.model == "set":
+            return list(self.rows.get(key, ()))
+        if f == "dequeue":
+            return self.rows[key].pop() if self.rows.get(key) else None
+        old = self.rows.get(key, "" if self.model == "kv" else None)
+        if f == "cas":
+            self.rows[key] = value[1] if old == value[0] else old
+            return old == value[0]
+        return old if f in ("read", "get") else self.rows.update({key: value})
 
 
 def system_run(system, folder, history, **changes):
@@ -73,24 +83,17 @@ def system_run(system, folder, history, **changes):
     return run
 
 
-@pytest.mark.parametrize(
-    ("damage", "verdict", "set_ups"),
-    [
-        ({"rows": None}, "invalid", 2),
-        ({"rows": None, "is_whole_again": False}, "invalid", 2),
-        ({"rows": {}, "is_whole_again": False}, "invalid", 1),
-        ({"rows": {}, "refuses": ("write",)}, "invalid", 1),
-        ({"refuses": ("write",)}, "valid", 1),
-        ({"refuses": ("read", "write")}, "valid", 2),
-    ],
-)
-async def test_lost_data_is_found_without_progress(damage, verdict, set_ups, tmp_path, autojump_clock):
-    system, history = Table(), io.BytesIO()
-    run = system_run(system, tmp_path, history)
-    sites = {node: Site(node, Path(), {}, {}) for node in (1, 2, 3)}
+async def recovered(system, damage, tmp_path):
+    """Use the system for a second, damage it, and check its recovery. Returns the run and the history's verdict."""
+    history = io.BytesIO()
+    run = system_run(system, tmp_path, history, model=system.model)
+    sites = {node: Site(node, tmp_path / str(node), {}, {}) for node in (1, 2, 3)}
+    for site in sites.values():
+        site.directory.mkdir()
+        (site.directory / "data").write_text("rows")
     cluster = SimpleNamespace(sites=sites, nodes=dict.fromkeys(sites, SimpleNamespace(state="up", crashed="")))
     await system.set_up(sites)
-    workload = KeyedWorkload(run.params, run.recorder, lambda n: SystemCaller(system, sites, n), MIXES["register"])
+    workload = KeyedWorkload(run.params, run.recorder, lambda n: SystemCaller(system, sites, n), MIXES[system.model])
     async with trio.open_nursery() as nursery:
         nursery.start_soon(workload.run)
         await trio.sleep(1)
@@ -99,7 +102,69 @@ async def test_lost_data_is_found_without_progress(damage, verdict, set_ups, tmp
     await run._check_recovery(workload, cluster)
     run.folder.history.write_bytes(history.getvalue())
     assert run.liveness
-    assert (check_history(run.folder.history, 60, "register", "key").verdict, system.set_ups) == (verdict, set_ups)
+    return run, check_history(run.folder.history, 60, system.model, run.params.partition_by).verdict
+
+
+@pytest.mark.parametrize(
+    ("damage", "verdict", "set_ups"),
+    [
+        ({"rows": None}, "invalid", 3),
+        ({"rows": None, "is_whole_again": False}, "invalid", 3),
+        ({"rows": {}, "is_whole_again": False}, "invalid", 1),
+        ({"rows": {}, "refuses": ("write",)}, "invalid", 1),
+        ({"refuses": ("write",)}, "valid", 1),
+        ({"refuses": ("read", "write")}, "valid", 2),
+    ],
+)
+async def test_lost_data_is_found_without_progress(damage, verdict, set_ups, tmp_path, autojump_clock):
+    system = Table()
+    _, found = await recovered(system, damage, tmp_path)
+    assert (found, system.set_ups) == (verdict, set_ups)
+
+
+class Creating(Table):
+    """Its ``set_up`` is CREATE TABLE, which fails if the table exists."""
+
+    async def set_up(self, sites):
+        if self.rows is not None:
+            raise LookupError("the table exists")
+        self.rows = {}
+
+
+class Recreating(Table):
+    """Its ``set_up`` is DROP TABLE and CREATE TABLE, which also ends an outage."""
+
+    async def set_up(self, sites):
+        self.rows, self.refuses = {}, ()
+        for site in sites.values():
+            (site.directory / "data").write_text("rows" if self.set_ups == 0 else "")
+        self.set_ups += 1
+
+
+class Hanging(Recreating):
+    """Its third ``set_up`` has not dropped the table yet when the harness stops waiting."""
+
+    async def set_up(self, sites):
+        if self.set_ups == 2:
+            await trio.sleep_forever()
+        await super().set_up(sites)
+
+
+@pytest.mark.parametrize("model", MIXES)
+async def test_a_lost_table_is_invalid_if_set_up_refuses_to_replace_one(model, tmp_path, autojump_clock):
+    _, verdict = await recovered(Creating(model), {"rows": None}, tmp_path)
+    assert verdict == "invalid"
+
+
+@pytest.mark.parametrize("system", [*map(Recreating, MIXES), Hanging()], ids=[*MIXES, "hanging"])
+async def test_data_that_set_up_deletes_is_not_lost_by_the_system(system, tmp_path, autojump_clock):
+    mix = MIXES[system.model]
+    run, verdict = await recovered(system, {"refuses": tuple(mix.weights)}, tmp_path)
+    assert verdict == "valid"
+    word, reason = decide(run.findings(VALID), [])
+    assert word == "unknown"
+    assert "`set_up` may delete data" in reason
+    assert [(tmp_path / folder / "data").read_text() for folder in ("1", "1.before-set-up")] == ["", "rows"]
 
 
 async def test_a_chat_that_comes_back_empty_and_refuses_all_logins_is_invalid(tmp_path, autojump_clock):
