@@ -4,10 +4,11 @@ Theory of operation
 -------------------
 The sockets of each node's processes and their children are polled. A bypass is one of these:
 
-* a TCP connection from a node to any listener on this machine other than a proxy or its own;
+* a TCP connection from a node to any listener on this machine other than a proxy, a DNS server or its own;
 * a closed connection (TIME_WAIT) to an undeclared listener of a node. This finds connections that are too short for a
-  poll. It does not say who connected, so ports that the adapter or the node itself has dialed are left out;
-* a UDP socket that is connected to another node, or is unconnected and has received a datagram;
+  poll. It does not say who connected, so ports that the adapter, its tools or the node itself use are left out;
+* a UDP socket that is connected to another node, or is unconnected, has received a datagram and lasts for two polls
+  (that of a DNS lookup does not);
 * a Unix socket whose peer is in another node.
 
 A listener that nobody uses is no bypass.
@@ -15,10 +16,14 @@ A listener that nobody uses is no bypass.
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
+from ipaddress import ip_address
 from typing import Any, NamedTuple
+
+import trio
 
 from harness.cluster.children import family_of
 from harness.cluster.proxy import Address
@@ -29,6 +34,8 @@ UNKNOWN = 0
 """In place of a node: the process is not known, or belongs to no node."""
 
 WILDCARDS = ("0.0.0.0", "::")
+
+DNS_PORT = 53
 
 
 class Bypass(NamedTuple):
@@ -57,6 +64,8 @@ class BypassDetector:
         for site in sites.values():
             self._proxies |= {(site.host_of(n), port) for port, (n, _) in self._declared.items() if n != site.node}
         self._dialed_by_adapter = _dialed_ports()
+        self._dialed_by_adapter.clear()  # of earlier runs in this process
+        self._polled: set[int] = set()  # the nodes' sockets at the last poll
         self._dialed_by_owner: set[Address] = set()
         self._closed_before: dict[Address, set[sockets.End]] = {}  # by undeclared listener, when it was first seen
 
@@ -67,14 +76,16 @@ class BypassDetector:
         owners = {inode: node for node, inodes in held.items() for inode in inodes}
         listeners = _by_address(listening, owners)
         found = {*self._open_tcp(listeners, owners), *self._closed_tcp(listeners)}
-        return found | {*_udp(held, owners), *_unix(owners)}
+        found |= {*_udp(held, owners, self._polled), *_unix(owners)}
+        self._polled = set(owners)
+        return found
 
     def _open_tcp(self, listeners: Mapping[Address, int], owners: Mapping[int, int]) -> Iterator[Bypass]:
         for end in sockets.all_in(sockets.ESTABLISHED):
             source = owners.get(end.inode)
-            if source is None or (end.far_host, end.far_port) in self._proxies:
+            if source is None or end.far_port == DNS_PORT or (end.far_host, end.far_port) in self._proxies:
                 continue
-            listener = _bound(listeners, end.far_host, end.far_port)
+            listener = _peer(listeners, end)
             if listener is None or _bound(listeners, end.host, end.port):  # remote, or the accepted end
                 continue
             target, name = self._declared.get(end.far_port, (listeners[listener], f"TCP port {end.far_port}"))
@@ -92,25 +103,25 @@ class BypassDetector:
         closed = sockets.all_in(sockets.TIME_WAIT) if undeclared else []
         for listener in undeclared:
             port = listener[1]
+            at_port = (end for end in closed if port in (end.port, end.far_port))
             ends = {
-                end
-                for end in closed
-                if port in (end.port, end.far_port)
-                and listener in (_bound(listeners, end.host, end.port), _bound(listeners, end.far_host, end.far_port))
+                end for end in at_port if listener in (_bound(listeners, end.host, end.port), _peer(listeners, end))
             }
             if ends - self._closed_before.setdefault(listener, ends) and port not in self._dialed_by_adapter:
                 yield Bypass(UNKNOWN, listeners[listener], f"TCP port {port}")
 
 
-def _udp(held: Mapping[int, Mapping[int, tuple[int, int]]], owners: Mapping[int, int]) -> Iterator[Bypass]:
+def _udp(
+    held: Mapping[int, Mapping[int, tuple[int, int]]], owners: Mapping[int, int], polled_before: set[int]
+) -> Iterator[Bypass]:
     ends = [end for end in sockets.all_udp() if end.inode in owners]
     bound = _by_address(ends, owners)
     for end in ends:
         node = owners[end.inode]
         if not end.far_port:
-            if sockets.may_have_received(*held[node][end.inode]):
+            if end.inode in polled_before and sockets.may_have_received(*held[node][end.inode]):
                 yield Bypass(UNKNOWN, node, udp_socket(end.port))
-        elif (far := _bound(bound, end.far_host, end.far_port)) and bound[far] != node:
+        elif (far := _peer(bound, end)) and bound[far] != node:
             yield Bypass(node, bound[far], udp_socket(end.far_port))
 
 
@@ -132,14 +143,22 @@ def _bound(addresses: Mapping[Address, int], host: str, port: int) -> Address | 
     return next(((one, port) for one in (host, *WILDCARDS) if (one, port) in addresses), None)
 
 
+def _peer(addresses: Mapping[Address, int], end: sockets.End) -> Address | None:
+    """The one of these local addresses to which this socket is connected."""
+    is_local = end.far_host == end.host or ip_address(end.far_host).is_loopback
+    return _bound(addresses, end.far_host, end.far_port) if is_local else None
+
+
 @cache
 def _dialed_ports() -> set[int]:
-    """The ports to which this process connects from now on; the set grows."""
+    """The ports to which this process connects from now on, and numbers in the adapter's command lines."""
     ports: set[int] = set()
 
     def note(event: str, arguments: tuple[Any, ...]) -> None:
         if event == "socket.connect" and isinstance(arguments[1], tuple):
             ports.add(arguments[1][1])
+        elif event == "subprocess.Popen" and not trio.lowlevel.in_trio_run():  # nodes are started in trio's thread
+            ports.update(map(int, re.findall(r"\b\d{1,5}\b", str(arguments[1]))))
 
     sys.addaudithook(note)
     return ports

@@ -7,8 +7,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+import trio
 
 from harness.cluster.ports import free_ports
+from harness.systems import bypasses, sockets
 from harness.systems.bypasses import BypassDetector
 from harness.systems.system import HOST, Site
 
@@ -72,11 +74,12 @@ ACCEPT = "a, _ = s.accept()"
 )
 def test_traffic_outside_the_proxies_is_named(listen, send, receive, named, nodes):
     nodes.do(1, listen)
-    before = nodes.found()
-    assert not before or listen == UDP  # some sandboxes do not tell whether a UDP socket was used
+    assert nodes.found() == set()
     nodes.do(2, send)
     nodes.do(1, receive)
-    assert nodes.found() - before == {named} - before
+    found = nodes.found()
+    assert named in found
+    assert found <= {named, "to node 1 (UDP port PORT)"}  # some sandboxes do not tell whether a UDP socket was used
 
 
 def test_a_connection_to_a_process_outside_the_nodes_is_named(nodes):
@@ -106,3 +109,51 @@ def test_the_adapter_may_poll_an_undeclared_admin_port(nodes):
     socket.create_connection((HOST, nodes.extra)).close()
     nodes.do(1, f"{ACCEPT}; a.close()")
     assert nodes.found() == set()
+
+
+@pytest.mark.parametrize(("is_node", "named"), [(False, set()), (True, {"to node 1 (TCP port PORT)"})])
+async def test_an_admin_tool_may_poll_an_undeclared_port(is_node, named, nodes):
+    code = "import socket, sys; socket.create_connection(sys.argv[1].split(':')).close()"
+    command = [sys.executable, "-I", "-S", "-c", code, f"{HOST}:{nodes.extra}"]
+    nodes.do(1, TCP)
+    assert nodes.found() == set()
+    if is_node:
+        subprocess.run(command, check=True)  # noqa: ASYNC221 (nodes are started in trio's thread)
+    else:
+        await trio.run_process(command)
+    nodes.do(1, f"{ACCEPT}; a.close()")
+    assert nodes.found() == named
+
+
+def test_a_port_that_was_dialed_before_the_run_is_not_exempt(nodes):
+    with socket.socket() as earlier:
+        earlier.connect_ex((HOST, nodes.extra))
+    nodes.detector = BypassDetector(nodes.sites, lambda node: [nodes.processes[node].pid])
+    nodes.do(1, TCP)
+    assert nodes.found() == set()
+    nodes.do(2, f"{DIAL}; c.close()")
+    nodes.do(1, f"{ACCEPT}; a.close()")
+    assert nodes.found() == {"to node 1 (TCP port PORT)"}
+
+
+def test_name_lookups_are_no_bypass(nodes, monkeypatch):
+    monkeypatch.setattr(bypasses, "DNS_PORT", nodes.extra, raising=False)
+    with socket.create_server((HOST, nodes.extra)), socket.socket(type=socket.SOCK_DGRAM) as resolver:
+        resolver.bind((HOST, nodes.extra))
+        for _ in range(2):  # as musl does it: a new unconnected socket for each lookup
+            nodes.do(2, "u = socket(type=SOCK_DGRAM); u.sendto(b'?', (HOST, PORT))")
+            resolver.sendto(*resolver.recvfrom(1))
+            nodes.do(2, f"u.recv(1); {DIAL}")
+            assert nodes.found() == set()
+
+
+@pytest.mark.parametrize(("far_host", "named"), [("192.0.2.1", 1), ("192.0.2.2", 0)])
+def test_a_wildcard_listener_is_not_taken_for_a_remote_host(far_host, named, monkeypatch):
+    table = {
+        sockets.LISTENING: [sockets.End("0.0.0.0", 443, "0.0.0.0", 0, 1)],
+        sockets.ESTABLISHED: [sockets.End("192.0.2.1", 40000, far_host, 443, 2)],
+    }
+    monkeypatch.setattr(sockets, "all_in", lambda state: table.get(state, []))
+    monkeypatch.setattr(sockets, "descriptors", lambda processes: {2: (0, 0)})
+    monkeypatch.setattr(sockets, "all_udp", list)
+    assert len(BypassDetector({1: Site(1, Path(), {}, {})}, lambda node: []).poll()) == named
