@@ -48,7 +48,7 @@ from harness.recorder import Recorder
 from harness.run.display import CRASH_COLOUR, FAULT_COLOUR, HEALED_COLOUR, REFRESH_S, Display, View
 from harness.run.guests import MAX_ACCOUNTS
 from harness.run.judge import Judgement, judge
-from harness.run.runs import RunFolder, create
+from harness.run.runs import RunFolder, create, replay_command
 from harness.run.summary import headline
 from harness.run.verdict import EXIT_CODES, Findings, verdict_record
 from harness.run.watch import Watch
@@ -93,10 +93,18 @@ class RunResult:
 
 
 async def run(
-    params: RunParams, out: Path, display: Display, kind: type[Run[Any]], *, report: bool = True
+    params: RunParams,
+    out: Path,
+    display: Display,
+    kind: type[Run[Any]],
+    *,
+    report: bool = True,
+    schedule: Schedule | None = None,
 ) -> RunResult:
-    """Carry out one run below the folder ``out``; returns its verdict. Raises OSError if the folder cannot be made."""
-    schedule = draw_schedule(params)
+    """Carry out one run below the folder ``out``; returns its verdict. Raises OSError if the folder cannot be made.
+
+    ``schedule`` is that of a replay; by default it is drawn from the seed."""
+    schedule = schedule or draw_schedule(params)
     folder = create(out, params, schedule)
     with folder.history.open("wb") as stream:
         recorder = Recorder(stream, lanes=params.clients, first_index=MAX_ACCOUNTS)
@@ -114,7 +122,7 @@ async def run(
         params,
         findings,
         run_dir=str(folder.path),
-        replay=params.replay_command(out),
+        replay=replay_command(folder, params, schedule),
         duration_s=running.duration_s,
     )
     record |= running.more_to_tell()

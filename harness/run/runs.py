@@ -23,6 +23,7 @@ from __future__ import annotations
 import contextlib
 import os
 import platform
+import shlex
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib import metadata
@@ -32,7 +33,7 @@ from typing import Any
 import msgspec
 
 from harness.day_params import DayParams
-from harness.faults.schedule import Schedule
+from harness.faults.schedule import Schedule, draw_schedule
 from harness.run_params import CustomParams, RunParams, SystemParams
 
 KINDS: dict[str, type[RunParams]] = {
@@ -99,7 +100,7 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     path = make_unique(home, f"{stamp}-{params.seed}")
     folder = RunFolder(out, path)
     (path / "nodes").mkdir()
-    replay = params.replay_command(out)
+    replay = replay_command(folder, params, schedule)
     (path / "replay.txt").write_text(
         f"{replay}\n\n"
         f"Runs it again: the same faults at the same instants, the same draws of each client; the machine's own\n"
@@ -111,6 +112,13 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     point(home / "latest", path.name)
     point(out / "latest", f"{params.name}/{path.name}")
     return folder
+
+
+def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> str:
+    """The shell command that repeats this run. A schedule that an earlier release drew is only in the folder."""
+    if schedule == draw_schedule(params):
+        return params.replay_command(folder.root)
+    return shlex.join(["telegraft", "harness", "replay", str(folder.path), "--out", str(folder.root)])
 
 
 def make_unique(home: Path, name: str) -> Path:
@@ -148,6 +156,24 @@ def load_params(path: Path) -> RunParams:
         raise NotARunFolder(f"{path} {what}: name the folder of a run, for example runs/latest") from None
     except (OSError, ValueError) as error:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
+
+
+def load_schedule(path: Path, params: RunParams) -> Schedule:
+    """The recorded schedule of the run in this folder: releases draw different ones from the same seed.
+
+    It is drawn again if the file is missing or does not fit an edited params.json. Raises ``NotARunFolder``."""
+    file = RunFolder(path, path).schedule
+    try:
+        recorded = msgspec.json.decode(file.read_bytes(), type=Schedule)
+    except FileNotFoundError:
+        return draw_schedule(params)
+    except (OSError, ValueError) as error:
+        raise NotARunFolder(f"{file} cannot be read: {error}") from None
+    nodes = list(range(1, params.nodes + 1))
+    fits = (recorded.seed, recorded.duration_s) == (params.seed, params.duration_s) and all(
+        fault.family in params.faults and sorted(fault.order) == nodes for fault in recorded.faults
+    )
+    return recorded if fits else draw_schedule(params)
 
 
 def versions() -> dict[str, str]:

@@ -6,11 +6,12 @@ import json
 from datetime import UTC, datetime
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from harness.day_params import DayParams
 from harness.faults.schedule import draw_schedule
-from harness.run.runs import NotARunFolder, create, load_params
+from harness.run.runs import NotARunFolder, create, load_params, load_schedule
 from harness.run_params import RunParams
 
 NOON = datetime(2026, 8, 1, 12, tzinfo=UTC)
@@ -74,3 +75,20 @@ def test_a_folder_that_is_none_is_refused_by_name(tmp_path: Path, content: str |
         (tmp_path / "params.json").write_text(content)
     with pytest.raises(NotARunFolder, match=str(tmp_path)):
         load_params(tmp_path)
+
+
+def test_a_schedule_of_an_earlier_release_is_kept_for_a_replay(tmp_path: Path) -> None:
+    params = RunParams(seed=7, duration_s=12)
+    drawn = draw_schedule(params)
+    earlier = msgspec.structs.replace(drawn, faults=drawn.faults[:-1])
+    path = create(tmp_path, params, earlier).path
+    assert load_schedule(path, params) == earlier
+    assert (path / "replay.txt").read_text().startswith(f"telegraft harness replay {path} --out {tmp_path}\n")
+    for change in {"seed": 8}, {"duration_s": 20}, {"nodes": 5}, {"faults": ("kill",)}:
+        edited = params.model_copy(update=change)
+        assert load_schedule(path, edited) == draw_schedule(edited)
+    (path / "schedule.json").write_text("{")
+    with pytest.raises(NotARunFolder, match=r"schedule\.json cannot be read"):
+        load_schedule(path, params)
+    (path / "schedule.json").unlink()
+    assert load_schedule(path, params) == drawn
