@@ -80,13 +80,16 @@ class BypassDetector:
         self._polled = set(owners)
         return found
 
-    def _open_tcp(self, listeners: Mapping[Address, int], owners: Mapping[int, int]) -> Iterator[Bypass]:
-        for end in sockets.all_in(sockets.ESTABLISHED):
-            source = owners.get(end.inode)
-            if source is None or end.far_port == DNS_PORT or (end.far_host, end.far_port) in self._proxies:
+    def _open_tcp(self, listening: Mapping[Address, int], owners: Mapping[int, int]) -> Iterator[Bypass]:
+        ends = [end for end in sockets.all_in(sockets.ESTABLISHED) if end.inode in owners]
+        # A server may close its listener once its peers have connected. Its port is below the client's ephemeral one.
+        listeners = _by_address((end for end in ends if end.port < end.far_port), owners) | dict(listening)
+        for end in ends:
+            source = owners[end.inode]
+            if end.far_port == DNS_PORT or (end.far_host, end.far_port) in self._proxies:
                 continue
             listener = _peer(listeners, end)
-            if listener is None or _bound(listeners, end.host, end.port):  # remote, or the accepted end
+            if listener is None or _bound(listening, end.host, end.port):  # remote, or the accepted end
                 continue
             target, name = self._declared.get(end.far_port, (listeners[listener], f"TCP port {end.far_port}"))
             if target == source:

@@ -157,3 +157,10 @@ def test_a_wildcard_listener_is_not_taken_for_a_remote_host(far_host, named, mon
     monkeypatch.setattr(sockets, "descriptors", lambda processes: {2: (0, 0)})
     monkeypatch.setattr(sockets, "all_udp", list)
     assert len(BypassDetector({1: Site(1, Path(), {}, {})}, lambda node: []).poll()) == named
+
+
+def test_a_connection_is_named_after_its_listener_has_closed(nodes):
+    nodes.do(1, TCP)
+    nodes.do(2, DIAL)
+    nodes.do(1, f"{ACCEPT}; s.close()")
+    assert nodes.found() == {"node 2 to node 1 (TCP port PORT)"}
