@@ -36,6 +36,7 @@ from linearizability.verdict import Verdict
 from model_checks.gallery.names import DEMONSTRATED, IN_SESSIONS
 
 if TYPE_CHECKING:
+    from harness.faults.schedule import Schedule
     from harness.run.run import Run
 
 SEEDS = 1_000_000
@@ -265,13 +266,14 @@ def new_system_command(
 def replay_command(run_dir: RunDir, json: Json = False, out: Out = RUNS, no_report: NoReport = False) -> None:
     """Run again what a run folder says: same seed, same faults at the same instants, or the same day. The machine's
     timing differs."""
-    from harness.run.runs import NotARunFolder, load_params
+    from harness.run.runs import NotARunFolder, load_params, load_schedule
 
     try:
         params = load_params(run_dir)
+        schedule = load_schedule(run_dir, params)
     except NotARunFolder as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
-    raise typer.Exit(carry_out(params, out, json=json, report=not no_report))
+    raise typer.Exit(carry_out(params, out, json=json, report=not no_report, schedule=schedule))
 
 
 @harness_app.command("report")
@@ -325,7 +327,14 @@ def kind_of(params: RunParams) -> type[Run[Any]]:
 
 
 def carry_out(
-    params: RunParams, out: Path, *, json: bool, report: bool, junit: Path | None = None, markdown: Path | None = None
+    params: RunParams,
+    out: Path,
+    *,
+    json: bool,
+    report: bool,
+    junit: Path | None = None,
+    markdown: Path | None = None,
+    schedule: Schedule | None = None,
 ) -> int:
     """Run, show the verdict, and return the exit code."""
     import trio
@@ -352,7 +361,7 @@ def carry_out(
     words = Console(stderr=True)
     display = LivePicture(words) if words.is_terminal and not words.is_dumb_terminal else PlainLines(words)
     try:
-        outcome = trio.run(lambda: run(params, out, display, kind_of(params), report=report))
+        outcome = trio.run(lambda: run(params, out, display, kind_of(params), report=report, schedule=schedule))
     except KeyboardInterrupt:
         typer.echo("telegraft: interrupted before the run's verdict was written", err=True)
         return EXIT_INTERRUPTED

@@ -15,7 +15,7 @@ from harness import cli
 from harness.cli import register
 from harness.day.run import DayRun
 from harness.day_params import DayParams
-from harness.faults.schedule import draw_schedule
+from harness.faults.schedule import Schedule, draw_schedule
 from harness.run import afterwards
 from harness.run.chat import ChatRun
 from harness.run.runs import create
@@ -135,3 +135,15 @@ def test_a_ci_report_that_cannot_be_written_is_refused_before_the_run(tmp_path: 
     assert result.exit_code == 2
     assert "summary.md cannot be written" in result.output
     assert not (tmp_path / "runs").exists()
+
+
+def test_a_replay_runs_the_recorded_schedule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    class Unwritable(ChatRun):
+        def __init__(self, *_: Any) -> None:
+            raise OSError("the disk is full")
+
+    monkeypatch.setattr(cli, "kind_of", lambda params: Unwritable)
+    params = RunParams(seed=7, duration_s=12)
+    recorded = create(tmp_path / "old", params, Schedule(7, 12.0, draw_schedule(params).faults[:1]))
+    runner.invoke(app, ["harness", "replay", str(recorded.path), "--out", str(tmp_path)])
+    assert (tmp_path / "latest" / "schedule.json").read_bytes() == recorded.schedule.read_bytes()
