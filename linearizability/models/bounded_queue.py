@@ -21,6 +21,7 @@ from linearizability.initial_values import match_values
 from linearizability.model import ModelError
 from linearizability.models.collection import Collection
 from linearizability.models.queue import Queue
+from linearizability.monitors import refuted
 from linearizability.monitors.bounded import BoundedLength
 from linearizability.own_rules import has_own_rules
 from linearizability.values import as_integer, literal
@@ -117,7 +118,8 @@ class BoundedQueue(Collection[Bounded]):
             if op.input[0] in ("full", "capacity") or (
                 op.input[0] == self.puts and op.output is UNKNOWN and op.outcome is Outcome.OK
             ):
-                if has_own_rules(self):
+                # The guided search proves only validity: on a violation it would use up its whole budget.
+                if has_own_rules(self) or refuted(self, operations, tick) is not None:
                     return None
                 return bounded_queue.check(self, operations, tick, lambda size: Bounded((), size, size))
         return unique_queue.check(self, operations, tick)
