@@ -346,18 +346,6 @@ def carry_out(
     from linearizability.output import OutputLost, writing_to
 
     started = time.monotonic()
-
-    def write_reports(verdict: Verdict, reason: str, *details: str) -> bool:
-        seconds, command = time.monotonic() - started, params.replay_command(out)
-        result = CheckResult(params.name, verdict, seconds, command, reason, "\n".join(details))
-        errors = write_ci_reports("telegraft harness run", [result], junit=junit, markdown=markdown)
-        for error in errors:
-            typer.echo(f"telegraft: {error}", err=True)
-        return not errors
-
-    # Fails early on a bad path, and replaces the reports of an earlier run even if this one is killed.
-    if not write_reports(Verdict.UNKNOWN, "the run did not finish"):
-        return 2
     words = Console(stderr=True)
     display = LivePicture(words) if words.is_terminal and not words.is_dumb_terminal else PlainLines(words)
     try:
@@ -371,8 +359,12 @@ def carry_out(
     finally:
         display.close()
     record = outcome.record
-    details = [*record.get("contradiction", []), f"Run folder: {record['run_dir']}"]
-    is_written = write_reports(Verdict(record["verdict"]), headline_text(record), *details)
+    details = "\n".join([*record.get("contradiction", []), f"Run folder: {record['run_dir']}"])
+    verdict, seconds = Verdict(record["verdict"]), time.monotonic() - started
+    result = CheckResult(params.name, verdict, seconds, record["replay"], headline_text(record), details)
+    errors = write_ci_reports("telegraft harness run", [result], junit=junit, markdown=markdown)
+    for message in errors:
+        typer.echo(f"telegraft: {message}", err=True)
     try:
         with writing_to(sys.stdout):
             if json:
@@ -384,7 +376,7 @@ def carry_out(
             typer.echo(f"telegraft: the verdict cannot be written to standard output ({lost}): ", err=True, nl=False)
             typer.echo(f"it is in {outcome.folder.verdict}", err=True)
         return 2
-    return outcome.exit_code if is_written else 2
+    return 2 if errors else outcome.exit_code
 
 
 def chosen(seed: int | None) -> int:

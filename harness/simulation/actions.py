@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 
 from harness.simulation.judge import Judge, Violation
 from harness.simulation.member import STATE_BYTES, Member, Partial, Snapshot, content_of, state_of
-from impl.raft import Core, Settings
+from impl.raft import Core, Settings, invariants
 from impl.raft.configuration import founding
 from impl.raft.events import (
     ANY_COMMITTED,
@@ -518,7 +518,8 @@ class Actions(Judge):
         member.view = view(member.core)
         broken = violations(before, member.view, member.core)
         if broken:
-            raise Violation(broken[0], f"after {event!r} at node {member.node_id}: {', '.join(broken)}")
+            rule = " ".join((getattr(invariants, broken[0]).__doc__ or "").split())
+            raise Violation(broken[0], f"{rule} After {event!r}, node {member.node_id} violates {', '.join(broken)}")
         self._check_persist(member, effects)
         self._check_role(member, before)
         self._check_sends(member, effects)

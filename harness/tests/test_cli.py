@@ -119,13 +119,15 @@ def test_ctrl_c_after_the_verdict_is_no_failure(tmp_path, monkeypatch):
     cli._look_on(tmp_path)
 
 
-def test_a_run_that_cannot_be_recorded_replaces_the_ci_reports_of_an_earlier_one(tmp_path: Path) -> None:
+@pytest.mark.parametrize("mistake", ["--out file", "--system missing.py", "--faults kil", "--duration soon"])
+def test_a_run_that_cannot_start_replaces_the_ci_reports_of_an_earlier_one(tmp_path, monkeypatch, mistake):
+    monkeypatch.chdir(tmp_path)
     (tmp_path / "file").touch()
     junit = tmp_path / "junit.xml"
     junit.write_text("an earlier, valid run")
-    result = runner.invoke(app, ["harness", "run", "--out", str(tmp_path / "file"), "--junit", str(junit)])
+    result = runner.invoke(app, ["harness", "run", *mistake.split(), "--junit", str(junit)])
     assert result.exit_code == 2
-    assert '<error type="unknown" message="the run did not finish">' in junit.read_text()
+    assert '<error type="unknown" message="the command ended without a verdict' in junit.read_text()
 
 
 def test_a_ci_report_that_cannot_be_written_is_refused_before_the_run(tmp_path: Path) -> None:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import shlex
-from operator import itemgetter
 from pathlib import Path
 
 from harness.run.summary import headline_text
-from harness.verify.runner import Check, Record
+from harness.verify.runner import Check, Record, Summary
+from model_checks.contracts.table import numbers
 from model_checks.profiles import PROFILES
 
 ALL_PROFILES = (*PROFILES, "two-phase-5")
@@ -19,40 +19,42 @@ DEFAULT_PROFILES = ("election", "replication", "prevote", "membership", "transfe
 def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:
     """A fault-injection run with its linearizability check. The run is recorded in ``folder / name``."""
     command = f"telegraft harness run --name {name} {options} --seed {seed} --out {shlex.quote(str(folder))}"
-    return Check(f"fault run {name}", command, headline_text)
+    return Check(f"fault run {name}", command, lambda record: Summary(headline_text(record)))
 
 
 def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:
     """A fault run whose nodes record their steps, and the validation of these traces, which must run after it."""
     run = fault_run(name, "--duration 15 --rate 10 --faults kill,pause,partition --trace", seed, folder)
     command = f"telegraft model trace {shlex.quote(str(folder / name / 'latest'))}"
-    return run, Check(f"trace validation {name}", command, itemgetter("why"))
+    return run, Check(f"trace validation {name}", command, lambda record: Summary(record["why"]))
 
 
 def contracts() -> Check:
-    return Check("contracts", "telegraft model contracts", _contracts_reason)
+    return Check("contracts", "telegraft model contracts", _summarize_contracts)
 
 
 def edge_cover(size: str) -> Check:
     name, option = ("edge cover", "") if size == "ci" else (f"edge cover {size}", f" --size {size}")
-    return Check(name, f"telegraft model cover{option}", _cover_reason)
+    return Check(name, f"telegraft model cover{option}", _summarize_cover)
 
 
 def model(profile: str, size: str) -> Check:
     name, option = (profile, "") if size == "ci" else (f"{profile} {size}", f" --size {size}")
-    return Check(f"model {name}", f"telegraft model check --profile {profile}{option}", itemgetter("reason"))
+    return Check(
+        f"model {name}", f"telegraft model check --profile {profile}{option}", lambda record: Summary(record["reason"])
+    )
 
 
 def lockstep(nodes: int, seed: int) -> Check:
     """Random runs of Raft cores in which every step must be a step of the specification."""
     command = f"python -m model_checks.conformance.tests.lockstep_campaign {seed} --nodes {nodes} --kind all --runs 3"
-    return Check(f"lockstep {nodes} nodes", command, itemgetter("reason"))
+    return Check(f"lockstep {nodes} nodes", command, _summarize_campaign)
 
 
 def invariants(nodes: int, seed: int) -> Check:
     """More random runs, which check Raft's safety properties and progress without the specification."""
     command = f"python -m impl.raft.tests.campaigns {seed} --nodes {nodes} --kind all --runs 25"
-    return Check(f"invariants {nodes} nodes", command, itemgetter("reason"))
+    return Check(f"invariants {nodes} nodes", command, _summarize_campaign)
 
 
 def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
@@ -72,19 +74,30 @@ def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
     ]
 
 
-def _contracts_reason(record: Record) -> str:
+def _summarize_campaign(record: Record) -> Summary:
+    return Summary(record["reason"], command=record.get("failed_command", ""))
+
+
+def _summarize_contracts(record: Record) -> Summary:
     found = [contract for contract in record["contracts"] if contract["verdict"] == record["verdict"]]
     if record["verdict"] == "valid":
-        return f"{len(found)} contracts hold on all paths"
-    if record["verdict"] == "invalid":
-        return " ".join(f"contract {contract['name']} is violated: {contract['claim']}" for contract in found)
-    return f"undecided contracts: {', '.join(contract['name'] for contract in found)}"
+        return Summary(f"{len(found)} contracts hold on all paths")
+    names = [contract["name"] for contract in found]
+    command = f"telegraft model contracts {' '.join(f'--target {name}' for name in names)}"
+    if record["verdict"] == "unknown":
+        return Summary(f"undecided contracts: {', '.join(names)}", command=command)
+    reason = " ".join(f"contract {each['name']} is violated: {each['claim']}" for each in found)
+    examples = (f"{each['name']}{numbers(each['counterexample'])} {each['answer']}" for each in found)
+    return Summary(reason, "\n".join(["Counterexamples:", *examples]), command)
 
 
-def _cover_reason(record: Record) -> str:
+def _summarize_cover(record: Record) -> Summary:
     found = [model for model in record["models"] if model["verdict"] == record["verdict"]]
     if record["verdict"] == "valid":
-        return f"{sum(model['covered'] for model in found):,} edges covered in {len(found)} models"
-    if record["verdict"] == "invalid":
-        return f"model {found[0]['model']}: {found[0]['failure']['problem']}"
-    return f"the core omits steps of the specification in: {', '.join(model['model'] for model in found)}"
+        return Summary(f"{sum(model['covered'] for model in found):,} edges covered in {len(found)} models")
+    name, failure = found[0]["model"], found[0]["failure"]
+    command = f"telegraft model cover --model {name}"
+    if failure is None:
+        return Summary(f"model {name}: the core omits steps of the specification", command=command)
+    steps = "\n".join(["Steps:", *failure["path"], failure["action"]])
+    return Summary(f"model {name}: {failure['problem']}", steps, command)

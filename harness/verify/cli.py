@@ -39,9 +39,6 @@ def verify(
     for stage in plan:
         for check in stage:
             results.expect(check)
-    if errors := results.save():
-        typer.echo(f"telegraft: {errors[0]}", err=True)
-        raise typer.Exit(2)
 
     async def work_off(checks: list[Check]) -> None:
         while checks:

@@ -40,12 +40,12 @@ class Results:
         self._started = time.monotonic()
         self._interrupted = False
 
-    def expect(self, check: Check) -> None:
+    def expect(self, check: Check, reason: str = "did not start") -> None:
         """Count the check as ``unknown`` until it has finished."""
-        self.checks[check.name] = CheckResult(check.name, Verdict.UNKNOWN, 0.0, check.command, "did not finish")
+        self.checks[check.name] = CheckResult(check.name, Verdict.UNKNOWN, 0.0, check.command, reason)
 
     async def run(self, check: Check) -> None:
-        self.expect(check)
+        self.expect(check, "did not finish")
         self.save()  # if this process is killed, the reports say unknown
         self.progress(f"{check.name}: started")
         result = self.checks[check.name] = await run_check(check, self.folder)
@@ -96,7 +96,7 @@ def _table(results: list[CheckResult]) -> list[str]:
     width = max(len(row[0]) for row in rows)
     lines = [f"{name:{width}}  {verdict:7}  {seconds:>6}  {command}" for name, verdict, seconds, command in rows]
     for result in results:
-        if result.verdict is not Verdict.VALID:
+        if result.verdict is not Verdict.VALID and result.seconds:  # an interrupt needs no explanation
             reason = textwrap.shorten(result.reason, MAX_REASON_CHARS, placeholder=" ...")
             lines += ["", f"{result.name} is {result.verdict}: {reason}", f"  repeat: {result.command}"]
     return lines

@@ -19,7 +19,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import trio
 
@@ -43,58 +43,67 @@ DETAIL_LINES = 60
 """Reports quote this many lines from the end of the log of a check that is not valid."""
 
 
+class Summary(NamedTuple):
+    """What the JSON output of a check says. ``details`` default to the end of the log; ``command`` repeats just the
+    part that failed, and defaults to the whole check."""
+
+    reason: str
+    details: str = ""
+    command: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class Check:
     """A command, as a user would type it.
 
-    With ``reason``, the command is run with ``--json``, and the function summarizes its output in one line. Without,
-    the exit code alone is the verdict.
+    With ``summarize``, the command is run with ``--json``. Without, the exit code alone is the verdict.
     """
 
     name: str
     command: str
-    reason: Callable[[Record], str] | None = None
+    summarize: Callable[[Record], Summary] | None = None
     timeout_s: float = TIMEOUT_S
 
 
 async def run_check(check: Check, folder: Path) -> CheckResult:
     """Run the check, with its log in ``folder``. Cancellation stops all of its processes."""
     program, *arguments = shlex.split(check.command)
-    argv = [*PROGRAMS[program], *arguments, *(["--json"] if check.reason else [])]
+    argv = [*PROGRAMS[program], *arguments, *(["--json"] if check.summarize else [])]
     log_path = folder / (re.sub(r"[^\w.]+", "-", check.name) + ".log")
     started = trio.current_time()
-    verdict, reason, command = Verdict.UNKNOWN, f"timed out after {check.timeout_s:.0f} s", check.command
+    verdict, summary = Verdict.UNKNOWN, Summary(f"timed out after {check.timeout_s:.0f} s")
     try:
         with log_path.open("wb") as log, tempfile.TemporaryFile() as output, trio.move_on_after(check.timeout_s):
             process = await trio.run_process(
                 argv,
                 stdin=subprocess.DEVNULL,
-                stdout=output if check.reason else log,
+                stdout=output if check.summarize else log,
                 stderr=log,
                 check=False,
                 start_new_session=True,
                 deliver_cancel=_stop,
             )
             output.seek(0)
-            verdict, reason, command = _interpret(check, process.returncode, output.read(), _tail(log_path))
-        details = "" if verdict is Verdict.VALID else "\n".join([*_tail(log_path), f"Full log: {log_path}"])
+            verdict, summary = _interpret(check, process.returncode, output.read(), _tail(log_path))
+        details = summary.details or "\n".join(_tail(log_path))
+        details = "" if verdict is Verdict.VALID else f"{details}\nFull log: {log_path}"
     except OSError as error:
-        verdict, reason, details = Verdict.UNKNOWN, f"could not run: {error}", ""
-    return CheckResult(check.name, verdict, trio.current_time() - started, command, reason, details)
+        verdict, summary, details = Verdict.UNKNOWN, Summary(f"could not run: {error}"), ""
+    seconds = trio.current_time() - started
+    return CheckResult(check.name, verdict, seconds, summary.command or check.command, summary.reason, details)
 
 
-def _interpret(check: Check, exit_code: int, output: bytes, log: list[str]) -> tuple[Verdict, str, str]:
-    """The verdict, its reason, and the command that repeats the check, or just the seed that failed."""
+def _interpret(check: Check, exit_code: int, output: bytes, log: list[str]) -> tuple[Verdict, Summary]:
     verdict = VERDICTS.get(exit_code)
     last_line = next((line.strip("= ") for line in reversed(log) if line.strip()), "no output")
-    if verdict is not None and check.reason is None:
-        return verdict, last_line, check.command
-    if verdict is not None and check.reason is not None:
+    if verdict is not None and check.summarize is None:
+        return verdict, Summary(last_line)
+    if verdict is not None and check.summarize is not None:
         with suppress(ValueError, LookupError, TypeError):  # no complete result was printed
             record = json.loads(output)
             if record["verdict"] == verdict:
-                return verdict, check.reason(record), record.get("failed_command", check.command)
-    return Verdict.UNKNOWN, f"ended without a verdict ({exit_words(exit_code)}): {last_line}", check.command
+                return verdict, check.summarize(record)
+    return Verdict.UNKNOWN, Summary(f"ended without a verdict ({exit_words(exit_code)}): {last_line}")
 
 
 def _tail(path: Path) -> list[str]:

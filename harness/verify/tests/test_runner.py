@@ -2,12 +2,15 @@
 
 import json
 import os
-from operator import itemgetter
 
 import pytest
 import trio
 
-from harness.verify.runner import run_check
+from harness.verify.runner import Summary, run_check
+
+
+def summarize(record):
+    return Summary(record["reason"], command=record.get("failed_command", ""))
 
 
 def printing(record, exit_code):
@@ -29,7 +32,7 @@ def printing(record, exit_code):
     ],
 )
 async def test_verdict_of_a_json_command(script, tmp_path, code, verdict, reason):
-    result = await run_check(script("check", code, reason=itemgetter("reason")), tmp_path)
+    result = await run_check(script("check", code, summarize=summarize), tmp_path)
     assert result.verdict == verdict
     assert reason in result.reason
 
@@ -44,7 +47,7 @@ async def test_verdict_of_a_plain_command(script, tmp_path, exit_code, verdict):
 
 async def test_a_failure_may_name_a_shorter_command(script, tmp_path):
     code = printing({"verdict": "invalid", "reason": "", "failed_command": "only seed 7"}, 1)
-    assert (await run_check(script("check", code, reason=itemgetter("reason")), tmp_path)).command == "only seed 7"
+    assert (await run_check(script("check", code, summarize=summarize), tmp_path)).command == "only seed 7"
 
 
 async def test_a_check_that_cannot_start_is_unknown(script, tmp_path):

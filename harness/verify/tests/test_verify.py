@@ -16,7 +16,7 @@ from harness.tests.test_documents import mistake_in
 from harness.verify import checks
 from harness.verify.runner import run_check
 
-app = typer.Typer()
+app = typer.Typer(rich_markup_mode=None)
 register(app)
 
 
@@ -132,6 +132,7 @@ async def test_a_bug_in_the_core_is_found_and_its_rule_is_named(broken_contract,
     one_contract = replace(contracts, command=f"{contracts.command} --target {broken_contract}")
     result = await run_check(one_contract, tmp_path)
     assert (result.verdict, result.reason.partition(":")[0]) == ("invalid", f"contract {broken_contract} is violated")
+    assert result.details.startswith(f"Counterexamples:\n{broken_contract}(")
 
 
 @pytest.mark.slow
@@ -142,3 +143,12 @@ def test_the_whole_command_finds_a_bug_in_the_core(verify, broken_contract):
     assert f"contract {broken_contract} is violated" in found["contracts"]["reason"]
     assert found["lockstep 3 nodes"]["reason"].startswith("refinement: ")
     assert "--runs" not in found["lockstep 3 nodes"]["command"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("broken_contract", ["votes twice in a term"], indirect=True)
+async def test_a_failure_names_the_command_for_just_the_seed_that_failed(broken_contract, tmp_path):
+    campaign = await run_check(checks.invariants(3, 1), tmp_path)
+    assert campaign.reason.startswith("one_vote_per_term: Within a term a vote, once given, stands")
+    assert campaign.command == "python -m impl.raft.tests.campaigns 1 --nodes 3 --kind faults"
+    assert "Traceback" not in campaign.details

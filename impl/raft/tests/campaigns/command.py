@@ -45,9 +45,10 @@ def run_all(campaigns: list[type[Campaign]], seeds: range, nodes: int, verbose: 
         try:
             reached.update(campaign(seed, nodes, verbose=verbose).run().reached)
         except Exception as error:
-            traceback.print_exc()
             command = f"python -m {campaign.module} {seed} --nodes {nodes} --kind {campaign.kind}"
             if isinstance(error, Violation):
+                print(*error.__notes__, sep="\n", file=sys.stderr)
                 return {"verdict": "invalid", "reason": str(error), "failed_command": command}
+            traceback.print_exc()
             return {"verdict": "unknown", "reason": f"the run crashed: {error!r}", "failed_command": command}
     return {"verdict": "valid", "reason": f"all invariants hold; reached: {dict(sorted(reached.items()))}"}

@@ -168,7 +168,8 @@ class Campaign:
             violation.add_note(
                 f"replay: .venv/bin/python -m {self.module} {self.seed} --nodes {world.size} --kind {self.kind}"
             )
-            violation.add_note("last actions:" + "".join(f"\n    {action}" for action in world.journal[-12:]))
+            if world.journal:  # a verbose run has printed them already
+                violation.add_note("last actions:" + "".join(f"\n    {action}" for action in world.journal[-12:]))
             raise
         return world
 
