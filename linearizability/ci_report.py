@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
@@ -99,7 +100,8 @@ def write_ci_reports(
         if path is None:
             continue
         try:
-            path.parent.mkdir(parents=True, exist_ok=True)
+            with suppress(FileExistsError):  # the parent is not a folder, as the write will say
+                path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, encoding="utf-8")
         except OSError as error:
             errors.append(f"{option} {path} cannot be written: {error.strerror or error}. Choose another path")

@@ -36,6 +36,7 @@ from linearizability.follow import End, follow
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.model import Model, beginning_of
 from linearizability.models.keyed import Keyed
+from linearizability.models.register import Register
 from linearizability.models.reply_meanings import MEANINGS
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
@@ -159,7 +160,7 @@ def _write_ci_reports(inquiry: Inquiry, outcome: _Outcome, seconds: float) -> _O
     deadline = "" if inquiry.deadline_s == DEADLINE_S else f" --deadline {inquiry.deadline_s:g}"
     command = f"{inquiry.program} {shlex.quote(str(inquiry.history))}{options}{deadline} --explain"
     result = CheckResult(str(inquiry.history), verdict, seconds, command, outcome.reason, outcome.details)
-    errors = write_ci_reports("linearizability", [result], junit=inquiry.junit, markdown=inquiry.markdown)
+    errors = write_ci_reports(inquiry.program, [result], junit=inquiry.junit, markdown=inquiry.markdown)
     for error in errors:
         _say(f"error: {error}")
     return outcome._replace(code=ExitCode.USAGE) if errors else outcome
@@ -338,6 +339,8 @@ def _in_words(model: Model[Any], recorded: History, result: Result, explain: boo
         reason if is_named else f"in {where}: {reason}",
         *more,
     ]
+    if result.verdict is Verdict.INVALID and (first := _read_before_writes(model, recorded)):
+        words.append(f"if the register held {first} before the first call, add --initial {shlex.quote(first)}")
     if result.clock_error is not None:
         words.append(
             f"clocks that were off by {clock_of(recorded).duration(result.clock_error)} each way would excuse it"
@@ -350,6 +353,16 @@ def _in_words(model: Model[Any], recorded: History, result: Result, explain: boo
         words.append("the reply, and the calls behind the state:" if result.core_is_of_state else f"{heading}:")
         words += ["", *contradiction_text(model, recorded, result)]
     return words
+
+
+def _read_before_writes(model: Model[Any], recorded: History) -> str:
+    """The number or text, as JSON, that a register's reads returned before any write was called; "" if none."""
+    if not isinstance(model, Register):
+        return ""
+    written_from = min((op.call for op in recorded.operations if op.input[0] != "read"), default=None)
+    early = (op for op in recorded.operations if written_from is None or (op.ret is not None and op.ret < written_from))
+    values = (op.output for op in early if isinstance(op.output, int | float | str))
+    return next(map(json.dumps, values), "")
 
 
 def _line(model: Model[Any], op: Operation) -> str:

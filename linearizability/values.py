@@ -21,6 +21,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
+from functools import partial
 from typing import Any
 
 from linearizability.history import UNKNOWN, Unknown
@@ -120,18 +121,21 @@ def as_integer(value: Any) -> Any:
     return int(value) if is_whole else value
 
 
-def literal(value: Any) -> str:
-    """A value for messages: null, true, lists in brackets, and keywords and sets as in EDN."""
+def literal(value: Any, in_map: bool = False) -> str:
+    """A value for messages: null, true, lists and maps as in JSON, and keywords and sets as in EDN."""
+    part = partial(literal, in_map=in_map or isinstance(value, dict))
     if isinstance(value, ByContent):
-        value = value.value
+        return literal(value.value, in_map)
     if value is None or type(value) in (bool, float):
         return json.dumps(value)
+    if in_map and type(value) is str:
+        return json.dumps(value, ensure_ascii=not value.isprintable())
     if type(value) in (list, tuple):
-        return f"[{', '.join(map(literal, value))}]"
+        return f"[{', '.join(map(part, value))}]"
     if isinstance(value, set | frozenset):
-        return f"#{{{', '.join(map(literal, in_reading_order(value)))}}}"
+        return f"#{{{', '.join(map(part, in_reading_order(value)))}}}"
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{literal(name)}: {literal(field)}" for name, field in value.items()) + "}"
+        return "{" + ", ".join(f"{part(name)}: {part(field)}" for name, field in value.items()) + "}"
     if isinstance(value, Decimal | Fraction):
         return str(value)
     return "unknown" if value is UNKNOWN else repr(value)

@@ -77,7 +77,8 @@ def reason(core: Sequence[Operation]) -> str | None:
     if found is None:
         if len(core) > CORE_SIZE_NAMED:
             return None
-        named = "; ".join(describe(op) for op in core)
+        decimals = decimals_apart(*(at for op in core for at in (op.call, op.ret) if at is not None))
+        named = "; ".join(describe(op, decimals) for op in core)
         return f"no order of the operations in {_subject(core[0])} explains: {named}"
     subject = found.assertions[0].subject
     if found.nogood is not None:
@@ -89,11 +90,12 @@ def reason(core: Sequence[Operation]) -> str | None:
     return f"{_anomaly_in_time(found)} in {subject}: {_words_in_time(found.earlier, found.later)}"
 
 
-def describe(operation: Operation) -> str:
+def describe(operation: Operation, decimals: int = 3) -> str:
     """One operation of a partition in words: its name, user, transaction, times and reply."""
     call: Call = operation.input.call
     op = call.operation
-    began, ended = seconds(op.call), "never answered" if op.ret is None else f"answered at {seconds(op.ret)}"
+    began = seconds(op.call, decimals)
+    ended = "never answered" if op.ret is None else f"answered at {seconds(op.ret, decimals)}"
     actor = getattr(call.command, "actor", None)
     who = f" of user {actor}" if actor is not None else ""
     transaction = getattr(call.command, "txn_id", None)
@@ -121,8 +123,14 @@ def told(reply: spec.Reply | None) -> str:
     return f"{', '.join(said) or 'nothing changed'} as of {as_of}"
 
 
-def seconds(time_ns: int) -> str:
-    return f"{time_ns / NS_PER_S:.3f} s"
+def seconds(time_ns: int, decimals: int = 3) -> str:
+    return f"{time_ns / NS_PER_S:.{decimals}f} s"
+
+
+def decimals_apart(*times_ns: int) -> int:
+    """The decimals with which different instants print differently: milliseconds, microseconds or nanoseconds."""
+    instants = set(times_ns)
+    return next((n for n in (3, 6) if len({seconds(at, n) for at in instants}) == len(instants)), 9)
 
 
 def _contradiction(core: Sequence[Operation]) -> Contradiction | None:
@@ -158,18 +166,20 @@ def _words_in_time(earlier: Assertion, later: Assertion) -> str:
     assert first.ret is not None
     assert later.claim.most is not None
     noun = "user" if earlier.subject == "the directory" else "message"
-    late_ms = (then.call - first.ret) / NS_PER_MS
+    decimals = decimals_apart(first.ret, then.call)
+    returned, began = seconds(first.ret, decimals), seconds(then.call, decimals)
+    late = f"{(then.call - first.ret) / NS_PER_MS:.{max(3, decimals - 3)}f} ms"
     if _leaves_entry(earlier.call):
-        known = f"{name(earlier.call)} ({noun} {earlier.claim.least}) was acknowledged at {seconds(first.ret)}"
+        known = f"{name(earlier.call)} ({noun} {earlier.claim.least}) was acknowledged at {returned}"
     else:
-        known = f"{name(earlier.call)} had seen {noun} {earlier.claim.least} when it returned at {seconds(first.ret)}"
+        known = f"{name(earlier.call)} had seen {noun} {earlier.claim.least} when it returned at {returned}"
     if _leaves_entry(later.call):
         place = f"which became {noun} {later.claim.least}"
-        return f"{known}; {name(later.call)}, {place}, began only at {seconds(then.call)}, {late_ms:.3f} ms later"
+        return f"{known}; {name(later.call)}, {place}, began only at {began}, {late} later"
     if isinstance(later.call.reply, spec.Chats) and later.claim.least == 0:
         saw = "did not list the chat"
     elif isinstance(later.call.reply, spec.Rejected):
         saw = f"was rejected ({later.call.reply.reason}) as of {noun} {later.claim.most}"
     else:
         saw = f"saw only up to {noun} {later.claim.most}"
-    return f"{known}; {name(later.call)}, which began at {seconds(then.call)}, {saw}: {late_ms:.3f} ms stale"
+    return f"{known}; {name(later.call)}, which began at {began}, {saw}: {late} stale"

@@ -49,7 +49,8 @@ def params_for(
     model = model or adapter.models[0]
     if model not in adapter.models or model not in MIXES:
         known = ", ".join(name for name in adapter.models if name in MIXES)
-        raise SystemUnusable(f"there are no clients for the model {model!r}: known are {known}", "--model")
+        where = f"The adapter's attribute `models` lists those it supports, out of {', '.join(MIXES)}"
+        raise SystemUnusable(f"there are no clients for the model {model!r}: known are {known}. {where}", "--model")
     chosen: dict[str, str] = {}
     for option in options:
         name, _, value = option.partition("=")

@@ -198,3 +198,14 @@ def test_verdict_json_counts_the_violations_of_the_history_and_of_the_other_chec
     assert record["violations"] == {"stale-read": 3, "read-marker-regression": 1, "election-safety": 2}
     assert record["active_faults"] == ["kill -9 of node 1"]
     assert headline(record)[0] == "INVALID  Stale read."
+
+
+@pytest.mark.parametrize(("gap_ns", "began"), [(304_000, "17.987304 s"), (7, "17.987000007 s"), (10**6, "17.988 s")])
+def test_different_instants_print_differently(gap_ns: int, began: str) -> None:
+    script, at = Script(), 17_987_000_000
+    script.write(20, 21, "send", ANN, "last", 6)
+    script.read(22, 23, ANN, items(1, 5), 5)
+    *earlier, write, read = script.operations
+    reason = judged([*earlier, replace(write, ret=at), replace(read, call=at + gap_ns, ret=2 * at)]).reason
+    assert f"which began at {began}" in reason
+    assert " 0.000 ms" not in reason

@@ -71,7 +71,7 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
     [
         ("nothing", "", [], (), "no system is called 'nothing'. Known are chat"),
         ("missing.py", "", [], (), "there is no file missing.py"),
-        (str(SMALL), "queue", [], (), "no clients for the model 'queue': known are register"),
+        (str(SMALL), "queue", [], (), "no clients for the model 'queue': known are register.*`models`"),
         (str(SMALL), "", ["speed"], (), r"no option 'speed': known are bug \(memory, unsynced, clock or cache\)"),
         (str(SMALL), "", [], ("disk-full",), "disk-full needs a node of Telegraft"),
     ],

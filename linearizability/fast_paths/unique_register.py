@@ -126,6 +126,8 @@ def decide(
             if zone.first_end < instant:
                 a, b = literal(around.value), literal(zone.value)
                 words = f"{a} was the value again after {b}, though nobody wrote it again"
+                if around.write is None:
+                    words = f"the initial value {a} was read after {b} had been written"
                 return Refused([*around.bounds(), *zone.bounds()], words)
         placed.append((instant, instant, zone))
     return by_instants(_ranked(placed), silent)

@@ -37,6 +37,9 @@ from linearizability.verdict import Result
 Found: TypeAlias = Iterator[tuple[str, Operation]]
 """Violations: the class of each, and the operation that it is counted for."""
 
+SAME_LOSS = "same-loss"
+"""In place of a class: another read that shows a lost write which is counted already."""
+
 
 @runtime_checkable
 class CountsViolations(Protocol):
@@ -56,7 +59,10 @@ def census(
         if isinstance(model, CountsViolations):
             counts.update(model.count_violations(operations))
         for anomaly, op in violations(model, operations):
-            counts[anomaly] += 1
+            if anomaly == SAME_LOSS:
+                anomaly = "lost-write"
+            else:
+                counts[anomaly] += 1
             first = first or (anomaly if op.index in core else None)
     ranked = dict(sorted(counts.items(), key=lambda item: (-item[1], item[0])))
     first = first or (UNCLASSIFIED if core else next(iter(ranked), UNCLASSIFIED))
@@ -105,12 +111,21 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
             acknowledged.append((_acknowledged_at(op), written_from[as_value(value)]))
     acknowledged.sort()
     latest_call = list(accumulate((call for _, call in acknowledged), max, initial=-inf))
+    stale = []
     for anomaly, op, value in observed:
         until = written_until.get(as_value(value), -inf)
         if until == -inf and value != initial:
             yield "phantom", op
         elif until < latest_call[bisect_left(acknowledged, (op.call,))]:
-            yield anomaly, op
+            stale.append((anomaly, op))
+    # Several reads of the initial value, and no other value from then on: one lost write.
+    seen_until = max((_acknowledged_at(op) for _, op, value in observed if value != initial), default=-inf)
+    final = [op for _, op in stale if op.call > seen_until]
+    if len(final) > 1:
+        yield "lost-write", final[0]
+        yield from ((SAME_LOSS, op) for op in final[1:])
+        stale = [(anomaly, op) for anomaly, op in stale if op.call <= seen_until]
+    yield from stale
 
 
 def _set(operations: Sequence[Operation]) -> Found:

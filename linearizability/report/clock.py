@@ -26,17 +26,18 @@ MOST_DECIMALS = 9
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """``tick_ns``: nanoseconds per tick; 0 if a tick is a line of the recording."""
+    """``tick_ns``: nanoseconds per tick; 0 if a tick is a ``unit`` of the recording, a line or a record."""
 
     tick_ns: int = 1
+    unit: str = "line"
 
     def duration(self, ticks: int) -> str:
         """A length of time: ``12.4 ms``, ``3 lines``."""
-        return nanoseconds(ticks * self.tick_ns) if self.tick_ns else plural(ticks, "line")
+        return nanoseconds(ticks * self.tick_ns) if self.tick_ns else plural(ticks, self.unit)
 
     def instant(self, at: int, decimals: int = FEWEST_DECIMALS) -> str:
         """An instant: ``12.203 s``, ``line 17``. ``decimals`` of a second, as ``decimals_for`` gives them."""
-        return f"{at * self.tick_ns / NS_PER_S:.{decimals}f} s" if self.tick_ns else f"line {at}"
+        return f"{at * self.tick_ns / NS_PER_S:.{decimals}f} s" if self.tick_ns else f"{self.unit} {at}"
 
     def decimals_for(self, span: int) -> int:
         """The decimals needed to tell instants apart in a stretch of ``span`` ticks, to a thousandth of it."""
@@ -46,12 +47,16 @@ class Clock:
     @property
     def axis(self) -> str:
         """The label of an axis of this clock."""
-        return "time, to scale" if self.tick_ns else "lines of the recording"
+        return "time, to scale" if self.tick_ns else f"{self.unit}s of the recording"
 
 
 NANOSECONDS = Clock(1)
 LINES = Clock(0)
+RECORDS = Clock(0, "record")
+"""Records count from 0, like operations, and need not be one to a line."""
 
 
 def clock_of(history: History) -> Clock:
-    return LINES if history.counts_lines else NANOSECONDS
+    if not history.counts_lines:
+        return NANOSECONDS
+    return LINES if history.format in ("jepsen-log", "porcupine-kv") else RECORDS

@@ -231,7 +231,8 @@ def timeline(recording: Recording, logs: Sequence[Stairs], has_core: bool) -> st
             f'<span class="nowrap">{marks.line(width, dashes)}{name}</span>' for name, width, dashes in QUANTILE_LINES
         ),
         bars="".join(f'<span class="nowrap">{marks.bar(e)}{e.value}</span>' for e in endings)
-        + f"<span>operations that ended, per {'second' if recording.clock.tick_ns else '1,000 lines'}</span>",
+        + "<span>operations that ended, per "
+        + f"{'second' if recording.clock.tick_ns else f'1,000 {recording.clock.unit}s'}</span>",
         staircase=STAIRCASE.format(
             options=_options([stairs.name for stairs in logs]), impossible=IMPOSSIBLE if has_crossing else ""
         )

@@ -7,7 +7,8 @@ times are differences from the operation before, and words that repeat (kinds, g
 
 The layout (``operations`` arrays have one element per operation, by time of call):
 
-    tick_ns           nanoseconds per unit of time; 0: the unit is a line of the recording
+    tick_ns           nanoseconds per unit of time; 0: time counts lines or records
+    unit              which of the two: "line" or "record"
     kind_slots        the colour of each kind
     start, end        times of the first and the last record
     kinds, outcomes, chats, lanes, answers     the values that the numbers below refer to
@@ -70,6 +71,7 @@ def pack(
     nodes = node_slots(leader.node for leader in recording.leaders)
     return {
         "tick_ns": recording.clock.tick_ns,
+        "unit": recording.clock.unit,
         "start": recording.ticks(recording.start),
         "end": recording.ticks(recording.end),
         "kinds": [visible(kind) for kind in recording.kinds],

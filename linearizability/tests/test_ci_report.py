@@ -60,3 +60,9 @@ def test_folders_are_created_and_a_failed_write_does_not_stop_the_other_report(t
     (error,) = write_ci_reports("suite", [VALID], junit=tmp_path, markdown=markdown)
     assert error.startswith(f"--junit {tmp_path} cannot be written")
     assert markdown.exists()
+
+
+def test_a_parent_that_is_a_file_is_reported_as_such(tmp_path):
+    (tmp_path / "file").touch()
+    (error,) = write_ci_reports("suite", [VALID], junit=tmp_path / "file" / "r.xml", markdown=None)
+    assert "Not a directory" in error

@@ -307,7 +307,7 @@ def test_a_report_replaces_files_only(either: Callable[..., Any], tmp_path: Path
     assert told == [page.read_text()]
 
 
-def test_a_history_without_times_is_drawn_in_lines(either: Callable[..., Any], tmp_path: Path) -> None:
+def test_a_history_without_times_is_drawn_in_records(either: Callable[..., Any], tmp_path: Path) -> None:
     path, page = tmp_path / "history.edn", tmp_path / "report.html"
     path.write_text(
         "{:process 0 :type :invoke :f :write :value 1}\n{:process 0 :type :ok :f :write :value 1}\n"
@@ -315,7 +315,7 @@ def test_a_history_without_times_is_drawn_in_lines(either: Callable[..., Any], t
     )
     code, told, _ = either(path, "--model", "register", "--explain", "--out", page)
     assert code == 1
-    assert "#2 process 0, line 2 to line 3 (1 line)" in told
+    assert "#2 process 0, record 2 to record 3 (1 record)" in told
     assert " ns" not in told
     assert '"tick_ns":0' in page.read_text()
 
@@ -377,3 +377,21 @@ def test_the_reason_is_that_every_operation_failed(either: Callable[..., Any], t
     code, told, _ = either(path, "--model", "register")
     assert code == 3
     assert "nothing to check: each of its 2 operations failed, so it certainly did not happen" in told
+
+
+def test_initial_is_suggested_only_for_a_read_before_every_write(run: Run, tmp_path: Path) -> None:
+    path = history(tmp_path, 0)
+    assert "--initial" not in run(path, "--model", "register").stdout
+    path.write_text("".join(path.read_text().splitlines(keepends=True)[4:]))
+    assert "add --initial 0" in run(path, "--model", "register").stdout
+    assert run(path, "--model", "register", "--initial", "0").exit_code == 0
+    assert "add --initial" not in run(path, "--model", "register", "--initial", "1").stdout
+
+
+def test_a_forgotten_write_is_not_said_to_have_been_visible(run: Run, tmp_path: Path) -> None:
+    assert "the initial value null was read after 1 had" in run(history(tmp_path, None), "--model", "register").stdout
+
+
+def test_ci_reports_have_the_name_of_the_command(run: Run, tmp_path: Path) -> None:
+    run(history(tmp_path, 2), "--model", "register", "--markdown", tmp_path / "r.md")
+    assert (tmp_path / "r.md").read_text().startswith("## telegraft check: valid")

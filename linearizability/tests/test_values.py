@@ -143,3 +143,7 @@ def test_a_partition_label_keeps_its_own_text():
 def test_a_composite_key_labels_its_partition(name):
     result = check(find(name), sequence((("put", [("t", (1, None)), "v"]), None)))
     assert [part.label for part in result.partitions] == [("t", (1, None))]
+
+
+def test_a_map_prints_as_json() -> None:
+    assert literal({"key": "it's é", "value": [1, "a\n", None]}) == '{"key": "it\'s é", "value": [1, "a\\n", null]}'

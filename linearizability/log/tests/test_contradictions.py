@@ -81,5 +81,5 @@ def test_messages_are_shown_as_they_were_recorded() -> None:
         Operation(1, 1, 0, 10, ("append", ["other"]), 1),
     ]
     reason = check(Log(), operations).reason
-    assert "{'text': 'hi'}" in reason
+    assert '{"text": "hi"}' in reason
     assert "['other']" in reason

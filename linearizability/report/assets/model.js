@@ -1,5 +1,5 @@
 // The run as typed arrays, the stretch of time in view, and what the filters and the search leave.
-// Times are ticks from the start of the recording, each data.tick_ns long; 0: a tick is a line. payload.py has the columns.
+// Times are ticks from the start of the recording, each data.tick_ns long; 0: a tick is a data.unit. payload.py has the columns.
 
 const data = JSON.parse(document.getElementById("run-data").textContent);
 const columns = data.operations;
@@ -166,7 +166,7 @@ const dimmed = (i) => found !== null && !found[i];
 // --- words for times ---
 
 function duration(ticks) {
-  if (!TICK_NS) return ticks === 1 ? "1 line" : `${Math.round(ticks).toLocaleString("en")} lines`;
+  if (!TICK_NS) return ticks === 1 ? `1 ${data.unit}` : `${Math.round(ticks).toLocaleString("en")} ${data.unit}s`;
   const us = (ticks * TICK_NS) / 1e3;
   if (us > 0 && us < 1) return `${Math.round(us * 1e3)} ns`;
   if (us < 1e3) return `${Math.round(us)} µs`;
@@ -178,7 +178,7 @@ function duration(ticks) {
 
 // An instant, to the millisecond, or finer where the stretch in view is short; of an axis, as its steps need it.
 function instant(ticks, step = Math.max(Math.min(view.to - view.from, PER_SECOND) / 1e3, 1)) {
-  if (!TICK_NS) return `line ${Math.round(ticks).toLocaleString("en")}`;
+  if (!TICK_NS) return `${data.unit} ${Math.round(ticks).toLocaleString("en")}`;
   const decimals = Math.max(0, Math.min(9, -Math.floor(Math.log10(step / PER_SECOND) + 1e-9)));
   return `${(ticks / PER_SECOND).toFixed(decimals)} s`;
 }

@@ -33,6 +33,8 @@ def in_sequence(calls: list[Call]) -> list[Operation]:
             {"phantom": 1, "stale-read": 2},
         ),
         ("register", [("read", None, 9)], {"phantom": 1}),
+        ("register", [*OVERWRITTEN, *[("read", None, None)] * 3], {"lost-write": 1}),
+        ("register", [*OVERWRITTEN, *[("read", None, None)] * 3, ("read", None, 2)], {"stale-read": 3}),
         ("register", [*OVERWRITTEN, ("read", None, "")], {"phantom": 1}),
         ("cas-register", [*OVERWRITTEN, ("cas", (1, 3), True)], {"lost-update": 1}),
         ("kv", [("put", ("k", "a"), None), ("get", "k", ""), ("get", "other", "")], {"stale-read": 1}),
