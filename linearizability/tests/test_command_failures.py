@@ -48,7 +48,8 @@ def test_a_crash_while_the_package_is_imported_exits_with_3():
         "import runpy, sys; sys.modules['linearizability.history'] = None; "
         "runpy.run_module('linearizability', run_name='__main__')"
     )
-    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
+    command = [sys.executable, "-P", "-c", program]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert (ended.returncode, ended.stderr.partition(",")[0]) == (3, "the checker crashed")
 
 
