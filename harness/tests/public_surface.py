@@ -29,11 +29,13 @@ from model_checks import profiles
 LIST = Path(__file__).with_suffix(".txt")
 
 MODULES = (
+    "harness.systems",
     "impl.client.client",
     "impl.client.errors",
     "impl.chat.commands",
     "linearizability",
     "linearizability.formats",
+    "linearizability.formats.jsonl",
     "linearizability.models",
     "linearizability.recording",
     "linearizability.pytest_plugin",
@@ -41,10 +43,16 @@ MODULES = (
     "model_checks.explorer.explore",
     "model_checks.story.telling",
     "model_checks.story.text",
+    "spec.by_hand",
+    "spec.constants",
     "spec.language",
+    "spec.raft",
+    "telegraft",
     "telegraft.state_machine",
 )
 """Those that the documents import from, and those whose values the client takes and returns."""
+
+PACKAGES = {"harness", "impl", "linearizability", "model_checks", "spec", "telegraft"}
 
 INTERNAL = {"encode_command", "decode_command", "encode_reply", "decode_reply", "pytest_runtest_call"}
 """Functions in these modules that only the project itself calls."""
@@ -75,7 +83,7 @@ def python() -> Iterator[tuple[str, list[str]]]:
 def is_ours(owner: type, member: str) -> bool:
     """Whether this member was written in this project, and not inherited from a library."""
     definer = next((base for base in owner.__mro__ if member in vars(base)), object)
-    return definer.__module__.partition(".")[0] in {"impl", "linearizability", "model_checks", "spec", "telegraft"}
+    return definer.__module__.partition(".")[0] in PACKAGES
 
 
 def signature(function) -> list[str]:

@@ -1,8 +1,10 @@
 """A program written against an earlier release keeps working: nothing of the public surface goes."""
 
+import re
+
 import pytest
 
-from harness.tests.public_surface import LIST, broken, load, merged, surface
+from harness.tests.public_surface import LIST, MODULES, PACKAGES, broken, load, merged, surface
 
 
 def test_everything_that_was_released_is_there_and_everything_that_is_there_is_listed():
@@ -31,3 +33,14 @@ def test_what_breaks_a_program(now: dict[str, list[str]], words: str):
 
 def test_additions_break_nothing():
     assert broken({"python f": ["!a", "*b"]}, {"python f": ["a", "b", "c", "*d"], "python g": ["!x"]}) == []
+
+
+def test_every_name_that_the_docs_import_is_listed():
+    root = LIST.parents[2]
+    pages = [root / "README.md", root / "linearizability" / "README.md", *(root / "docs").rglob("*")]
+    text = "\n".join(page.read_text(encoding="utf-8") for page in pages if page.suffix in (".md", ".py"))
+    imports = re.findall(rf"\bfrom ((?:{'|'.join(PACKAGES)})[\w.]*) import (\w+(?:, \w+)*)", text)
+    names = {f"{module}.{name}" for module, imported in imports for name in imported.split(", ")}
+    listed = {thing.removeprefix("python ") for thing in load()} | set(MODULES) | {"linearizability.UNKNOWN"}
+    assert len(names) > 15
+    assert names - listed == set()
