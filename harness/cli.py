@@ -1,4 +1,4 @@
-"""``telegraft demo`` and ``telegraft harness``: thin over ``harness.run.run`` and ``harness.report``.
+"""``telegraft demo`` and ``telegraft harness``: thin over ``harness.run.runner`` and ``harness.report``.
 
 Exit codes: 0 valid, 1 a violation was found, 2 usage, 3 unknown, 130 interrupted.
 """
@@ -17,7 +17,7 @@ import msgspec
 import typer
 
 from harness.options import RUNS, Json, Junit, Markdown, Out
-from harness.run_params import (
+from harness.run.params import (
     ALL_FAULTS,
     FAMILY_NAMES,
     MAX_CLIENTS,
@@ -29,15 +29,15 @@ from harness.run_params import (
     RunParams,
 )
 from harness.verify.cli import verify
-from impl.plain_help import PlainGroup
-from impl.starting import EXIT_INTERRUPTED
+from impl.cli.plain_help import PlainGroup
+from impl.cli.startup import EXIT_INTERRUPTED
 from linearizability.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
-from model_checks.gallery.names import DEMONSTRATED, IN_SESSIONS
+from model_checks.mutants.demo_bugs import DEMONSTRATED, IN_SESSIONS
 
 if TYPE_CHECKING:
     from harness.faults.schedule import Schedule
-    from harness.run.run import Run
+    from harness.run.runner import Run
 
 SEEDS = 1_000_000
 """Seeds that the command draws by itself are below: short enough to be typed again."""
@@ -96,7 +96,7 @@ def _look_on(nodes: Path) -> None:
     """Let people try the nodes of a demo, until its time is up or they have seen enough."""
     import trio
 
-    from harness.run.afterwards import look_on
+    from harness.chat.demo.restart_after_verdict import look_on
 
     try:
         trio.run(look_on, nodes, typer.echo)
@@ -167,7 +167,7 @@ def run_command(
 ) -> None:
     """Run a fault-injection test. Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown."""
     if list_systems:
-        from harness.systems.choosing import listed
+        from harness.systems.selection import listed
 
         typer.echo(listed())
         return
@@ -218,7 +218,7 @@ def run_command(
     if state_machine is not None:
         params = CustomParams(**params.model_dump(), state_machine=str(state_machine.resolve()), model="kv")
     if system:
-        from harness.systems.choosing import SystemUnusable, params_for
+        from harness.systems.selection import SystemUnusable, params_for
 
         if state_machine is not None or sessions or trace or bug:
             raise typer.BadParameter(
@@ -266,7 +266,7 @@ def new_system_command(
 def replay_command(run_dir: RunDir, json: Json = False, out: Out = RUNS, no_report: NoReport = False) -> None:
     """Run again what a run folder says: same seed, same faults at the same instants, or the same day. The machine's
     timing differs."""
-    from harness.run.runs import NotARunFolder, load_params, load_schedule
+    from harness.run.folder import NotARunFolder, load_params, load_schedule
 
     try:
         params = load_params(run_dir)
@@ -301,7 +301,7 @@ def day_command(
     no_report: NoReport = False,
 ) -> None:
     """A scripted day under load: grow, shrink, replace, restart, full and slow disks, 200 MB of snapshot."""
-    from harness.day_params import DayParams
+    from harness.chat.day.params import DayParams
 
     params = DayParams(seed=chosen(seed), duration_scale=duration_scale)
     raise typer.Exit(carry_out(params, out, json=json, report=not no_report))
@@ -310,7 +310,7 @@ def day_command(
 def kind_of(params: RunParams) -> type[Run[Any]]:
     """The class of a run with these parameters."""
     if params.kind == "day":
-        from harness.day.run import DayRun
+        from harness.chat.day.run import DayRun
 
         return DayRun
     if params.kind == "system":
@@ -318,10 +318,10 @@ def kind_of(params: RunParams) -> type[Run[Any]]:
 
         return SystemRun
     if params.kind == "state-machine":
-        from harness.run.custom import CustomRun
+        from harness.chat.plugin_run import CustomRun
 
         return CustomRun
-    from harness.run.chat import ChatRun
+    from harness.chat.run import ChatRun
 
     return ChatRun
 
@@ -341,7 +341,7 @@ def carry_out(
     from rich.console import Console
 
     from harness.run.display import LivePicture, PlainLines
-    from harness.run.run import run
+    from harness.run.runner import run
     from harness.run.summary import headline_text, show
     from linearizability.output import OutputLost, writing_to
 

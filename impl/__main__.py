@@ -4,15 +4,15 @@ Its imports take up to a second, in which Ctrl-C has to end the command without 
 ``main``, and this module has none that cost time.
 
 A node is started in one of two ways, by hand or by a supervisor, and then needs nothing of the command line's library,
-which takes a quarter of the start. ``impl.cli`` handles all other command lines, mistakes included.
+which takes a quarter of the start. ``impl.cli.app`` handles all other command lines, mistakes included.
 """
 
 from __future__ import annotations
 
 import sys
 
-from impl.output import crash_guard
-from impl.starting import EXIT_INTERRUPTED, run_node, run_state_machine, without_garbage_collection
+from impl.cli.startup import EXIT_INTERRUPTED, run_node, run_state_machine, without_garbage_collection
+from impl.runtime.output import crash_guard
 
 
 @crash_guard()
@@ -33,8 +33,8 @@ def main() -> None:
             ):
                 sys.exit(run_state_machine(data_dir, parent_id=int(parent)))
         with without_garbage_collection():
-            from impl import cli
-        cli.main()
+            from impl.cli import app
+        app.main()
     except KeyboardInterrupt:
         sys.exit(EXIT_INTERRUPTED)
 

@@ -32,15 +32,15 @@ from linearizability import formats, models
 from linearizability.checker import check, name_of
 from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.explanation import described
-from linearizability.follow import End, follow
 from linearizability.history import CheckError, History, HistoryError, Operation
 from linearizability.model import Model, beginning_of
 from linearizability.models.keyed import Keyed
 from linearizability.models.register import Register
-from linearizability.models.reply_meanings import MEANINGS
+from linearizability.models.reply_modes import MEANINGS
+from linearizability.online.follow import End, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
-from linearizability.report.clock import NS_PER_S, clock_of
+from linearizability.report.time_format import NS_PER_S, clock_of
 from linearizability.verdict import Result, Verdict, checked, statements
 
 DEADLINE_S = 60.0

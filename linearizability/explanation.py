@@ -25,15 +25,15 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from linearizability.fast import Contradiction
+from linearizability.descriptions import shortened
+from linearizability.fast_check import Contradiction
 from linearizability.history import Operation, Outcome, by_call
-from linearizability.inherited import fast_check_of
+from linearizability.inheritance import fast_check_of
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import WHOLE, Model
-from linearizability.search.before import Before, located, state_before
-from linearizability.search.core import Core, irreducible_core, is_contradiction, quick_core
-from linearizability.search.steps import UnhashableState
-from linearizability.words import shortened
+from linearizability.search.interning import UnhashableState
+from linearizability.search.minimal_core import Core, irreducible_core, is_contradiction, quick_core
+from linearizability.search.state_before_violation import Before, located, state_before
 
 DRAWN_MOST = 4
 """The most operations of a reason: nobody takes in more at once."""

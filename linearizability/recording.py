@@ -35,10 +35,10 @@ from dataclasses import replace
 from typing import Any, TypeVar, cast
 
 from linearizability.checker import check
-from linearizability.drawing import drawn
 from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.model import Model
 from linearizability.models import find
+from linearizability.text_timeline import drawn
 from linearizability.verdict import Result, Verdict, checked
 
 T = TypeVar("T")

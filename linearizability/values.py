@@ -24,8 +24,8 @@ from fractions import Fraction
 from functools import partial
 from typing import Any
 
+from linearizability.descriptions import in_reading_order
 from linearizability.history import UNKNOWN, Unknown
-from linearizability.words import in_reading_order
 
 MISMATCH = "mismatch"
 """The output of a compare-and-set that found another value."""

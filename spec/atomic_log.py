@@ -3,7 +3,7 @@
 Theory of operation
 -------------------
 Servers, terms, messages and crashes are hidden from clients. A state is the log and the state machine that has applied
-it: the commands of each client in their order, each once (``spec.rules.applied``). A read sees the whole log.
+it: the commands of each client in their order, each once (``spec.raft.rules.applied``). A read sees the whole log.
 
 ``spec.raft`` refines this specification: every step of a cluster is a sequence of appends here, mostly an empty one.
 ``of`` gives the state that corresponds to a state of the cluster, and ``steps_between`` the appends that correspond to
@@ -16,9 +16,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from spec.language import Disabled, EachStep, Property
-from spec.rules import applied
-from spec.values import Entry, Log, Machine
-from spec.values import State as Cluster
+from spec.raft.rules import applied
+from spec.raft.state import Entry, Log, Machine
+from spec.raft.state import State as Cluster
 
 
 class Constants(NamedTuple):

@@ -18,8 +18,8 @@ import msgspec
 import typer
 
 from harness.bench import load_cli
-from impl.ending import ended_in_order
-from impl.plain_help import PlainGroup
+from impl.cli.plain_help import PlainGroup
+from impl.runtime.shutdown import ended_in_order
 
 if TYPE_CHECKING:  # ``--help`` does without the modules that measure
     from harness.bench.figures import Figure
@@ -94,8 +94,8 @@ def core_command(
     from harness.bench import core_figures
     from harness.bench.failover_bench import QUICK_TRIALS, TRIALS, NoFailover
     from harness.cluster.node import NodeFailed
-    from impl.chat.snapshot import SnapshotAbandoned
-    from impl.checksum import HOW_TO_BE_FAST, slowness
+    from impl.chat.store.snapshot_export import SnapshotAbandoned
+    from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
     from impl.storage.errors import StorageError
 
     if problem := slowness():

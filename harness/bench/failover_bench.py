@@ -26,14 +26,14 @@ from random import Random
 import httpx2
 import trio
 
-from harness.cluster.cluster import Cluster
-from harness.cluster.direct import prepare_direct
+from harness.chat.cluster import Cluster
+from harness.chat.direct_cluster import prepare_direct
 from impl.chat.commands import Send
 from impl.chat.service import NodeStatus
 from impl.client.client import Client
 from impl.client.connections import open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown
-from impl.config import NodeConfig
+from impl.runtime.config import NodeConfig
 
 NODES = 3
 

@@ -25,7 +25,7 @@ from harness.bench.figures import Figure
 from harness.bench.growth import MeasurementFailed
 from harness.bench.long_histories import Shape
 from harness.bench.violations import MODELS, QUICK_MODELS, violated
-from impl.ending import ending_with_this_process
+from impl.runtime.shutdown import ending_with_this_process
 from linearizability import Operation
 
 SHAPE = Shape(3_000, clients=20, unknown=0.01)

@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from harness.bench.figures import Figure
-from impl.ending import ending_with_this_process
+from impl.runtime.shutdown import ending_with_this_process
 
 SHORT = 20_000
 """Histories up to this length are checked ``TIMES`` times in one process."""

@@ -1,4 +1,4 @@
-"""``telegraft bench load`` and ``telegraft bench peers``: thin over ``harness.load``."""
+"""``telegraft bench load`` and ``telegraft bench peers``: thin over ``harness.bench.load``."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 if TYPE_CHECKING:
-    from harness.load.generator import Tally
-    from harness.load.results import LoadRun, Step
-    from harness.run.judge import Judgement
+    from harness.bench.load.generator import Tally
+    from harness.bench.load.results import LoadRun, Step
+    from harness.run.checker_process import Judgement
 
 MAX_CLIENTS = 10_000
 """A connection each, or one to each node: more than a node takes."""
@@ -55,15 +55,15 @@ def load_command(
 
     import msgspec
 
-    from harness.load.measure import measured, telegraft
-    from harness.load.nodes import NoCluster, address_of
-    from harness.load.own_nodes import own_nodes
-    from harness.load.page import render
-    from harness.load.report import report_of, show, shown
-    from harness.load.workloads import WITH_LOG_INS, WORKLOADS
+    from harness.bench.load.measure import measured, telegraft
+    from harness.bench.load.nodes import NoCluster, address_of
+    from harness.bench.load.own_nodes import own_nodes
+    from harness.bench.load.page import render
+    from harness.bench.load.report import report_of, show, shown
+    from harness.bench.load.workloads import WITH_LOG_INS, WORKLOADS
     from harness.run.verdict import EXIT_CODES
-    from impl.tls.certificates import CertificateUnusable
-    from linearizability.report.document import write_whole
+    from impl.transport.tls.certificates import CertificateUnusable
+    from linearizability.report.html_document import write_whole
 
     steps = steps_of(workload, clients, rate, WORKLOADS)
     if not cluster:
@@ -103,7 +103,7 @@ def load_command(
 
 def checked_first(urls: Sequence[str]) -> Judgement:
     """The verdict on a short load; a history that is not valid is kept, and named."""
-    from harness.load.checked import checked
+    from harness.bench.load.checked import checked
 
     with tempfile.NamedTemporaryFile(prefix="telegraft-load-", suffix=".jsonl", delete=False) as file:
         history = Path(file.name)
@@ -121,7 +121,7 @@ def compare_command(
 ) -> None:
     """Two reports of `bench load` side by side."""
 
-    from harness.load.report import UnusableReport, compared, read_report, show
+    from harness.bench.load.report import UnusableReport, compared, read_report, show
 
     try:
         show(compared(read_report(before), read_report(after)))
@@ -144,9 +144,9 @@ def peers_command(
     """Three nodes of ours beside three of etcd, and of PySyncObj, on this machine: the same loads in turns."""
     import msgspec
 
-    from harness.load import etcd, peers, pysyncobj
-    from harness.load.nodes import NoCluster
-    from harness.load.report import show
+    from harness.bench.load import etcd, peers, pysyncobj
+    from harness.bench.load.nodes import NoCluster
+    from harness.bench.load.report import show
 
     steps = steps_of(workload, clients, 0.0, etcd.WORKLOADS)
     check_folder(directory)
@@ -175,7 +175,7 @@ def peers_command(
 
 def check_folder(directory: Path | None) -> None:
     """Raises ``BadParameter`` if ``--directory`` is not a folder, and warns if it is not on a disk."""
-    from harness.load.own_nodes import in_memory
+    from harness.bench.load.own_nodes import in_memory
 
     if directory is not None and not directory.is_dir():
         raise typer.BadParameter(f"{directory} is not a folder: name one that exists", param_hint="--directory")
@@ -185,7 +185,7 @@ def check_folder(directory: Path | None) -> None:
 
 def steps_of(workloads: str, clients: str, rate: float, known: Collection[str]) -> list[Step]:
     """All loads of one round, of the ``known`` workloads. Raises ``BadParameter``."""
-    from harness.load.results import Step
+    from harness.bench.load.results import Step
 
     names = [name.strip() for name in workloads.split(",")]
     for name in names:

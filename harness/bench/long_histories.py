@@ -20,9 +20,9 @@ from dataclasses import dataclass, field
 from heapq import heapify, heapreplace
 from typing import Any
 
-from harness.chat_model.commands import DIRECTORY, entry_of, made_by
-from harness.chat_model.growing import GrowingService
-from harness.chat_model.records import command_of, reply_record
+from harness.chat.oracle.commands import DIRECTORY, entry_of, made_by
+from harness.chat.oracle.history_records import command_of, reply_record
+from harness.chat.oracle.incremental_spec import GrowingService
 from linearizability import UNKNOWN, Operation, Outcome
 from spec import chat as spec
 

@@ -30,7 +30,7 @@ from typing import Any, NamedTuple
 from harness.bench import tlc
 from harness.bench.figures import Figure
 from harness.bench.tlc import Bounds, TlcResult
-from impl.ending import ending_with_this_process
+from impl.runtime.shutdown import ending_with_this_process
 
 WORKERS = 2
 
@@ -45,7 +45,7 @@ TWO_SERVERS = Bounds(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
 
 RUNS = 3
 
-PROGRAM = "import sys; from impl.cli import main; sys.exit(main())"
+PROGRAM = "import sys; from impl.cli.app import main; sys.exit(main())"
 
 
 class Disagreement(RuntimeError):

@@ -16,8 +16,8 @@ import sys
 import time
 from pathlib import Path
 
-from impl.checksum import crc32c
-from impl.ending import ending_with_this_process
+from impl.runtime.checksum import crc32c
+from impl.runtime.shutdown import ending_with_this_process
 from impl.storage.disk import RealDisk
 from impl.storage.identity import Identity
 from impl.storage.wal import Wal

@@ -22,7 +22,7 @@ from harness.bench import collection_histories
 from harness.bench.figures import Figure
 from harness.bench.growth import COLLECTION_CLIENTS, TIMEOUT_S, MeasurementFailed
 from harness.bench.long_histories import Shape
-from impl.ending import ending_with_this_process
+from impl.runtime.shutdown import ending_with_this_process
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
 

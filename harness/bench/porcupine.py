@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from impl.ending import ending_with_this_process
+from impl.runtime.shutdown import ending_with_this_process
 
 MISSING = """To compare with Porcupine, give a checkout of it:
   git clone https://github.com/anishathalye/porcupine

@@ -26,11 +26,11 @@ from typing import Final
 import msgspec
 
 from impl.chat.commands import CreateChat, CreateUser, Send, Write, encode_command
-from impl.chat.prepared_state import prepare_state
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.snapshot_import import prepare_state
 from impl.raft.messages import Entry
-from impl.storage.formatting import STATE_FILE
+from impl.storage.initialization import STATE_FILE
 
 STATE_BYTES: Final = 200_000_000
 TEXT: Final = "m" * 200

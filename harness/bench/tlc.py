@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from impl.ending import ending_with_this_process
+from impl.runtime.shutdown import ending_with_this_process
 
 MODULE = "raft_mc"
 

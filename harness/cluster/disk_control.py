@@ -1,4 +1,4 @@
-"""The harness's end of a disk that is full, slow or hung on command; ``harness.cluster.faulty_disk`` is the node's end.
+"""The harness's end of a disk that is full, slow or hung on command; ``harness.chat.faulty_disk`` is the node's end.
 
 The present faults of a disk stand in a small file, the *control file*. No file means no faults. Several faults may hold
 the same disk, and each stays in force when another one heals.

@@ -14,7 +14,7 @@ from collections.abc import Collection, Hashable, Iterable
 
 import trio
 
-from harness.cluster.asides import AnswerTo
+from harness.cluster.intercepted_requests import AnswerTo
 from harness.cluster.proxy import BOTH, Address, Direction, Link
 
 

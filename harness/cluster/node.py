@@ -24,7 +24,7 @@ from typing import Generic, Literal, TypeAlias, TypeVar
 import trio
 
 from harness.cluster.links import Links
-from harness.machine import TimeLimit
+from harness.run.machine_load import TimeLimit
 
 HOST = "127.0.0.1"
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import random
 
-from impl.ports import DEFAULT_OUTGOING, outgoing_ports, taken_by
+from impl.runtime.ports import DEFAULT_OUTGOING, outgoing_ports, taken_by
 
 LOWEST_PORT = 10240
 """Below are the well-known ports and most registered ones."""

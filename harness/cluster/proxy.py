@@ -30,7 +30,7 @@ from typing import TypeAlias
 
 import trio
 
-from harness.cluster.asides import AnswerTo, OtherRequests
+from harness.cluster.intercepted_requests import AnswerTo, OtherRequests
 
 CHUNK_BYTES = 64 * 1024
 """The most that one pump holds: a single read, so that a pump never needs a queue."""

@@ -18,7 +18,7 @@ from functools import partial
 from typing import ClassVar
 
 from harness.faults.plan import Draw, Fault, FaultPlan, Target, victims
-from harness.run_params import FaultFamily
+from harness.run.params import FaultFamily
 
 
 class Family(ABC):

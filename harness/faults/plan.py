@@ -20,7 +20,7 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 
 from harness.cluster.node import AnyCluster
-from harness.run_params import FaultFamily
+from harness.run.params import FaultFamily
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
 

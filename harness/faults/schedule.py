@@ -26,10 +26,10 @@ from dataclasses import dataclass
 
 import msgspec
 
-from harness.faults.families import FAMILIES
 from harness.faults.plan import Draw, FaultPlan
+from harness.faults.registry import FAMILIES
 from harness.randomness import substream
-from harness.run_params import FAULT_S, FaultFamily, RunParams
+from harness.run.params import FAULT_S, FaultFamily, RunParams
 
 LEAD_IN_S = 2.0
 """Undisturbed at the start, so that a run shows what normal looks like; a tenth of short runs."""

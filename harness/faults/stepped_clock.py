@@ -16,15 +16,15 @@ import struct
 from collections.abc import Iterable
 from pathlib import Path
 
-from harness.faults import preloaded
-from harness.faults.preloaded import GO_MARK as GO_MARK
+from harness.faults import preload
+from harness.faults.preload import GO_MARK as GO_MARK
 
 SECONDS = struct.Struct("=q")
 
 
 def compiled(folder: Path) -> Path:
     """The library, compiled into this folder. Raises ``NotPossible``."""
-    return preloaded.compiled("stepped_clock.c", folder, "step clocks")
+    return preload.compiled("stepped_clock.c", folder, "step clocks")
 
 
 class SteppedClock:
@@ -40,7 +40,7 @@ class SteppedClock:
     @property
     def environment(self) -> dict[str, str]:
         """What the processes of the node need."""
-        return {preloaded.PRELOAD: str(self._library), "STEPPED_CLOCK": str(self._path)}
+        return {preload.PRELOAD: str(self._library), "STEPPED_CLOCK": str(self._path)}
 
     def step(self, by_s: int) -> None:
         """Set the clock ahead, or back if ``by_s`` is negative. Steps add up."""
@@ -51,7 +51,7 @@ class SteppedClock:
     def gap(self, processes: Iterable[int]) -> str:
         """Why not all of these processes see the steps, in words; empty if they do."""
         for process in processes:
-            if why := preloaded.bypassed_by(process, self._path):
+            if why := preload.bypassed_by(process, self._path):
                 return f"{why}, so it asks the kernel for the time, not the C library"
         return ""
 

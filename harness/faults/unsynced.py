@@ -21,8 +21,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.faults import preloaded
-from harness.faults.preloaded import NotPossible as NotPossible
+from harness.faults import preload
+from harness.faults.preload import NotPossible as NotPossible
 
 WRITTEN, SYNCED, ALL_SYNCED, MAPPED = 1, 2, 3, 4
 
@@ -48,7 +48,7 @@ STATX_BIRTH = struct.Struct("=80xqI")
 
 def compiled(folder: Path) -> Path:
     """The library, compiled into this folder. Raises ``NotPossible``."""
-    library = preloaded.compiled("unsynced.c", folder, "lose unsynced writes")
+    library = preload.compiled("unsynced.c", folder, "lose unsynced writes")
     if not file_id(library)[1]:
         library.unlink()
         raise NotPossible(f"unsynced writes cannot be lost in {folder}: its file system keeps no times of creation")
@@ -86,7 +86,7 @@ class Journal:
             file.chmod(0o666)  # the node may run as another user
         self._before = self._checked = _sizes(self._files())
         return {
-            preloaded.PRELOAD: str(self._library.resolve()),
+            preload.PRELOAD: str(self._library.resolve()),
             "UNSYNCED_JOURNAL": str(self._journal.resolve()),
             "UNSYNCED_LOCK": str(self._shared.resolve()),
         }
@@ -130,7 +130,7 @@ class Journal:
             return "it writes through io_uring"
         self._logs.update(target for number, target in targets.items() if number in (1, 2))
         has_data = any(target.is_relative_to(self._directory) for target in set(targets.values()) - self._logs)
-        if has_data and (why := preloaded.bypassed_by(process, self._shared)):
+        if has_data and (why := preload.bypassed_by(process, self._shared)):
             return f"it does not write through the C library: {why}"
         return ""
 

@@ -18,8 +18,8 @@ import trio
 
 from harness.mutation.changes import Change
 from harness.mutation.run import Trial, all_changes, draw, try_all
-from impl.ending import ended_in_order
-from impl.output import crash_guard
+from impl.runtime.output import crash_guard
+from impl.runtime.shutdown import ended_in_order
 
 FOLDERS = ("impl/raft", "impl/node", "impl/storage", "impl/http", "linearizability")
 DEVIATIONS = 3.0

@@ -18,7 +18,7 @@ from pathlib import Path
 from harness.report.contradiction import as_text
 from harness.report.data import ReportError, read_run
 from harness.report.page import render
-from linearizability.report.document import write_whole
+from linearizability.report.html_document import write_whole
 
 __all__ = ["ReportError", "contradiction_text", "write_report"]
 

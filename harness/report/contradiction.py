@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from harness.report.data import RecordedRun
-from harness.report.words import messages_of, request
+from harness.report.operation_text import messages_of, request
 from linearizability.history import Operation
-from linearizability.report import plain_text
-from linearizability.report.marks import Ending
-from linearizability.report.rows import Row
+from linearizability.report import contradiction_text as text_format
+from linearizability.report.contradiction_rows import Row
+from linearizability.report.outcome_symbols import Ending
 
 
 def rows(run: RecordedRun) -> list[Row]:
@@ -63,7 +63,7 @@ def as_text(run: RecordedRun) -> str:
     """The contradiction for a terminal or a log; empty when the verdict names no operations."""
     if not run.core:
         return ""
-    lines = plain_text.as_text(rows(run))
+    lines = text_format.as_text(rows(run))
     if run.verdict.reason:
         lines += ["", run.names.put_into(run.verdict.reason)]
     return "\n".join(lines) + "\n"

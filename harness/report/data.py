@@ -4,7 +4,7 @@ Theory of operation
 -------------------
 A run folder holds ``history.jsonl`` (all requests and answers of clients, and all faults), ``verdict.json`` (the
 verdict on it) and ``params.json`` (the parameters of the run). The history is read by ``linearizability.formats`` and
-shown as ``linearizability.report.recording`` shows any history. A ``RecordedRun`` adds the parts that only the chat
+shown as ``linearizability.report.history_view`` shows any history. A ``RecordedRun`` adds the parts that only the chat
 has: names for ids, rejections, the node that answered, the time of day.
 
 Unreadable data raises ``ReportError`` with the file, the line and advice: a page built from half a history would be
@@ -20,14 +20,14 @@ from typing import Any, Literal
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from harness.chat_model.commands import BY_NAME
-from harness.report import words
+from harness.chat.oracle.commands import BY_NAME
+from harness.report import operation_text
 from harness.report.wall_clock import WallClock
 from linearizability.formats import jsonl
-from linearizability.formats.text import lines_of, opened
+from linearizability.formats.lines import lines_of, opened
 from linearizability.history import History, HistoryError, Operation, Outcome, Record, by_call
-from linearizability.report.marks import Ending
-from linearizability.report.recording import Recording
+from linearizability.report.history_view import Recording
+from linearizability.report.outcome_symbols import Ending
 
 
 class ReportError(Exception):
@@ -136,11 +136,11 @@ class RecordedRun(Recording):
         self.verdict = verdict
         self.params = params
         self.wall_clock = wall_clock
-        self.names = words.Names(history.operations)
+        self.names = operation_text.Names(history.operations)
         chats: dict[str, int] = {}
         group_of: dict[int, int] = {}
         for op in sorted([*history.operations, *history.failed], key=by_call):
-            chat = words.request(op).get("chat")
+            chat = operation_text.request(op).get("chat")
             if chat is not None:
                 group_of[op.index] = chats.setdefault(str(chat), len(chats))
         clients = params.get("clients")
@@ -154,13 +154,13 @@ class RecordedRun(Recording):
         return Path(self.verdict.run_dir).name if self.verdict.run_dir else self.folder.resolve().name
 
     def asked(self, op: Operation) -> str:
-        return words.asked(op, self.names)
+        return operation_text.asked(op, self.names)
 
     def answered(self, op: Operation) -> str:
-        return words.answered(op, self.ends.get(op.index), self.names)
+        return operation_text.answered(op, self.ends.get(op.index), self.names)
 
     def ending(self, op: Operation) -> Ending:
-        return Ending.REJECTED if words.reply(op).get("type") == "rejected" else super().ending(op)
+        return Ending.REJECTED if operation_text.reply(op).get("type") == "rejected" else super().ending(op)
 
     def until(self, op: Operation) -> int | None:
         end = self.ends.get(op.index)

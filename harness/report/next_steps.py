@@ -16,8 +16,8 @@ from pathlib import PurePosixPath
 from harness.report.data import RecordedRun
 from harness.report.log_search import DATE, TO_THE_SECOND, text_of
 from linearizability.history import Operation
-from linearizability.report.document import copyable, section
-from linearizability.report.text import escaped
+from linearizability.report.formatting import escaped
+from linearizability.report.html_document import copyable, section
 
 CAN_TRACE = ("telegraft demo ", "telegraft harness run ")
 """Commands that take ``--trace``, unless they test another system."""

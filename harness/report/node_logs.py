@@ -3,8 +3,8 @@
 Theory of operation
 -------------------
 Shown is the time from just before the operations of the contradiction until just after them, together with the faults
-during which they ran: a write is often lost only when the fault heals. ``harness.log_times`` says when a line was
-written, so lines of any system can be shown.
+during which they ran: a write is often lost only when the fault heals. ``harness.run.log_timestamps`` says when a line
+was written, so lines of any system can be shown.
 
 The lines stand in one column for each node, cut by rows that say what happened elsewhere: operations of the
 contradiction, faults, changes of leader. Within a column, and from one such row to the next, time runs downwards.
@@ -23,14 +23,14 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
 
-from harness import log_times
-from harness.log_times import Growth
 from harness.report.data import RecordedRun, ReportError
 from harness.report.tables import plain
+from harness.run import log_timestamps
+from harness.run.log_timestamps import Growth
 from linearizability.history import Operation
-from linearizability.report.clock import NS_PER_S
-from linearizability.report.document import section
-from linearizability.report.text import count, escaped, plural, shortened
+from linearizability.report.formatting import count, escaped, plural, shortened
+from linearizability.report.html_document import section
+from linearizability.report.time_format import NS_PER_S
 
 AROUND_NS = 1_000_000_000
 """The time shown before and after the operations and their faults."""
@@ -65,7 +65,7 @@ class Line:
 def node_logs(run: RecordedRun) -> str:
     """The section; "" without a contradiction, or if no lines are known from that time."""
     try:
-        logs = log_times.read(run.folder / "nodes") if run.core else {}
+        logs = log_timestamps.read(run.folder / "nodes") if run.core else {}
     except ValueError as error:
         raise ReportError(f"{error}. Remove the file: the report can do without it.") from error
     spans = stretches(run)
@@ -80,7 +80,8 @@ def node_logs(run: RecordedRun) -> str:
     times = " and ".join(f"from {_seconds(max(begin, 0))} to {_seconds(end)}" for begin, end in spans)
     words = (
         f"What the nodes wrote {times}: around the operations of the contradiction, and the faults during them. A line "
-        f"is shown with the time at which the harness saw it, some {log_times.POLL_S:g} s after it was written. Lines "
+        f"is shown with the time at which the harness saw it, some {log_timestamps.POLL_S:g} s after it was written. "
+        "Lines "
         "that differ only in numbers are shown once."
     )
     if hidden:

@@ -18,10 +18,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from harness.report.data import RecordedRun
-from harness.report.words import TEXT_COLUMNS, Names, messages_of, request
+from harness.report.operation_text import TEXT_COLUMNS, Names, messages_of, request
+from linearizability.report.formatting import shortened, visible
+from linearizability.report.log_length_plot import Stairs
 from linearizability.report.payload import pack
-from linearizability.report.staircase import Stairs
-from linearizability.report.text import shortened, visible
 
 _Message = tuple[int, int, str, str, str, str, str]  # chat, seq, message_id, kind, author, txn_id, text
 

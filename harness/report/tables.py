@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from harness.report.data import RecordedRun
-from linearizability.report import marks, tables
+from linearizability.report import outcome_symbols, tables
+from linearizability.report.formatting import count, duration, escaped
+from linearizability.report.history_view import ENDINGS
 from linearizability.report.palette import family_slots
-from linearizability.report.recording import ENDINGS
-from linearizability.report.text import count, duration, escaped
 
 
 def operations(run: RecordedRun) -> str:
@@ -46,7 +46,8 @@ def families(run: RecordedRun) -> str:
         mine = [fault for fault in run.faults if fault.family == family]
         lasted = sum(fault.until(run.end) - fault.start for fault in mine)
         rows.append(
-            f'<tr><th scope="row" class="nowrap">{marks.colour(f"fault-{slots[family]}")}{escaped(family)}</th>'
+            '<tr><th scope="row" class="nowrap">'
+            f"{outcome_symbols.colour(f'fault-{slots[family]}')}{escaped(family)}</th>"
             f'<td class="n">{count(len(mine))}</td><td class="n">{duration(lasted) if mine else "–"}</td></tr>'
         )
     return (

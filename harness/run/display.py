@@ -22,8 +22,8 @@ from rich.text import Text
 from harness.cluster.node import AnyCluster
 from harness.faults.nemesis import Nemesis
 from harness.recorder import Recorder
-from harness.run.watch import Watch
-from harness.run_params import RunParams
+from harness.run.node_status import Watch
+from harness.run.params import RunParams
 
 REFRESH_S = 0.25
 

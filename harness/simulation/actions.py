@@ -20,7 +20,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from harness.simulation.judge import Judge, Violation
+from harness.simulation.invariants import Judge, Violation
 from harness.simulation.member import STATE_BYTES, Member, Partial, Snapshot, content_of, state_of
 from impl.raft import Core, Settings, invariants
 from impl.raft.configuration import founding

@@ -31,13 +31,13 @@ from harness.simulation.disk import SimulatedDisk
 from harness.simulation.memory_network import MAX_NODES, QUICK_LINKS, LinkConditions, MemoryNetwork
 from impl.chat.commands import Command, Reply
 from impl.chat.service import OutcomeUnknown
-from impl.config import NodeConfig
 from impl.node import Node
 from impl.node.node import RUN_ID_BITS
 from impl.raft.configuration import founding
 from impl.raft.messages import Base, Member
-from impl.storage.formatting import format_directory
+from impl.runtime.config import NodeConfig
 from impl.storage.identity import Identity
+from impl.storage.initialization import format_directory
 
 SETTINGS: dict[str, Any] = {"check_invariants": True, "tick_ms": 20, "heartbeat_ticks": 3, "election_ticks": 15}
 """Defaults, which a test may override: the times of a real node, in half as many ticks."""

@@ -7,7 +7,7 @@ order in which they were sent, as on a stream, each after a delay of its own; be
 that stops receiving blocks only the links that lead to it. A link may be cut (``cuts``), slowed down, or made to
 deliver a frame twice.
 
-*Peers.* The same code as on a real network (``impl.network.links``) decides which nodes have a link: a node answers a
+*Peers.* The same code as on a real network (``impl.transport.links``) decides which nodes have a link: a node answers a
 sender that is not its peer only while the sender keeps a stream to it. A stream begins with a ``Hello``, as a real one
 does; frames are delivered only after the receiver has admitted the sender. A ``Hello`` that was lost or refused is sent
 again after ``RECONNECT_S``. When the sender stops being a peer of the receiver, the receiver sends its own ``Hello`` on
@@ -24,10 +24,10 @@ from random import Random
 
 import trio
 
-from impl.network.links import LINGER_S, Address, Links
-from impl.network.tcp import NotAdmitted
-from impl.network.wire import FrameReader, Hello, WireMessage, encode
 from impl.node import Node
+from impl.transport.framing import FrameReader, Hello, WireMessage, encode
+from impl.transport.links import LINGER_S, Address, Links
+from impl.transport.tcp import NotAdmitted
 
 MAX_NODES = 9
 
@@ -233,7 +233,7 @@ class MemoryNetwork:
         self._ports: dict[int, Port] = {}
 
     def knows(self, source: int, target: int) -> bool:
-        """Whether a node has a link to another: see ``impl.network.links``."""
+        """Whether a node has a link to another: see ``impl.transport.links``."""
         port = self._ports.get(source)
         return port is not None and port.links.to(target) is not None
 

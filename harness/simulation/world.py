@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from harness.simulation.actions import DRIFT, HISTORY_CAPACITY, LEASE_SHARE, LINK_CAPACITY, TICK_MS, Actions
-from harness.simulation.judge import Violation
+from harness.simulation.invariants import Violation
 from harness.simulation.member import Member
 from impl.raft.messages import NodeId
 

@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 
 import trio
 
-from harness.cluster.children import family_of
+from harness.cluster.child_processes import family_of
 from harness.cluster.proxy import Address
 from harness.systems import sockets
 from harness.systems.system import HOST, Site

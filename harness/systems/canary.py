@@ -12,12 +12,12 @@ from typing import Any
 
 import trio
 
-from harness.machine import TimeLimit
-from harness.systems.caller import SystemCaller
+from harness.chat.workloads.chat import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S
+from harness.run.keyed_workload import MIXES
+from harness.run.machine_load import TimeLimit
+from harness.systems.clients import SystemCaller
 from harness.systems.system import Site, System
 from harness.systems.threads import answer_of
-from harness.workloads.chat import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S
-from harness.workloads.keyed import MIXES
 
 OPERATION_TIMEOUT_S = 5.0
 

@@ -11,19 +11,19 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster.children import family_of
-from harness.cluster.cluster import node_environment
+from harness.chat.cluster import node_environment
+from harness.cluster.child_processes import family_of
 from harness.cluster.node import REAP_TIMEOUT_S, AnyCluster, AnyNode, NodeFailed, NodeState
 from harness.cluster.ports import free_ports
 from harness.faults import stepped_clock, unsynced
-from harness.faults.preloaded import NotPossible, joined
+from harness.faults.preload import NotPossible, joined
 from harness.faults.stepped_clock import SteppedClock
 from harness.faults.unsynced import Journal
-from harness.machine import TimeLimit
-from harness.systems.doors import Doors
-from harness.systems.mistakes import words
+from harness.run.machine_load import TimeLimit
+from harness.systems.adapter_errors import words
+from harness.systems.proxies import Doors
 from harness.systems.system import Site, System
-from impl.ending import ending_with_this_process
+from impl.runtime.shutdown import ending_with_this_process
 
 
 class SystemNode(AnyNode):

@@ -2,9 +2,9 @@
 
 Theory of operation
 -------------------
-The phases are those of every run (``harness.run.run``). A system has to be whole before clients begin, and again after
-the last fault has healed; then clients read everything through each node. If it does not recover, they read what they
-can, because a lost write is a violation whether or not the system makes progress.
+The phases are those of every run (``harness.run.runner``). A system has to be whole before clients begin, and again
+after the last fault has healed; then clients read everything through each node. If it does not recover, they read what
+they can, because a lost write is a violation whether or not the system makes progress.
 
 Beside the doubts that every run may leave there is one more: connections that did not go through the harness. No fault
 has cut them, so the run has not shown what its faults say.
@@ -22,24 +22,24 @@ from typing import Any
 import msgspec
 import trio
 
-from harness.cluster.children import family_of
-from harness.faults.preloaded import NotPossible
-from harness.run.judge import Judgement
-from harness.run.run import Run
+from harness.cluster.child_processes import family_of
+from harness.faults.preload import NotPossible
+from harness.run.checker_process import Judgement
+from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.node_status import Watch
+from harness.run.params import RunParams, SystemParams
+from harness.run.recorded_calls import SetUpFailed
+from harness.run.runner import Run
 from harness.run.verdict import Findings
-from harness.run.watch import Watch
-from harness.run_params import RunParams, SystemParams
-from harness.systems import catalogue, contradiction, lost
+from harness.systems import contradiction, lost_writes, registry
+from harness.systems.adapter_check import FirstLook, failures, first_look, never_succeeded
+from harness.systems.adapter_errors import words
 from harness.systems.bypasses import udp_socket
-from harness.systems.caller import SystemCaller
 from harness.systems.canary import set_up_keeps_data
-from harness.systems.first_look import FirstLook, failures, first_look, never_succeeded
-from harness.systems.mistakes import words
+from harness.systems.clients import SystemCaller
 from harness.systems.node import SystemCluster, prepare
 from harness.systems.system import Site, System
 from harness.systems.threads import answer_of
-from harness.workloads.calls import SetUpFailed
-from harness.workloads.keyed import MIXES, KeyedWorkload
 from linearizability.explanation import DRAWN_MOST
 
 ASKING_TIMEOUT_S = 5.0
@@ -112,7 +112,7 @@ class SystemRun(Run[SystemCluster]):
 
     @cached_property
     def system(self) -> System:
-        return catalogue.create(self.params.adapter, self.params.model, self.params.options)
+        return registry.create(self.params.adapter, self.params.model, self.params.options)
 
     async def prepared(self) -> SystemCluster:
         params = self.params
@@ -247,7 +247,7 @@ class SystemRun(Run[SystemCluster]):
             leaderless = watch.problem if isinstance(watch, SystemWatch) and not watch.leaders else ""
             self.first_look = first_look(self.params, self.system, found, leaderless, self.folder.root)
         if judgement.verdict == "invalid":
-            found.lost = lost.summary(self.folder.history) if MIXES[self.params.model].grows else ""
+            found.lost = lost_writes.summary(self.folder.history) if MIXES[self.params.model].grows else ""
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
                 found.judgement = msgspec.structs.replace(judgement, reason=f"{judgement.reason} ({note})")
@@ -283,7 +283,7 @@ class SystemRun(Run[SystemCluster]):
 
     def more_to_tell(self) -> dict[str, Any]:
         system = self.system
-        named = {"name": system.name or catalogue.shown(self.params.adapter), "version": self._version}
+        named = {"name": system.name or registry.shown(self.params.adapter), "version": self._version}
         more = {"model": self.params.model, "options": self.params.options, "uncut": list(system.uncut)}
         told: dict[str, Any] = {"system": named | more}
         told |= self._of_violation

@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Any
 
 from harness.faults.schedule import BREATH_S, LEAD_IN_S, LEAD_OUT_S
-from harness.systems import catalogue
-from impl.ending import ending_with_this_process
-from impl.output import crash_guard
+from harness.systems import registry
+from impl.runtime.output import crash_guard
+from impl.runtime.shutdown import ending_with_this_process
 from linearizability.explanation import DRAWN_MOST
 
 ROUNDS = 5
@@ -46,17 +46,17 @@ def main(arguments: Sequence[str]) -> int:
     )
     parser.add_argument("--out", type=Path, default=Path("runs"))
     given = parser.parse_args(arguments)
-    if unknown := set(given.systems) - set(catalogue.names()):
-        parser.error(f"there is no system {min(unknown)}: known are {', '.join(catalogue.names())}")
+    if unknown := set(given.systems) - set(registry.names()):
+        parser.error(f"there is no system {min(unknown)}: known are {', '.join(registry.names())}")
     statuses = set()
     for name in given.systems:
-        if missing := catalogue.load(name)().missing():
+        if missing := registry.load(name)().missing():
             print(f"{name}: {missing}", file=sys.stderr)
             statuses.add(TOO_LITTLE)
     print("| system | option | expected | verdicts | the last that is not valid |\n|---|---|---|---|---|", flush=True)
-    for name, option in cases(given.systems or catalogue.names()):
+    for name, option in cases(given.systems or registry.names()):
         seeds = range(given.seed, given.seed + given.rounds)
-        adapter = catalogue.load(name)
+        adapter = registry.load(name)
         duration_s = given.duration or max(DURATION_S, 2 * adapter.fault_s[1] + BESIDE_TWO_FAULTS_S)
         records = [one_run(name, option, seed, duration_s, given.out) for seed in seeds]
         expected = adapter.expected.get(option, "")
@@ -79,14 +79,14 @@ def status_of(record: dict[str, Any], expected: str) -> int:
 def cases(names: Sequence[str]) -> Iterator[tuple[str, str]]:
     """Each system that is installed, without options and with each of them alone."""
     for name in names:
-        adapter = catalogue.load(name)
+        adapter = registry.load(name)
         if not adapter().missing():
             yield from ((name, option) for option in ("", *adapter.options))
 
 
 def one_run(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:
     """The content of verdict.json; without one, what the command said."""
-    command = [sys.executable, "-P", "-m", "impl.cli", "harness", "run", "--json", "--system", name]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", name]
     command += ["--option", option] if option else []
     command += ["--name", name, "--seed", str(seed), "--duration", f"{duration_s:g}", "--out", str(out)]
     done = subprocess.run(

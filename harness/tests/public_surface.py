@@ -20,9 +20,10 @@ import click
 import typer.main
 
 import impl
-from impl.cli import build
-from impl.config import NodeConfig
-from impl.http import openapi, problems, wire
+from impl.api import openapi
+from impl.cli.app import build
+from impl.http import problems, wire
+from impl.runtime.config import NodeConfig
 from linearizability import formats, models
 from model_checks import profiles
 

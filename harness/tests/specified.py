@@ -7,10 +7,10 @@ from typing import Any
 
 import trio
 
-from harness.chat_model.records import reply_record
+from harness.chat.oracle.history_records import reply_record
+from harness.chat.workloads.client_calls import command_of
 from harness.recorder import Value
-from harness.workloads.calls import READS, Completion
-from harness.workloads.service import command_of
+from harness.run.recorded_calls import READS, Completion
 from impl.chat import commands
 from spec import chat as spec
 

@@ -10,23 +10,23 @@ import httpx2
 import pytest
 import trio
 
-from harness.cluster.cluster import prepare
+from harness.chat.cluster import prepare
+from harness.chat.workloads import sessions
+from harness.chat.workloads.accounts import IDLE_USERS, Accounts, ask_for_sessions
+from harness.chat.workloads.client_calls import ServiceCaller
+from harness.chat.workloads.deletions import DeletionLog
+from harness.chat.workloads.sessions import InSessions, SessionLog
+from harness.chat.workloads.subscribers import connecting
 from harness.recorder import Recorder
-from harness.run_params import RunParams
-from harness.workloads import sessions
-from harness.workloads.accounts import IDLE_USERS, Accounts, ask_for_sessions
-from harness.workloads.calls import RecordedCaller, SetUpFailed
-from harness.workloads.deletions import DeletionLog
-from harness.workloads.listening import connecting
-from harness.workloads.service import ServiceCaller
-from harness.workloads.sessions import InSessions, SessionLog
+from harness.run.params import RunParams
+from harness.run.recorded_calls import RecordedCaller, SetUpFailed
+from impl.api.app import create_app
+from impl.api.auth.passwords import Passwords
+from impl.api.tests.one_machine import OneMachine
 from impl.chat.state_machine import ChatStateMachine
 from impl.client.client import Client
-from impl.config import load_config
-from impl.http.app import create_app
-from impl.http.passwords import Passwords
-from impl.http.tests.one_machine import OneMachine
-from impl.tls.tests.authority import files
+from impl.runtime.config import load_config
+from impl.transport.tls.tests.authority import files
 
 
 @pytest.fixture

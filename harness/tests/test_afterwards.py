@@ -4,8 +4,8 @@ import httpx2
 import pytest
 import trio
 
-from harness.cluster.cluster import prepare
-from harness.run.afterwards import look_on
+from harness.chat.cluster import prepare
+from harness.chat.demo.restart_after_verdict import look_on
 
 
 @pytest.mark.long

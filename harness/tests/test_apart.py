@@ -11,9 +11,9 @@ import pytest
 import trio
 import trio.testing
 
-from harness.cluster.cluster import prepare
-from harness.faults.families import FAMILIES
+from harness.chat.cluster import prepare
 from harness.faults.plan import FaultPlan, Target
+from harness.faults.registry import FAMILIES
 from impl.client.client import Client
 
 

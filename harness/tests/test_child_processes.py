@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.operate.local_cluster import node_command
+from impl.cli.dev_cluster import node_command
 
 ROOT = Path(__file__).parents[2]
 ROOMS = ("spec", "impl", "linearizability", "model_checks", "harness")

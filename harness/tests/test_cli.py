@@ -12,15 +12,15 @@ import typer
 from typer.testing import CliRunner
 
 from harness import cli
+from harness.chat.day.params import DayParams
+from harness.chat.day.run import DayRun
+from harness.chat.demo import restart_after_verdict
+from harness.chat.run import ChatRun
 from harness.cli import register
-from harness.day.run import DayRun
-from harness.day_params import DayParams
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.run import afterwards
-from harness.run.chat import ChatRun
-from harness.run.runs import create
-from harness.run_params import FAMILY_NAMES, RunParams
-from model_checks.gallery.names import DEMONSTRATED
+from harness.run.folder import create
+from harness.run.params import FAMILY_NAMES, RunParams
+from model_checks.mutants.demo_bugs import DEMONSTRATED
 
 app = typer.Typer()
 register(app)
@@ -115,7 +115,7 @@ def test_ctrl_c_after_the_verdict_is_no_failure(tmp_path, monkeypatch):
             signal.raise_signal(signal.SIGINT)
             await trio.sleep_forever()
 
-    monkeypatch.setattr(afterwards, "look_on", look_on)
+    monkeypatch.setattr(restart_after_verdict, "look_on", look_on)
     cli._look_on(tmp_path)
 
 

@@ -13,12 +13,12 @@ import pytest
 import trio
 import trio.testing
 
-from harness.cluster import cluster
-from harness.cluster.cluster import Cluster, Node, is_ready_line, node_command, prepare
+from harness.chat import cluster
+from harness.chat.cluster import Cluster, Node, is_ready_line, node_command, prepare
 from harness.cluster.links import Links
 from harness.cluster.node import CRASH_POLL_S, NodeFailed
 from harness.cluster.ports import ephemeral_start, free_ports
-from impl.config import load_config
+from impl.runtime.config import load_config
 
 NOWHERE = ("127.0.0.1", 1)
 
@@ -244,7 +244,7 @@ def test_what_would_override_the_config_files_is_kept_from_the_nodes(monkeypatch
 
 def test_a_planted_bug_changes_the_program_and_nothing_else() -> None:
     plain, planted = node_command(Path("/x.toml"), ""), node_command(Path("/x.toml"), "early-ack")
-    assert plain[3:8] == ["harness.cluster.tested_node", "--config", "/x.toml", "--disk", "/x.disk"]
+    assert plain[3:8] == ["harness.chat.node_main", "--config", "/x.toml", "--disk", "/x.disk"]
     assert plain[8:] == ["--end-with-parent", "--parent-id", str(os.getpid())]
     assert planted == [*plain, "--bug", "early-ack"]
 

@@ -10,25 +10,25 @@ import httpx2
 import pytest
 import trio
 
-from harness.day.cluster import prepare_day
-from harness.day.filling import LANES, Filling
-from harness.day.gaps import longest_gap_s, successful_writes
-from harness.day.operator import Operator
-from harness.day.run import DayRun, PhaseOutcome
-from harness.day.script import Phase
-from harness.day.upkeep import Upkeep
-from harness.day_params import DayParams
+from harness.chat.day.cluster import prepare_day
+from harness.chat.day.filling import LANES, Filling
+from harness.chat.day.gaps import longest_gap_s, successful_writes
+from harness.chat.day.operator import Operator
+from harness.chat.day.params import DayParams
+from harness.chat.day.run import DayRun, PhaseOutcome
+from harness.chat.day.script import Phase
+from harness.chat.day.upkeep import Upkeep
+from harness.chat.status_observer import Observer
 from harness.faults.schedule import draw_schedule
 from harness.recorder import EndType, Recorder, Value
+from harness.run.checker_process import Judgement
 from harness.run.display import Quiet
-from harness.run.judge import Judgement
-from harness.run.observer import Observer
-from harness.run.runs import create
+from harness.run.folder import create
+from harness.run.recorded_calls import Completion, RecordedCaller
 from harness.run.verdict import EXIT_CODES, Word, decide
-from harness.workloads.calls import Completion, RecordedCaller
 from impl.chat import commands
+from impl.cli.tests.played import PlayedGroup
 from impl.client.connections import open_http
-from impl.operate.tests.played import PlayedGroup
 
 
 def test_the_longest_gap_counts_from_the_beginning_and_to_the_end() -> None:
@@ -104,7 +104,7 @@ async def test_a_day_says_which_phase_of_how_many_it_is_in_and_which_faults_it_m
         return {}
 
     phases = tuple(Phase(name, family, 60, done) for name, family in (("a", ""), ("b", "restart"), ("c", "restart")))
-    monkeypatch.setattr("harness.day.run.PHASES", phases)
+    monkeypatch.setattr("harness.chat.day.run.PHASES", phases)
     monkeypatch.setattr(Upkeep, "whole", done)
     said: list[str] = []
     monkeypatch.setattr(Quiet, "phase", lambda self, view: said.append(view.phase))

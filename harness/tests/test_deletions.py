@@ -5,12 +5,12 @@ import random
 import httpx2
 import pytest
 
-from harness.workloads.deletions import LOOKS, DeletionLog, Deletions
+from harness.chat.workloads.deletions import LOOKS, DeletionLog, Deletions
+from impl.api.app import create_app
+from impl.api.auth import passwords
+from impl.api.tests.one_machine import OneMachine
 from impl.chat.commands import Done
 from impl.client.client import Client
-from impl.http import passwords
-from impl.http.app import create_app
-from impl.http.tests.one_machine import OneMachine
 
 
 class Nodes:

@@ -16,11 +16,11 @@ from typing import Any
 
 import pytest
 
-from harness.cluster.tested_node import main as start_node
-from harness.simulation.seeds import first_found, seeds_from
-from model_checks.gallery.names import DEMONSTRATED
+from harness.chat.node_main import main as start_node
+from harness.simulation.seed_search import first_found, seeds_from
+from model_checks.mutants.demo_bugs import DEMONSTRATED
 
-DEMO = [sys.executable, "-P", "-m", "impl.cli", "demo", "--json"]
+DEMO = [sys.executable, "-P", "-m", "impl.cli.app", "demo", "--json"]
 
 PATIENCE_S = 240.0
 """For one short run on a machine that does other things as well."""

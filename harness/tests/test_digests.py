@@ -5,16 +5,16 @@ from __future__ import annotations
 import httpx2
 import pytest
 
-from harness.run.custom import CustomRun
-from harness.run.digests import REMEMBERED, Digests
+from harness.chat.plugin_digests import REMEMBERED, Digests
+from harness.chat.plugin_run import CustomRun
 from harness.run.display import Quiet
-from harness.run.run import run
-from harness.run_params import CustomParams
-from impl.chat.custom import DIGESTS_KEPT
+from harness.run.params import CustomParams
+from harness.run.runner import run
+from impl.chat.rules.plugin import DIGESTS_KEPT
 from impl.chat.tests.custom import KV
+from impl.cli.doctor.cluster_comparison import Comparison, difference
 from impl.client.connections import open_http
 from impl.client.operator import NodeApi
-from impl.operate.comparing import Comparison, difference
 
 NODES = (1, 2, 3)
 
@@ -64,7 +64,7 @@ async def test_a_random_number_is_found_while_clients_are_at_work(tmp_path, monk
     async def forgotten(api):
         return Comparison(0)
 
-    monkeypatch.setattr("harness.run.custom.ask", forgotten)  # at the end of the run
+    monkeypatch.setattr("harness.chat.plugin_run.ask", forgotten)  # at the end of the run
     put = '            state[key] = value\n            return True\n        case {"compare"'
     program = tmp_path / "kv.py"
     assert put in KV.read_text()

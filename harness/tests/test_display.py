@@ -14,8 +14,8 @@ from rich.console import Console
 
 from harness.recorder import Recorder
 from harness.run.display import FAULT_COLOUR, LivePicture, PlainLines, View
+from harness.run.params import RunParams
 from harness.run.summary import show
-from harness.run_params import RunParams
 
 RECORD: dict[str, Any] = {
     "verdict": "invalid",

@@ -16,13 +16,13 @@ import typer
 from pydantic_core import PydanticUndefined
 
 from harness.simulation.memory_cluster import MemoryCluster
-from impl.cli import build
+from impl.api.metrics import metrics_of
+from impl.cli.app import build
+from impl.cli.options import TOKEN_VARIABLE, URL_VARIABLE
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
-from impl.config import PREFIX, NodeConfig
-from impl.http.traffic import Traffic
-from impl.metrics import metrics_of
-from impl.network.tcp import NetworkStatistics
-from impl.operate.options import TOKEN_VARIABLE, URL_VARIABLE
+from impl.http.counters import Traffic
+from impl.runtime.config import PREFIX, NodeConfig
+from impl.transport.tcp import NetworkStatistics
 
 ROOT = Path(__file__).parents[2]
 DOCUMENTS = (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import httpx2
 import trio
 
+from harness.bench.tests.small_server import answer, served
+from harness.chat.demo.redirect_server import Entrance
 from harness.cluster.links import Links
-from harness.run.entrance import Entrance
-from harness.run.watch import NodeView
-from harness.tests.small_server import answer, served
+from harness.run.node_status import NodeView
 
 
 async def test_a_browser_is_sent_to_a_node_that_is_up_and_programs_are_carried_there():

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import faulty_disk
+from harness.chat import faulty_disk
+from harness.chat.faulty_disk import Faults, FaultyDisk
 from harness.cluster.disk_control import IN_ORDER, DiskControl, DiskState
-from harness.cluster.faulty_disk import Faults, FaultyDisk
 
 
 class Clock:

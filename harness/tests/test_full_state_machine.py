@@ -6,14 +6,14 @@ import sqlite3
 
 import pytest
 
+from harness.chat.node_main import on_faulty_disk
 from harness.cluster.disk_control import DiskControl, DiskState
-from harness.cluster.tested_node import on_faulty_disk
 from impl.chat.commands import CreateUser, ListChats, Rejected, encode_command
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.disks import is_full
+from impl.node.disk_io import is_full
 from impl.raft.messages import NORMAL, Entry
 from impl.tests.cleanup import closed_after_test
-from model_checks.gallery import planted
+from model_checks.mutants import planted
 
 
 def test_it_applies_nothing_answers_from_what_it_has_and_goes_on(tmp_path):

@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
+from harness.chat.demo import guests
+from harness.chat.demo.guests import MAX_ACCOUNTS, TooManyAccounts, add_accounts
 from harness.recorder import Recorder
-from harness.run import guests
-from harness.run.guests import MAX_ACCOUNTS, TooManyAccounts, add_accounts
-from harness.run.judge import check_history
+from harness.run.checker_process import check_history
 from impl.chat.commands import CreateUser, encode_command, stamped
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine

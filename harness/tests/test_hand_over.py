@@ -17,9 +17,9 @@ import pytest
 import trio
 
 from harness.bench.failover_bench import WRITE_PAUSE_S, LeaderWatch
-from harness.cluster.cluster import Cluster
-from harness.cluster.direct import prepare_direct
-from harness.machine import Machine
+from harness.chat.cluster import Cluster
+from harness.chat.direct_cluster import prepare_direct
+from harness.run.machine_load import Machine
 from impl.client.client import Client
 from impl.client.connections import open_http
 from impl.client.errors import NotDone, OutcomeUnknown

@@ -11,17 +11,17 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from harness.chat_model import chat_model
+from harness.chat.oracle import chat_model
+from harness.chat.oracle.tests.chat_histories import WIDE, perturbed, simulate
+from harness.chat.oracle.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
 from harness.report import write_report
 from harness.report.tests.fixtures import ALICE, GENERAL, History
-from harness.run.judge import Judgement, check_history
+from harness.run.checker_process import Judgement, check_history
+from harness.run.params import RunParams
 from harness.run.summary import headline, headline_text, show
 from harness.run.verdict import Findings, verdict_record
-from harness.run_params import RunParams
-from harness.tests.chat_histories import WIDE, perturbed, simulate
-from harness.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
 from linearizability import HistoryError, Verdict
-from linearizability.report.census import census
+from linearizability.report.violation_counts import census
 
 
 def counts(script: Script) -> dict[str, int]:

@@ -14,20 +14,20 @@ import httpx2
 import pytest
 import trio
 
+from harness.chat.plugin_run import children_of
+from harness.chat.workloads.key_value import KeyValueWorkload
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder, Tally
-from harness.run.custom import children_of
-from harness.run.judge import Judgement, check_history
-from harness.run.runs import create, load_params
+from harness.run.checker_process import Judgement, check_history
+from harness.run.folder import create, load_params
+from harness.run.params import CustomParams
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
-from harness.run_params import CustomParams
-from harness.simulation.seeds import seeds_from
-from harness.workloads.key_value import KeyValueWorkload
+from harness.simulation.seed_search import seeds_from
+from impl.api.app import create_app
+from impl.api.tests.one_machine import OneMachine
 from impl.chat.tests.custom import KV
 from impl.client.client import Client
-from impl.custom.process import CustomProcess
-from impl.http.app import create_app
-from impl.http.tests.one_machine import OneMachine
+from impl.plugin.process import CustomProcess
 
 PARAMS = CustomParams(seed=1, nodes=2, clients=4, state_machine=str(KV))
 
@@ -81,7 +81,7 @@ async def test_the_history_of_a_store_tells_whether_it_is_one(bug, tmp_path, aut
 @pytest.mark.long
 def test_a_short_run_with_real_nodes(tmp_path: Path):
     options = ["--state-machine", str(KV), "--model", "kv", "--duration", "4", "--seed", "1", "--out", str(tmp_path)]
-    command = [sys.executable, "-P", "-m", "impl.cli", "harness", "run", "--json", *options]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     record = json.loads(done.stdout)
     # A busy machine may do too little for "valid"; it never makes the history wrong.

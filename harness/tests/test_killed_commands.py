@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.tests.test_model_bench import SKETCH
+from harness.bench.tests.test_model_bench import SKETCH
 
 PATIENCE_S = 120.0
 

@@ -7,11 +7,11 @@ from random import Random
 import pytest
 import trio
 
+from harness.chat.workloads.revoked_subscribers import SessionListener
+from harness.chat.workloads.subscribers import Listener as ClientListener
+from harness.chat.workloads.subscribers import fault, lacks
 from harness.simulation.memory_cluster import ask
-from harness.simulation.seeds import seeds_from
-from harness.workloads.ended_sessions import SessionListener
-from harness.workloads.listening import Listener as ClientListener
-from harness.workloads.listening import fault, lacks
+from harness.simulation.seed_search import seeds_from
 from impl.chat.commands import (
     CreateUser,
     EndSession,
@@ -29,16 +29,16 @@ from impl.chat.commands import (
 )
 from impl.chat.secrets import digest_of
 from impl.chat.service import NotDone, OutcomeUnknown
+from impl.chat.subscriptions import subscriber as listener_module
+from impl.chat.subscriptions.dispatcher import Feed
+from impl.chat.subscriptions.subscriber import Ended, Listener
 from impl.client.accounts import session_of
 from impl.client.client import Client
-from impl.feed import listener as listener_module
-from impl.feed.feed import Feed
-from impl.feed.listener import Ended, Listener
 from impl.http.tests.talking import talking
 from impl.http.tokens import token_of
-from impl.tests.chatting import OFTEN, chatting
-from model_checks.gallery import Bug, Replacement, planted
-from model_checks.gallery.feed import BUGS
+from impl.node.tests.chatting import OFTEN, chatting
+from model_checks.mutants import Bug, Replacement, planted
+from model_checks.mutants.subscriptions import BUGS
 
 LOG = [
     Message(1, 10, "create", 1, "t", "tea"),
@@ -318,7 +318,7 @@ async def in_sessions(seed):
 
 
 async def test_a_session_that_has_ended_brings_no_later_message(monkeypatch, autojump_clock):
-    monkeypatch.setattr("harness.workloads.listening.WAYS", ("socket",))  # the others need a network
+    monkeypatch.setattr("harness.chat.workloads.subscribers.WAYS", ("socket",))  # the others need a network
     assert await in_sessions(1) == ("", "")
     with planted(BUGS["heard-after-log-out"]):
         for seed in seeds_from(1, MOST_SEEDS):

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from harness.cluster.ports import is_free
-from impl.operate.local_cluster import node_command
+from impl.cli.dev_cluster import node_command
 from impl.raft.messages import NodeId
 
 ROOT = Path(__file__).parents[2]
@@ -50,7 +50,7 @@ class Cluster:
 
     @contextmanager
     def up(self, *options: str) -> Iterator[None]:
-        command = [sys.executable, "-P", "-m", "impl.cli", "cluster", "up", "--nodes", "3", *options]
+        command = [sys.executable, "-P", "-m", "impl.cli.app", "cluster", "up", "--nodes", "3", *options]
         command += ["--http-port", str(self.first), "--peer-port", str(self.first + 3)]
         self.output.write_text("")
         with self.output.open("ab") as output:
@@ -209,7 +209,7 @@ def test_a_node_whose_data_goes_while_others_run_is_named_with_the_steps_that_re
 
 def telegraft(*words: str, **environment: str) -> str:
     """What a command answers."""
-    command = [sys.executable, "-P", "-m", "impl.cli", *words]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", *words]
     environment = {**os.environ, **environment}
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, env=environment, check=False)
     assert done.returncode == 0, done.stderr

@@ -12,15 +12,15 @@ import pytest
 import trio
 import trio.testing
 
+from harness.chat.workloads.client_calls import ServiceCaller
 from harness.recorder import Recorder
-from harness.run.judge import check_history
+from harness.run.checker_process import check_history
+from harness.run.recorded_calls import RecordedCaller
 from harness.tests.specified import SpecifiedService
-from harness.workloads.calls import RecordedCaller
-from harness.workloads.service import ServiceCaller
+from impl.api.app import create_app
+from impl.api.tests.fake_service import FakeService
 from impl.client.client import Client
 from impl.http import wire
-from impl.http.app import create_app
-from impl.http.tests.fake_service import FakeService
 
 DENIED = (503, {"type": wire.NOT_DONE, "reason": "no-leader", "detail": "there is no leader"})
 REFUSED = (400, {"type": "about:blank", "detail": "the text is too long"})

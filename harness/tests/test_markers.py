@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from harness.workloads.calls import Completion
-from harness.workloads.markers import MarkerLog, Readers
+from harness.chat.workloads.read_markers import MarkerLog, Readers
+from harness.run.recorded_calls import Completion
 from impl.chat import commands
 
 

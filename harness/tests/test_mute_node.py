@@ -37,7 +37,7 @@ def test_a_node_that_cannot_say_anything_serves_and_ends_in_order(tmp_path: Path
     config.write_text(
         f'cluster = "mute"\nnode_id = 1\ndata_dir = "data"\nhttp = "127.0.0.1:{http}"\npeer = "127.0.0.1:{peer}"\n'
     )
-    command = [sys.executable, "-P", "-m", "impl.cli"]
+    command = [sys.executable, "-P", "-m", "impl.cli.app"]
     subprocess.run([*command, "init", "--config", str(config)], check=True, stdout=subprocess.DEVNULL)
     reader, writer = os.pipe()
     os.close(reader)

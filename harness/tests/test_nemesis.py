@@ -11,19 +11,19 @@ import pytest
 import trio
 import trio.testing
 
-from harness.cluster.cluster import Cluster, Node
+from harness.chat.cluster import Cluster, Node
 from harness.cluster.disk_control import IN_ORDER, DiskControl, DiskState
 from harness.cluster.links import Links
 from harness.cluster.node import NodeFailed, NodeState
 from harness.faults.disk import SLOW_MS
-from harness.faults.families import FAMILIES
 from harness.faults.family import draw_size
 from harness.faults.nemesis import RECOVERED_OPERATIONS, Nemesis
 from harness.faults.plan import FaultPlan, Target, victims
+from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.randomness import substream
 from harness.recorder import Recorder
-from harness.run_params import FAMILY_NAMES, ON_REQUEST, SYSTEM_FAULTS, FaultFamily, RunParams
+from harness.run.params import FAMILY_NAMES, ON_REQUEST, SYSTEM_FAULTS, FaultFamily, RunParams
 from linearizability.report.palette import FAMILY_SLOTS, family_slots
 
 NOWHERE = ("127.0.0.1", 1)

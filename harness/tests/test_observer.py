@@ -8,11 +8,11 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from harness.cluster.cluster import Cluster, Node
+from harness.chat.cluster import Cluster, Node
+from harness.chat.status_observer import Observer
 from harness.cluster.links import Links
 from harness.recorder import Recorder
-from harness.run.observer import Observer
-from impl.http.tests.fake_service import STATUS
+from impl.api.tests.fake_service import STATUS
 
 NOWHERE = ("127.0.0.1", 1)
 

@@ -119,7 +119,7 @@ def test_nodes_of_rabbitmq_listen_on_loopback_and_reach_others_through_the_harne
 @pytest.mark.skipif(bool(RabbitMQ().missing()), reason=RabbitMQ().missing())
 def test_a_short_run_with_rabbitmq(tmp_path):
     options = ["--system", "rabbitmq", "--faults", "none", "--duration", "3", "--out", str(tmp_path), "--no-report"]
-    command = [sys.executable, "-P", "-m", "impl.cli", "harness", "run", "--json", *options]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     record = json.loads(done.stdout)
     assert (record["verdict"], record["adapter"]["works"]) == ("valid", True), record

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from harness.cluster.children import children_of
+from harness.cluster.child_processes import children_of
 from harness.systems.adapters import reaper
 
 LEAVES_ORPHAN = "sh -c 'sleep 1000 & echo $!'; echo left; read line"

@@ -10,26 +10,26 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
+from harness.chat.workloads.chat import ChatWorkload
+from harness.chat.workloads.client_calls import failed
 from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
+from harness.run.checker_process import Judgement, check_history
 from harness.run.display import Quiet
-from harness.run.judge import Judgement, check_history
-from harness.run.run import Run
-from harness.run.runs import create
+from harness.run.folder import create
+from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.params import RunParams, SystemParams
+from harness.run.runner import Run
 from harness.run.verdict import decide
-from harness.run_params import RunParams, SystemParams
 from harness.systems import System
 from harness.systems.bypasses import Bypass
-from harness.systems.caller import SystemCaller
+from harness.systems.clients import SystemCaller
 from harness.systems.run import SystemRun
 from harness.systems.system import Site
 from harness.tests.specified import SpecifiedService
 from harness.tests.test_nemesis import target
 from harness.tests.test_systems import SMALL
-from harness.workloads.chat import ChatWorkload
-from harness.workloads.keyed import MIXES, KeyedWorkload
-from harness.workloads.service import failed
 
 VALID = Judgement("valid", "all is explained")
 

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from harness.chat_model import chat_model
-from harness.chat_model.beside import beside_the_logs, refusals
-from harness.chat_model.records import reply_record
-from harness.tests.chat_histories import WIDE, request_record, simulate
+from harness.chat.oracle import chat_model
+from harness.chat.oracle.history_records import reply_record
+from harness.chat.oracle.side_checks import beside_the_logs, refusals
+from harness.chat.oracle.tests.chat_histories import WIDE, request_record, simulate
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from spec import chat as spec
 

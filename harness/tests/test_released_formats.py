@@ -25,8 +25,10 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from harness.run.runs import load_params
+from harness.run.folder import load_params
 from harness.simulation.memory_cluster import MemoryCluster, ask
+from impl.api.app import create_app
+from impl.api.tests.asgi import call
 from impl.chat.commands import (
     ListChats,
     ListMembers,
@@ -37,12 +39,10 @@ from impl.chat.commands import (
     QueryInSession,
     ReadMessages,
 )
-from impl.cli import build
-from impl.config import load_config
-from impl.http.app import create_app
-from impl.http.tests.asgi import call
+from impl.cli.app import build
+from impl.cli.restore import restore
 from impl.node import Node
-from impl.operate.restoring import restore
+from impl.runtime.config import load_config
 from impl.storage.disk import RealDisk
 
 RELEASED = sorted((Path(__file__).parent / "released").iterdir())

@@ -10,14 +10,14 @@ import pytest
 from typer.testing import CliRunner
 
 from harness import cli
+from harness.chat.run import ChatRun
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import BREATH_S, Schedule, draw_schedule, undisturbed
 from harness.recorder import Recorder
-from harness.run.chat import ChatRun
 from harness.run.display import Quiet
-from harness.run.runs import create, load_params
+from harness.run.folder import create, load_params
+from harness.run.params import FAMILY_NAMES, SYSTEM_FAULTS, RunParams
 from harness.run.verdict import verdict_record
-from harness.run_params import FAMILY_NAMES, SYSTEM_FAULTS, RunParams
 from harness.tests.test_nemesis import plan, target
 from harness.tests.test_system_faults import params as system_params
 from harness.tests.test_systems import SMALL

@@ -9,17 +9,17 @@ from typing import Any
 
 import pytest
 
-from harness.cluster.cluster import Cluster, Node
+from harness.chat.cluster import Cluster, Node
+from harness.chat.run import ChatRun
 from harness.cluster.links import Links
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
-from harness.run.chat import ChatRun
+from harness.run.checker_process import Judgement
 from harness.run.display import Quiet
-from harness.run.judge import Judgement
-from harness.run.run import write_report
-from harness.run.runs import create
+from harness.run.folder import create
+from harness.run.params import RunParams
+from harness.run.runner import write_report
 from harness.run.verdict import doubts_about
-from harness.run_params import RunParams
 
 NOWHERE = ("127.0.0.1", 1)
 
@@ -42,7 +42,7 @@ async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch) ->
     async def nothing(self: ChatRun, cluster: Cluster) -> None:
         pass
 
-    monkeypatch.setattr("harness.run.chat.prepare", prepare)
+    monkeypatch.setattr("harness.chat.run.prepare", prepare)
     monkeypatch.setattr(ChatRun, "_with_nodes", nothing)
     run = ChatRun(params, schedule, create(folder, params, schedule), Recorder(io.BytesIO(), lanes=1), Quiet())
     await run.live()

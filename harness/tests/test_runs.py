@@ -9,10 +9,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from harness.day_params import DayParams
+from harness.chat.day.params import DayParams
 from harness.faults.schedule import draw_schedule
-from harness.run.runs import NotARunFolder, create, load_params, load_schedule
-from harness.run_params import RunParams
+from harness.run.folder import NotARunFolder, create, load_params, load_schedule
+from harness.run.params import RunParams
 
 NOON = datetime(2026, 8, 1, 12, tzinfo=UTC)
 

@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
-from harness.faults.families import FAMILIES
+from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule, undisturbed
-from harness.run_params import FAMILY_NAMES, FaultFamily, RunParams
+from harness.run.params import FAMILY_NAMES, FaultFamily, RunParams
 
 SEEDS = range(150)
 
@@ -18,7 +18,7 @@ SEEDS = range(150)
 @pytest.mark.long
 def test_the_same_seed_gives_the_same_bytes_in_any_process() -> None:
     program = (
-        "import sys; from harness.run_params import RunParams; from harness.faults.schedule import draw_schedule; "
+        "import sys; from harness.run.params import RunParams; from harness.faults.schedule import draw_schedule; "
         "sys.stdout.buffer.write(b''.join(draw_schedule(RunParams(seed=s)).encode() for s in range(5)))"
     )
     here = b"".join(draw_schedule(RunParams(seed=seed)).encode() for seed in range(5))

@@ -23,7 +23,7 @@ from typing import Any
 import pytest
 
 from harness.tests.test_local_cluster import PATIENCE_S, Cluster
-from impl.operate.local_cluster import node_command
+from impl.cli.dev_cluster import node_command
 
 NO_LEADER_FOR_S = 4.0
 """Many election timeouts (0.3 to 0.6 s): who could elect somebody would have."""
@@ -47,7 +47,7 @@ def node(folder: Path) -> Iterator[subprocess.Popen[bytes]]:
 
 
 def telegraft(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-P", "-m", "impl.cli", *words]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", *words]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert "Traceback" not in done.stderr
     return done
@@ -121,7 +121,7 @@ def test_cluster_up_does_not_found_a_node_again(script: Script) -> None:
     """Nodes 2 and 3 go on, with all that was acknowledged; node 1 stays down, and the printed way replaces it."""
     script.acknowledge_on_two()
     cluster = script.cluster
-    command = [sys.executable, "-P", "-m", "impl.cli", "cluster", "up", "--no-restart"]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "cluster", "up", "--no-restart"]
     with ExitStack() as stack:
         output = stack.enter_context(cluster.output.open("wb"))
         up = subprocess.Popen(command, cwd=cluster.folder, stdout=output, stderr=output)

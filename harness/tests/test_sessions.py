@@ -6,9 +6,9 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from harness.workloads import sessions
-from harness.workloads.calls import Completion
-from harness.workloads.sessions import Event, InSessions, SessionLog
+from harness.chat.workloads import sessions
+from harness.chat.workloads.sessions import Event, InSessions, SessionLog
+from harness.run.recorded_calls import Completion
 from impl.client.accounts import session_of
 from impl.http.tokens import token_of
 

@@ -23,7 +23,7 @@ import typer.main
 from harness.cluster.ports import free_ports
 from harness.systems.adapters import programs
 from harness.tests.test_local_cluster import contiguous_ports
-from impl.cli import build
+from impl.cli.app import build
 
 TIMEOUT_S = 240.0
 PASSWORD = "a long password\n"

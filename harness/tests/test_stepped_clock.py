@@ -12,14 +12,14 @@ import pytest
 import trio
 
 from harness.faults.clock_step import STEPS_S
-from harness.faults.families import FAMILIES
 from harness.faults.plan import FaultPlan, Target
-from harness.faults.preloaded import joined
+from harness.faults.preload import joined
+from harness.faults.registry import FAMILIES
 from harness.faults.stepped_clock import GO_MARK, SteppedClock, compiled
+from harness.run.recorded_calls import SetUpFailed
 from harness.systems import System
 from harness.systems.node import prepare
 from harness.systems.run import SystemRun
-from harness.workloads.calls import SetUpFailed
 
 NEAR_S = 20
 """Far less than the steps below, far more than a question takes."""

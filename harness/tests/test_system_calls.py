@@ -5,12 +5,12 @@ import time
 import pytest
 import trio
 
-from harness.cluster.direct import prepare_direct
-from harness.load.generator import Generator
-from harness.load.measure import telegraft
-from harness.load.nodes import counters_of
-from harness.load.results import Step
-from impl.tests.counting import needs_counts, system_calls
+from harness.bench.load.generator import Generator
+from harness.bench.load.measure import telegraft
+from harness.bench.load.nodes import counters_of
+from harness.bench.load.results import Step
+from harness.chat.direct_cluster import prepare_direct
+from impl.node.tests.counting import needs_counts, system_calls
 
 CLIENTS = 64
 REQUESTS = 5000

@@ -15,11 +15,11 @@ from harness.cluster.proxy import Direction
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.recorder import Recorder
+from harness.run.params import ON_REQUEST, SYSTEM_FAULTS, RunParams
 from harness.run.verdict import sanity_rows
-from harness.run_params import ON_REQUEST, SYSTEM_FAULTS, RunParams
-from harness.systems.catalogue import load
-from harness.systems.choosing import params_for
 from harness.systems.node import prepare
+from harness.systems.registry import load
+from harness.systems.selection import params_for
 from harness.tests.test_nemesis import plan, state, target
 from harness.tests.test_systems import PATIENCE_S, SMALL
 from harness.tests.test_verdict import findings
@@ -159,7 +159,7 @@ def test_a_leader_has_to_change_in_a_short_run_too():
 def test_a_run_whose_faults_were_passed_by_is_unknown(right, wrong, faults, said, tmp_path):
     adapter = tmp_path / "past.py"
     adapter.write_text(SMALL.read_text().replace(right, wrong).replace("Path(__file__)", f"Path({str(SMALL)!r})"))
-    command = [sys.executable, "-P", "-m", "impl.cli", "harness", "run", "--json", "--system", str(adapter)]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", str(adapter)]
     command += ["--faults", faults, "--duration", "3", "--seed", "1", "--no-report", "--out", str(tmp_path)]
     record = json.loads(subprocess.run(command, capture_output=True, timeout=PATIENCE_S, check=False).stdout)
     assert (record["verdict"], record["history_verdict"]) == ("unknown", "valid")

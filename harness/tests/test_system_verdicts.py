@@ -9,17 +9,17 @@ from rich.console import Console
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
 from harness.report import write_report
+from harness.run.checker_process import check_history
 from harness.run.display import Quiet
-from harness.run.judge import check_history
-from harness.run.runs import create
+from harness.run.folder import create
+from harness.run.params import RunParams
 from harness.run.summary import show
 from harness.run.verdict import verdict_record
-from harness.run_params import RunParams
-from harness.systems import catalogue, verdicts
-from harness.systems.caller import SystemCaller
-from harness.systems.choosing import params_for
-from harness.systems.lost import summary
+from harness.systems import registry, verdicts
+from harness.systems.clients import SystemCaller
+from harness.systems.lost_writes import summary
 from harness.systems.run import SystemRun
+from harness.systems.selection import params_for
 from harness.tests.test_systems import SITES, Scripted
 
 
@@ -95,21 +95,21 @@ async def test_an_adapter_says_with_each_operation_which_node_has_answered():
 @pytest.mark.parametrize(("given", "is_on"), [(None, False), ("true", True), ("False", False), ("0", False)])
 def test_an_option_can_be_switched_off(given, is_on):
     chosen = {} if given is None else {"stale-reads": given}
-    assert catalogue.load("chat")("", chosen).is_on("stale-reads") is is_on
+    assert registry.load("chat")("", chosen).is_on("stale-reads") is is_on
 
 
-@pytest.mark.parametrize("name", catalogue.IN_THE_BOX)
+@pytest.mark.parametrize("name", registry.IN_THE_BOX)
 def test_every_system_in_the_box_has_a_control(name):
-    adapter = catalogue.load(name)
+    adapter = registry.load(name)
     assert {""} <= adapter.expected.keys() <= {"", *adapter.options}
     assert "invalid" in adapter.expected.values()
 
 
 def test_a_package_adds_a_system_and_replaces_none(monkeypatch):
     small = "harness.tests.small_system:SmallStore"
-    points = [EntryPoint(name, small, catalogue.GROUP) for name in ("mine", "etcd")]
-    monkeypatch.setattr(catalogue, "entry_points", lambda group: [one for one in points if one.group == group])
-    assert (catalogue.load("mine").name, catalogue.load("etcd").name) == ("small store", "etcd")
+    points = [EntryPoint(name, small, registry.GROUP) for name in ("mine", "etcd")]
+    monkeypatch.setattr(registry, "entry_points", lambda group: [one for one in points if one.group == group])
+    assert (registry.load("mine").name, registry.load("etcd").name) == ("small store", "etcd")
 
 
 VALID = {"verdict": "valid", "reason": "all is explained"}

@@ -23,26 +23,26 @@ from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
 from harness.report import write_report
+from harness.run.checker_process import Judgement, check_history
 from harness.run.display import Quiet
-from harness.run.judge import Judgement, check_history
-from harness.run.runs import create, load_params
+from harness.run.folder import create, load_params
+from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.params import FAMILY_NAMES, RunParams
 from harness.run.summary import show
 from harness.run.verdict import EXIT_CODES, verdict_record
-from harness.run_params import FAMILY_NAMES, RunParams
-from harness.simulation.seeds import seeds_from
+from harness.simulation.seed_search import seeds_from
 from harness.systems import NotDone, System, sockets
 from harness.systems.adapters.chat import Chat
-from harness.systems.caller import SystemCaller
-from harness.systems.catalogue import SystemUnknown, load
-from harness.systems.choosing import SystemUnusable, params_for
-from harness.systems.doors import Doors
-from harness.systems.lost import summary
+from harness.systems.clients import SystemCaller
+from harness.systems.lost_writes import summary
 from harness.systems.node import prepare
+from harness.systems.proxies import Doors
+from harness.systems.registry import SystemUnknown, load
 from harness.systems.run import SystemRun
+from harness.systems.selection import SystemUnusable, params_for
 from harness.systems.system import HOST, Site
 from harness.systems.threads import answer_of
-from harness.workloads.keyed import MIXES, KeyedWorkload
-from impl.chat.replies import ChatCreated, Message, Messages
+from impl.chat.commands.replies import ChatCreated, Message, Messages
 from impl.client import errors
 from impl.http.limits import PAGE_MAX_ITEMS
 
@@ -610,7 +610,7 @@ async def test_those_that_only_read_look_where_others_write(autojump_clock):
 def test_a_short_run_with_a_small_system(bug, verdict, more, tmp_path):
     options = ["--duration", "4", "--out", str(tmp_path), "--no-report", *more]
     options += ["--option", f"bug={bug}"] if bug else []
-    command = [sys.executable, "-P", "-m", "impl.cli", "harness", "run", "--json", "--system", str(SMALL), *options]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", str(SMALL), *options]
     for seed in seeds_from(1, 4 if bug else 1):
         seeded = [*command, "--seed", str(seed)]
         done = subprocess.run(seeded, capture_output=True, text=True, timeout=PATIENCE_S, check=False)

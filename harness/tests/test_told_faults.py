@@ -8,17 +8,17 @@ import httpx2
 import pytest
 import trio
 
+from harness.bench.tests.small_server import answer, served
+from harness.chat.demo import fault_feed
+from harness.chat.demo.fault_feed import ToldFaults
 from harness.cluster.links import Links
-from harness.run import told_faults
-from harness.run.told_faults import ToldFaults
-from harness.tests.small_server import answer, served
 from harness.tests.test_demo import PATIENCE_S, chatting
 
 PATH = "/page/faults.json"
 
 
 def test_a_fault_is_told_from_its_beginning_and_the_latest_ones_alone(monkeypatch):
-    monkeypatch.setattr(told_faults, "MAX_TOLD", 2)
+    monkeypatch.setattr(fault_feed, "MAX_TOLD", 2)
     now_s = iter(range(1, 99))
     told = ToldFaults(lambda: next(now_s))
     request = f"GET {PATH} HTTP/1.1\r\nHost: a\r\n\r\n".encode()

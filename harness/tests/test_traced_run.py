@@ -32,7 +32,7 @@ def traced_run(out: Path, *options: str) -> Path:
         sys.executable,
         "-P",
         "-m",
-        "impl.cli",
+        "impl.cli.app",
         "harness",
         "run",
         "--json",
@@ -70,7 +70,7 @@ def test_what_real_nodes_do_under_faults_is_valid(run_dir: Path) -> None:
     assert result.lives > len(result.nodes) == 3
     assert result.leaders > 0
     assert result.committed > 10
-    command = [sys.executable, "-P", "-m", "impl.cli", "model", "trace", str(run_dir), "--json"]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "model", "trace", str(run_dir), "--json"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert (done.returncode, json.loads(done.stdout)["verdict"]) == (0, "valid")
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
+from harness.chat.workloads.chat import KINDS
 from harness.recorder import Tally
-from harness.run.judge import Judgement, read_judgement
+from harness.run.checker_process import Judgement, read_judgement
+from harness.run.params import RunParams
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows, verdict_record
-from harness.run_params import RunParams
-from harness.workloads.chat import KINDS
 
 PARAMS = RunParams(seed=1)
 

@@ -12,16 +12,16 @@ import pytest
 import trio
 import trio.testing
 
+from harness.chat.workloads import chat
+from harness.chat.workloads.chat import KINDS, ChatWorkload, SetUpFailed
 from harness.recorder import Recorder, Value
-from harness.run.judge import check_history
-from harness.run_params import RunParams
-from harness.simulation.seeds import seeds_from
+from harness.run.checker_process import check_history
+from harness.run.params import RunParams
+from harness.run.recorded_calls import Completion
+from harness.simulation.seed_search import seeds_from
 from harness.tests.specified import SpecifiedService
-from harness.workloads import chat
-from harness.workloads.calls import Completion
-from harness.workloads.chat import KINDS, ChatWorkload, SetUpFailed
-from model_checks.gallery import Bug, planted
-from model_checks.gallery.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
+from model_checks.mutants import Bug, planted
+from model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
 
 PARAMS = RunParams(seed=5, duration_s=20, clients=4)
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from impl import process
-from impl.ending import end_with_parent
+from impl.cli import node_process
 from impl.node import Node
+from impl.runtime.shutdown import end_with_parent
 
 
 class WithoutHandOver(Node):
@@ -17,4 +17,4 @@ class WithoutHandOver(Node):
 
 if __name__ == "__main__":
     end_with_parent()
-    sys.exit(process.main(Path(sys.argv[1]), node_class=WithoutHandOver))
+    sys.exit(node_process.main(Path(sys.argv[1]), node_class=WithoutHandOver))

@@ -20,11 +20,11 @@ import trio
 
 from harness.mutation.__main__ import FOLDERS
 from harness.options import RUNS
-from harness.systems import catalogue
+from harness.systems import registry
 from harness.verify import checks
 from harness.verify.results import Results
 from harness.verify.runner import Check
-from impl.output import crash_guard
+from impl.runtime.output import crash_guard
 
 SLOW_SHARES = 48
 MAX_SEED = 1_000_000
@@ -51,11 +51,11 @@ def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
     """Every randomized check, with this seed."""
     runs = {"demo": "--duration 30", "sessions": "--duration 20 --sessions", "secured": "--duration 30 --secured"}
     single = [checks.fault_run(f"{name}-{seed}", options, seed, folder) for name, options in runs.items()]
-    single.append(Check(f"API fuzzing {seed}", f"python -m impl.http.tests.judged {seed} --max-time 60"))
+    single.append(Check(f"API fuzzing {seed}", f"python -m impl.api.tests.fuzzing {seed} --max-time 60"))
     for nodes in (3, 4, 5):
         campaigns = checks.invariants(nodes, seed), checks.lockstep(nodes, seed)
         single += [replace(check, name=f"{check.name} {seed}") for check in campaigns]
-    if not catalogue.load("etcd")().missing():
+    if not registry.load("etcd")().missing():
         command = f"python -m harness.systems.verdicts etcd --rounds 1 --duration 20 --seed {seed}"
         single.append(Check(f"etcd verdicts {seed}", f"{command} --out {shlex.quote(str(folder))}"))
     jobs: list[Job] = [checks.traced_run(f"traced-{seed}", seed, folder), *([check] for check in single)]

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import trio
 
-from harness.run.runs import make_unique
+from harness.run.folder import make_unique
 from harness.verify.runner import Check, run_check
-from impl.ending import ended_in_order
-from impl.output import ERROR, EXIT_USAGE, answer
-from impl.starting import EXIT_INTERRUPTED
+from impl.cli.startup import EXIT_INTERRUPTED
+from impl.runtime.output import ERROR, EXIT_USAGE, answer
+from impl.runtime.shutdown import ended_in_order
 from linearizability.ci_report import CheckResult, overall_verdict, write_ci_reports
 from linearizability.command import EXIT_CODES
 from linearizability.verdict import Verdict

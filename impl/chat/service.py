@@ -15,7 +15,7 @@ import trio
 from impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
 
 if TYPE_CHECKING:
-    from impl.chat.search import Question  # clients have no use for a database
+    from impl.chat.search_index import Question  # clients have no use for a database
 
 Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
 """The guarantee for a query: how recent its answer must be.

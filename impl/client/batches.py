@@ -15,7 +15,7 @@ from typing import TypeAlias
 import trio
 
 from impl.chat.commands import Posted, Rejected, Send
-from impl.chat.replies import hides_first_answer
+from impl.chat.commands.replies import hides_first_answer
 from impl.client import outcomes
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.outcomes import Attempt, AttemptOutcome

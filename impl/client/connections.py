@@ -18,7 +18,7 @@ import httpx2
 import msgspec
 
 from impl.chat.service import NodeStatus
-from impl.tls.certificates import CertificateUnusable, words_of
+from impl.transport.tls.certificates import CertificateUnusable, words_of
 
 LIMITS = httpx2.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=10.0)
 """The limits of one client, for all nodes together: requests in progress, and connections kept for later requests. Idle

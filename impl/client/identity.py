@@ -1,4 +1,4 @@
-"""Identifies the user of a client without a token: the counterpart of ``impl.http.identity``."""
+"""Identifies the user of a client without a token: the counterpart of ``impl.api.auth.identity``."""
 
 from __future__ import annotations
 

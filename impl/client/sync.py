@@ -19,10 +19,10 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 import trio
 
 from impl.chat.commands import Event
-from impl.client.calls import ClientStatistics
+from impl.chat.subscriptions.presence import InChat
+from impl.client.call_counters import ClientStatistics
 from impl.client.client import Client
-from impl.client.events import Link
-from impl.feed.presence import InChat
+from impl.client.subscriptions import Link
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -22,9 +22,9 @@ from urllib.parse import unquote
 import structlog
 import trio
 
-from impl.http.answers import WITHOUT_BODY, header_lines, internal_error, length_line
 from impl.http.connection import Connection, Respond
-from impl.http.parsing import Body, Head, Malformed, is_text
+from impl.http.parser import Body, Head, Malformed, is_text
+from impl.http.responses import WITHOUT_BODY, header_lines, internal_error, length_line
 from impl.http.stream import ClientStream
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from impl.http.parsing import Head
+from impl.http.parser import Head
 
 
 class Answer(NamedTuple):

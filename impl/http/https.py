@@ -12,13 +12,13 @@ from functools import cached_property
 import trio
 
 from impl.http import problems
-from impl.http.answers import last_answer
 from impl.http.problems import Problem
+from impl.http.responses import last_answer
 from impl.http.stream import LAST_ANSWER_TIMEOUT_S, ClientStream
-from impl.tls.certificates import CertificateFiles, Certificates, for_clients, words_of
-from impl.tls.codec import Codec
-from impl.tls.faults import Faults
-from impl.tls.streams import HANDSHAKE_RECORD
+from impl.transport.tls.certificates import CertificateFiles, Certificates, for_clients, words_of
+from impl.transport.tls.codec import Codec
+from impl.transport.tls.error_log import Faults
+from impl.transport.tls.streams import HANDSHAKE_RECORD
 
 
 class Https:

@@ -2,7 +2,7 @@
 
 Theory of operation
 -------------------
-Code that finds something wrong raises ``Problem``; ``impl.http.app`` turns it into a response. A ``Kind`` holds status,
+Code that finds something wrong raises ``Problem``; ``impl.api.app`` turns it into a response. A ``Kind`` holds status,
 URN and title, and the documentation of the API is generated from it. Only ``detail`` (what to do next, in this case)
 and extension members are written where the error is found. Headers that belong to a status (``HEADERS``) are sent with
 each problem of that status.

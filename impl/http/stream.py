@@ -23,7 +23,7 @@ from functools import cached_property
 import structlog
 import trio
 
-from impl.quick_loop import Readable
+from impl.runtime.event_loop import Readable
 
 log = structlog.get_logger("telegraft.http")
 

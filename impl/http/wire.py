@@ -15,7 +15,7 @@ from __future__ import annotations
 # --- headers -----------------------------------------------------------------------------------------------------
 
 USER_HEADER = "Telegraft-User"
-"""Request: the id of the calling user, in decimal. Stands in for authentication, see ``impl.http.identity``."""
+"""Request: the id of the calling user, in decimal. Stands in for authentication, see ``impl.api.auth.identity``."""
 
 AUTHENTICATE = f"Bearer, {USER_HEADER}"
 """The value of ``WWW-Authenticate`` with a 401: how a request can say who is calling."""

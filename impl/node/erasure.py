@@ -25,8 +25,8 @@ import trio
 from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
 from impl.chat.state_machine import writes_of
 from impl.node.driver import Driver
-from impl.node.persistence import Persistence
-from impl.node.snapshotting import Snapshotting
+from impl.node.group_commit import Persistence
+from impl.node.snapshots import Snapshotting
 from impl.raft.messages import NORMAL
 
 HOUR_MS: Final = 3_600_000

@@ -20,11 +20,11 @@ from typing import Final
 import trio
 
 from impl.chat.commands import Reply, UseSession, Write
-from impl.chat.logical_state import LOG_TIME_STEP_MS
-from impl.chat.progress import NEVER_AN_ID
 from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.snowflake import EPOCH_MS
-from impl.node.applying import Applying
+from impl.chat.store.applied_progress import NEVER_AN_ID
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS
+from impl.node.applier import Applying
 from impl.node.driver import Driver
 
 LOOK_S: Final = 600.0

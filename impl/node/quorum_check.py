@@ -15,12 +15,12 @@ from __future__ import annotations
 import trio
 
 from impl.chat.service import NotDone
-from impl.config import NodeConfig
 from impl.raft import Core
 from impl.raft.configuration import all_voters
 from impl.raft.messages import Configuration, NodeId
 from impl.raft.progress import Progress
 from impl.raft.quorum import has_quorum
+from impl.runtime.config import NodeConfig
 
 NO_QUORUM = "no-quorum"
 """The reason in ``NotDone`` for a change that would leave no reachable quorum."""

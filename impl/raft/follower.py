@@ -37,7 +37,7 @@ from impl.raft.messages import (
     ReadIndex,
     ReadIndexResponse,
 )
-from impl.raft.questions import Questions
+from impl.raft.read_index_requests import Questions
 
 if TYPE_CHECKING:
     from impl.raft.core import Core

@@ -36,8 +36,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from impl.checksum import extend_crc32c
 from impl.raft.messages import Base, Entry, HardState
+from impl.runtime.checksum import extend_crc32c
 from impl.storage.identity import Identity
 
 FORMAT_VERSION = 2

@@ -33,7 +33,7 @@ from pathlib import Path
 
 import msgspec
 
-from impl.storage.checked_line import decode_line, encode_line, read_if_there, replace_file
+from impl.storage.checksummed_file import decode_line, encode_line, read_if_there, replace_file
 from impl.storage.disk import AlreadyLocked, Disk, DiskLock
 from impl.storage.errors import (
     DirectoryInUse,

@@ -60,9 +60,9 @@ from impl.storage.codec import (
     frame_seed,
     segment_name,
 )
-from impl.storage.continuity import Discontinuity, LogEnd
 from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, WrongIdentity
 from impl.storage.identity import Identity
+from impl.storage.record_validation import Discontinuity, LogEnd
 from impl.storage.segments import Segment, Segments
 
 _ZEROS = bytes(64 * 1024)

@@ -19,8 +19,8 @@ from pathlib import Path
 
 import msgspec
 
-from impl.checksum import crc32c, extend_crc32c
 from impl.raft.messages import Base
+from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.disk import Disk
 from impl.storage.errors import FormatTooNew, SnapshotDamaged
 

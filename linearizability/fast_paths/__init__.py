@@ -1,4 +1,4 @@
-"""Polynomial checks of built-in models, each under assumptions that it verifies: see ``linearizability.fast``.
+"""Polynomial checks of built-in models, each under assumptions that it verifies: see ``linearizability.fast_check``.
 
 | module | model | assumptions | time |
 |---|---|---|---|

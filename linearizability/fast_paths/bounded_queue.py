@@ -16,14 +16,14 @@ from contextlib import suppress
 from operator import le
 from typing import Any, NamedTuple
 
-from linearizability.fast import FastResult
-from linearizability.fast_paths.instants import NEVER, end
+from linearizability.fast_check import FastResult
+from linearizability.fast_paths.intervals import NEVER, end
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
+from linearizability.model_wrappers import Wrapped
 from linearizability.search.just_in_time import Search
 from linearizability.verdict import Verdict
-from linearizability.wrapped import Wrapped
 
 METHOD = "bounded-queue"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from linearizability.fast_paths.passages import Gathered
+from linearizability.fast_paths.value_lifetimes import Gathered
 
 PUT_CALLED, TAKE_CALLED, EMPTY_CALLED, UNANSWERED_CALLED, PUT_RETURNED = range(5)
 """The kinds of events, in their order within one instant. A take counts as called when its put has been, too."""

@@ -21,8 +21,8 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
-from linearizability.fast import OPERATIONS_PER_TICK, FastResult
-from linearizability.fast_paths.instants import (
+from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
+from linearizability.fast_paths.intervals import (
     NEVER,
     Placed,
     Refused,

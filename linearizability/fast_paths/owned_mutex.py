@@ -23,9 +23,9 @@ from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
-from linearizability.fast_paths.by_themselves import is_short
-from linearizability.fast_paths.instants import NEVER, Placed, by_instants, end
+from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
+from linearizability.fast_paths.intervals import NEVER, Placed, by_instants, end
+from linearizability.fast_paths.minimal_conflicts import is_short
 from linearizability.history import UNKNOWN, Operation, Outcome, Process, by_call
 from linearizability.verdict import Verdict
 

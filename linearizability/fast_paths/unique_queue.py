@@ -36,11 +36,9 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
-from linearizability.fast_paths.by_themselves import named, reduced, with_arrivals
-from linearizability.fast_paths.carried_out import Fifo, carried_out
-from linearizability.fast_paths.deadlines import soonest
-from linearizability.fast_paths.instants import (
+from linearizability.descriptions import shortened
+from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
+from linearizability.fast_paths.intervals import (
     NEVER,
     Placed,
     Refused,
@@ -49,7 +47,10 @@ from linearizability.fast_paths.instants import (
     end,
     until,
 )
-from linearizability.fast_paths.passages import (
+from linearizability.fast_paths.minimal_conflicts import named, reduced, with_arrivals
+from linearizability.fast_paths.removal_deadlines import soonest
+from linearizability.fast_paths.replay import Fifo, carried_out
+from linearizability.fast_paths.value_lifetimes import (
     Gathered,
     Passage,
     Verbs,
@@ -63,7 +64,6 @@ from linearizability.limits import collector_paused
 from linearizability.model import Model
 from linearizability.values import literal
 from linearizability.verdict import Verdict
-from linearizability.words import shortened
 
 METHOD = "unique-queue"
 

@@ -22,8 +22,8 @@ from collections.abc import Callable, Hashable, Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from linearizability.fast import OPERATIONS_PER_TICK, FastResult
-from linearizability.fast_paths.instants import (
+from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
+from linearizability.fast_paths.intervals import (
     NEVER,
     Placed,
     Refused,

@@ -37,14 +37,14 @@ from dataclasses import replace
 from functools import cmp_to_key
 from typing import Any, NamedTuple
 
-from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
-from linearizability.fast_paths import nested
-from linearizability.fast_paths.by_themselves import NoOrder, named, reduced, too_late, with_arrivals
-from linearizability.fast_paths.carried_out import Lifo, carried_out
-from linearizability.fast_paths.deadlines import Demand, TooLate, completed, completions, due
-from linearizability.fast_paths.instants import Refused, end
-from linearizability.fast_paths.levels import Levels, Need, Shape, Stabbed
-from linearizability.fast_paths.passages import Gathered, Passage, Verbs, bare_instants, gather, not_empty
+from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
+from linearizability.fast_paths import stack_order
+from linearizability.fast_paths.interval_trees import Levels, Need, Shape, Stabbed
+from linearizability.fast_paths.intervals import Refused, end
+from linearizability.fast_paths.minimal_conflicts import NoOrder, named, reduced, too_late, with_arrivals
+from linearizability.fast_paths.removal_deadlines import Demand, TooLate, completed, completions, due
+from linearizability.fast_paths.replay import Lifo, carried_out
+from linearizability.fast_paths.value_lifetimes import Gathered, Passage, Verbs, bare_instants, gather, not_empty
 from linearizability.history import OK, Operation
 from linearizability.limits import collector_paused
 from linearizability.model import Model
@@ -100,7 +100,7 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
 @collector_paused()
 def decide(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
     """An order, or why there is none; None if it is not found."""
-    at_once = nested.in_order(gathered, tick)
+    at_once = stack_order.in_order(gathered, tick)
     order = None if at_once is None else carried_out(at_once, Lifo(), VERBS, gathered)
     return _by_striking_out(gathered, tick) if order is None else order
 

@@ -22,8 +22,8 @@ from __future__ import annotations
 import heapq
 from collections.abc import Callable, Sequence
 
-from linearizability.fast import OPERATIONS_PER_TICK, FastResult
-from linearizability.fast_paths.instants import (
+from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
+from linearizability.fast_paths.intervals import (
     NEVER,
     Placed,
     Refused,

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from linearizability.formats import jepsen_edn, jepsen_log, jsonl, porcupine_kv
+from linearizability.formats.lines import HEAD_BYTES as HEAD_BYTES
+from linearizability.formats.lines import lines_of, opened
 from linearizability.formats.reader import Reader, told
-from linearizability.formats.text import HEAD_BYTES as HEAD_BYTES
-from linearizability.formats.text import lines_of, opened
 from linearizability.history import History, HistoryError, Operation
 
 

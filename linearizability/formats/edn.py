@@ -39,7 +39,7 @@ from decimal import Decimal, InvalidOperation
 from fractions import Fraction
 from typing import Any, NamedTuple
 
-from linearizability.formats.plain_edn import PlainMaps
+from linearizability.formats.edn_fast_path import PlainMaps
 from linearizability.history import HistoryError
 from linearizability.values import ByContent, value_key
 from linearizability.values import Keyword as Keyword

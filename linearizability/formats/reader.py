@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import IO, Protocol
 
-from linearizability.formats.text import lines_of, opened
+from linearizability.formats.lines import lines_of, opened
 from linearizability.history import History, HistoryError, Operation
 
 NEMESIS, CLUSTER = "nemesis", "cluster"

@@ -13,8 +13,8 @@ from pathlib import Path
 from types import TracebackType
 
 from linearizability.formats import FORMATS, HEAD_BYTES, recognised, unknown_format
+from linearizability.formats.lines import GZIP, UTF_8_MARK, UTF_16_MARKS, not_text
 from linearizability.formats.reader import Reader
-from linearizability.formats.text import GZIP, UTF_8_MARK, UTF_16_MARKS, not_text
 from linearizability.history import History, HistoryError, Operation
 
 BYTES_AT_ONCE = 1 << 20

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from linearizability.fast import FastResult
+from linearizability.fast_check import FastResult
 from linearizability.history import Operation
 from linearizability.limits import Exhausted, collector_paused
 from linearizability.log.contradictions import contradiction
-from linearizability.log.decision import Explained, decide
 from linearizability.log.operations import claims_of
 from linearizability.log.replay import objection
+from linearizability.log.solver import Explained, decide
 from linearizability.log.witness import order_of
 from linearizability.verdict import Verdict
 

@@ -17,7 +17,7 @@ from dataclasses import replace
 
 from linearizability.history import Operation
 from linearizability.log.claims import Claims
-from linearizability.log.decision import Broken, Crossed, Explained, decide
+from linearizability.log.solver import Broken, Crossed, Explained, decide
 
 MAX_BISECTED_OPERATIONS = 20_000
 """For longer histories only one clock error is tried: bisection would repeat the check some forty times."""

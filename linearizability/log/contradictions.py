@@ -27,16 +27,16 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
-from linearizability.fast import Contradiction
+from linearizability.fast_check import Contradiction
 from linearizability.history import Operation
 from linearizability.log.claims import Append, Claims, Flaw, Predicate
 from linearizability.log.clock_error import clock_error
 from linearizability.log.content import Fault, first_to_tell, told
-from linearizability.log.decision import Absent, Broken, Crossed, Misplaced, TooLong, Unplaced
-from linearizability.log.earliest import Prefix, first_broken
+from linearizability.log.earliest_violation import Prefix, first_broken
 from linearizability.log.evidence import Witness, behind_earliest, behind_latest, teller
 from linearizability.log.operations import is_refused, message_of, spelled
 from linearizability.log.shrink import irreducible
+from linearizability.log.solver import Absent, Broken, Crossed, Misplaced, TooLong, Unplaced
 
 ClaimsOf: TypeAlias = Callable[[Sequence[Operation]], Claims | None]
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from linearizability.history import Operation
 from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Claims, Flaw, Look, Predicate
 from linearizability.log.content import Fault, first_to_tell, noticed
-from linearizability.log.decision import Absent, Broken, Crossed, Misplaced, TooLong
+from linearizability.log.solver import Absent, Broken, Crossed, Misplaced, TooLong
 
 
 class Witness(NamedTuple):

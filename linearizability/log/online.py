@@ -26,7 +26,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 
-from linearizability.fast import Contradiction, FastResult
+from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import HistoryError, Operation, Outcome
 from linearizability.log.check import check_log
 from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Look, Presence

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 
-from linearizability.fast import OPERATIONS_PER_TICK
+from linearizability.fast_check import OPERATIONS_PER_TICK
 from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.log.claims import NO_BOUND, key_of, keys_of
 from linearizability.log.operations import messages_read, window_of

@@ -6,7 +6,7 @@ Most contradictions about a log are two operations and need no search (``contrad
 filled, an acknowledged message without a place, or a predicate that fails at all lengths may depend on any number of
 operations. Then all unnecessary operations are *relaxed*: an append keeps nothing but its call, an operation that only
 reads is left out. The core is the operations that cannot be relaxed. Bisection finds it as in the general search
-(``linearizability.search.core``), with the check of the log at each step.
+(``linearizability.search.minimal_core``), with the check of the log at each step.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from collections.abc import Callable, Sequence
 
 from linearizability.history import Operation, Outcome
 from linearizability.log.claims import Claims
-from linearizability.log.decision import Explained, decide
-from linearizability.log.earliest import forgotten
+from linearizability.log.earliest_violation import forgotten
 from linearizability.log.operations import is_read_only
+from linearizability.log.solver import Explained, decide
 
 MAX_OPERATIONS = 20_000
 """A longer history is not shrunk: that would repeat the check some fifty times."""

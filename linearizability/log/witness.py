@@ -18,7 +18,7 @@ from collections.abc import Sequence
 
 from linearizability.history import Operation
 from linearizability.log.claims import Look
-from linearizability.log.decision import Explained
+from linearizability.log.solver import Explained
 
 
 def order_of(explained: Explained) -> list[Operation]:

@@ -26,10 +26,10 @@ from linearizability.models.log import Log, Logs
 from linearizability.models.map import Map
 from linearizability.models.multi_register import MultiRegister
 from linearizability.models.mutex import Mutex
+from linearizability.models.priority_queue import PriorityQueue, UnorderedQueue
 from linearizability.models.queue import Queue, Stack
-from linearizability.models.ranked_queue import PriorityQueue, UnorderedQueue
 from linearizability.models.register import Register
-from linearizability.models.reply_meanings import WithReplies
+from linearizability.models.reply_modes import WithReplies
 from linearizability.models.set import Set
 from linearizability.models.sparse_log import SparseLog
 from linearizability.models.unique_ids import UniqueIds

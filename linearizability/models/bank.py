@@ -15,12 +15,12 @@ import math
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.fast import Monitor
+from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.register import request
-from linearizability.models.replies import DONE, is_done, refuse_unknown
-from linearizability.monitors.totals import Effect, Totals
+from linearizability.models.update_replies import DONE, is_done, refuse_unknown
+from linearizability.online.monitors.totals import Effect, Totals
 from linearizability.values import as_integer, field_name, literal
 
 KNOWN = ("transfer", "deposit", "withdraw", "read")

@@ -14,16 +14,16 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability.fast import FastResult, Monitor
+from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import bounded_queue, unique_queue
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.initial_values import match_values
 from linearizability.model import ModelError
 from linearizability.models.collection import Collection
 from linearizability.models.queue import Queue
-from linearizability.monitors import refuted
-from linearizability.monitors.bounded import BoundedLength
-from linearizability.own_rules import has_own_rules
+from linearizability.online.monitors import refuted
+from linearizability.online.monitors.bounded_queue import BoundedLength
+from linearizability.overrides import has_own_rules
 from linearizability.values import as_integer, literal
 
 

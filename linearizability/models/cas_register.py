@@ -16,8 +16,8 @@ from typing import Any
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.model import WHOLE
 from linearizability.models.register import Register, request
-from linearizability.models.replies import is_word, refuse_unknown, require_done
-from linearizability.monitors.last_writes import Access
+from linearizability.models.update_replies import is_word, refuse_unknown, require_done
+from linearizability.online.monitors.last_writes import Access
 from linearizability.values import MISMATCH, as_value, equal, literal
 
 

@@ -17,15 +17,15 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping, Sequence
 from typing import Any
 
-from linearizability.fast import Monitor
-from linearizability.fast_paths import cuts
+from linearizability.fast_check import Monitor
+from linearizability.fast_paths import history_splitting
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.initial_values import match_values
 from linearizability.model import WHOLE, Model, ModelError, Selections, State
 from linearizability.models.register import request
-from linearizability.models.replies import require_done
-from linearizability.monitors.lately import Lately
-from linearizability.own_rules import has_own_rules
+from linearizability.models.update_replies import require_done
+from linearizability.online.monitors.recent_values import Lately
+from linearizability.overrides import has_own_rules
 from linearizability.values import as_value, literal
 
 EMPTY = "empty"
@@ -54,7 +54,11 @@ class Collection(Model[State]):
         rewritten = [self._rewritten(op) for op in operations]
         verbs = (self.puts, self.takes)
         is_fresh_if_empty = self.is_fresh_if_empty and not has_own_rules(self)
-        parts = cuts.parts(rewritten, *verbs) if is_fresh_if_empty and cuts.repeats(rewritten, self.puts) else ()
+        parts = (
+            history_splitting.parts(rewritten, *verbs)
+            if is_fresh_if_empty and history_splitting.repeats(rewritten, self.puts)
+            else ()
+        )
         if len(parts) < 2:
             return Selections({WHOLE: rewritten})
         return {f"the calls from operation {part[0].index} on": part for part in parts}

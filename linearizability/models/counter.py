@@ -12,13 +12,13 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from linearizability.fast import FastResult, Monitor
+from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unit_counter
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.register import request
-from linearizability.models.replies import require_done
-from linearizability.monitors.totals import Effect, Totals
+from linearizability.models.update_replies import require_done
+from linearizability.online.monitors.totals import Effect, Totals
 from linearizability.values import as_integer, literal
 
 KNOWN = ("add", "read")

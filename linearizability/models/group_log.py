@@ -12,9 +12,9 @@ Theory of operation
 Every entry has a unique ``id``. A refusal may leave out its length: ``{"refused": null}``.
 
 The members are a function of the log's length, so every reply about members is a predicate over lengths
-(``linearizability.log.ranks``): it is true in certain ranges, which one replay of the located entries gives. A reply
-that names its length (``as_of``) leaves one length and needs no search; for any other the ranges that time allows are
-narrowed down, or tried. The positions alone show whether each writer was a member.
+(``linearizability.log.length_predicates``): it is true in certain ranges, which one replay of the located entries
+gives. A reply that names its length (``as_of``) leaves one length and needs no search; for any other the ranges that
+time allows are narrowed down, or tried. The positions alone show whether each writer was a member.
 
 The fast check applies if every entry's position is known. An operation of unknown outcome may have written an entry at
 any position, or none: then the general search decides.
@@ -25,14 +25,14 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from linearizability.fast import FastResult, Monitor
+from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.log.claims import NO_BOUND, Append, Claims, Look, Predicate, Range
-from linearizability.log.decision import Explained, decide
-from linearizability.log.ranks import Change, ranges_where
+from linearizability.log.length_predicates import Change, ranges_where
+from linearizability.log.solver import Explained, decide
 from linearizability.log.witness import order_of
 from linearizability.model import NO_REPLY, WHOLE, Model, ModelError
-from linearizability.monitors.lengths import Extent, Lengths
+from linearizability.online.monitors.log_lengths import Extent, Lengths
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 

@@ -7,9 +7,9 @@ Operations on one log are those of ``logs``: the value is ``[name of the log, va
     sizes    [names of logs]    -> {name: length}, all at one instant
 
 An operation that looks at several logs cannot be split, so the whole history is one partition. The fast check first
-decides each log by itself, with all replies about it; then ``linearizability.log.product`` combines them. It applies if
-every message that matters has a position: no holes, no acknowledged append without a place, and no predicates. All else
-is left to the general search.
+decides each log by itself, with all replies about it; then ``linearizability.log.multi_log`` combines them. It applies
+if every message that matters has a position: no holes, no acknowledged append without a place, and no predicates. All
+else is left to the general search.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
-from linearizability.fast import Contradiction, FastResult, Monitor
+from linearizability.descriptions import in_reading_order
+from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.log.check import check_log
 from linearizability.log.claims import Claims
-from linearizability.log.decision import Explained, decide
+from linearizability.log.multi_log import Chain, Statement, order_of
 from linearizability.log.operations import claims_of, messages_read, validate, window_of
-from linearizability.log.product import Chain, Statement, order_of
+from linearizability.log.solver import Explained, decide
 from linearizability.model import Model
 from linearizability.models.log import EMPTY, Entries, Log, Logs, beginning_of_each, describe
-from linearizability.monitors.lengths import Extent, Lengths
+from linearizability.online.monitors.log_lengths import Extent, Lengths
 from linearizability.values import literal
 from linearizability.verdict import Verdict
-from linearizability.words import in_reading_order
 
 METHOD = "product of logs"
 

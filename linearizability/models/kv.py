@@ -14,16 +14,16 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from linearizability.fast import Monitor
+from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.initial_values import match_keys
 from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.cas_register import is_denial, pair, require_known
 from linearizability.models.keys import key_and_value, keys_in
 from linearizability.models.register import request
-from linearizability.models.replies import is_done, require_done
-from linearizability.monitors.last_writes import Access
-from linearizability.monitors.texts import Texts
+from linearizability.models.update_replies import is_done, require_done
+from linearizability.online.monitors.last_writes import Access
+from linearizability.online.monitors.string_appends import Texts
 from linearizability.values import as_key, literal
 
 KNOWN = ("get", "put", "append", "cas")

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.register import request
-from linearizability.models.replies import refuse_unknown
+from linearizability.models.update_replies import refuse_unknown
 from linearizability.values import as_integer, literal
 
 KNOWN = ("acquire", "renew", "release")

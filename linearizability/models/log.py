@@ -17,7 +17,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from dataclasses import replace
 from typing import Any
 
-from linearizability.fast import FastResult, Online
+from linearizability.fast_check import FastResult, Online
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.initial_values import match_keys, match_values
 from linearizability.log.check import check_log

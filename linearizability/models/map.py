@@ -23,8 +23,8 @@ from linearizability.model import ModelError
 from linearizability.models.cas_register import CasRegister, is_denial, pair, require_known
 from linearizability.models.keys import key_and_value, keys_in
 from linearizability.models.register import request
-from linearizability.models.replies import require_done
-from linearizability.monitors.last_writes import Access
+from linearizability.models.update_replies import require_done
+from linearizability.online.monitors.last_writes import Access
 from linearizability.values import as_key, literal
 
 KNOWN = ("get", "put", "delete", "cas", "put_if_absent")

@@ -14,15 +14,15 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.fast import Monitor
+from linearizability.descriptions import in_reading_order
+from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.initial_values import match_keys, match_values
 from linearizability.model import WHOLE, Model, ModelError
 from linearizability.models.register import request
-from linearizability.models.replies import is_word, refuse_unknown
-from linearizability.monitors.last_writes import Access, LastWrites
+from linearizability.models.update_replies import is_word, refuse_unknown
+from linearizability.online.monitors.last_writes import Access, LastWrites
 from linearizability.values import as_key, as_value, literal
-from linearizability.words import in_reading_order
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 """The registers that are not null, with their values."""

@@ -20,12 +20,12 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from linearizability.fast import FastResult
+from linearizability.fast_check import FastResult
 from linearizability.fast_paths import owned_mutex
 from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.model import WHOLE, Model, ModelError, one_by_one
 from linearizability.models.register import request
-from linearizability.models.replies import DONE, is_done, refuse_unknown
+from linearizability.models.update_replies import DONE, is_done, refuse_unknown
 from linearizability.values import literal
 
 KNOWN = ("acquire", "release")

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.fast import FastResult
+from linearizability.fast_check import FastResult
 from linearizability.fast_paths import unique_queue, unique_stack
 from linearizability.history import UNKNOWN, Operation
 from linearizability.models.collection import Collection

@@ -11,14 +11,14 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from linearizability.fast import FastResult, Monitor
+from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unique_register
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.initial_values import match_values
 from linearizability.model import WHOLE, Model, one_by_one
-from linearizability.models.replies import require_done
-from linearizability.monitors.last_writes import Access, LastWrites
-from linearizability.own_rules import holds_from_any_state
+from linearizability.models.update_replies import require_done
+from linearizability.online.monitors.last_writes import Access, LastWrites
+from linearizability.overrides import holds_from_any_state
 from linearizability.values import as_value as as_value
 from linearizability.values import literal
 

@@ -18,19 +18,19 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Any, TypeAlias
 
-from linearizability.fast import Contradiction, FastResult, Monitor
+from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.initial_values import match_values
 from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Claims, Flaw, key_of
 from linearizability.log.content import Fault, noticed
 from linearizability.log.contradictions import ANOMALIES, crossed
-from linearizability.log.decision import Crossed, Explained, decide
 from linearizability.log.operations import is_window
+from linearizability.log.solver import Crossed, Explained, decide
 from linearizability.log.sparse import NOBODY, Gap, Window, by_rank
 from linearizability.log.witness import order_of
 from linearizability.model import WHOLE, Model, ModelError
 from linearizability.models.log import EMPTY, Entries
-from linearizability.monitors.lengths import Extent, Lengths
+from linearizability.online.monitors.log_lengths import Extent, Lengths
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.fast import OPERATIONS_PER_TICK, Contradiction, FastResult
+from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.initial_values import match_values
 from linearizability.model import WHOLE, Model, ModelError

@@ -16,12 +16,12 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.fast import Monitor
+from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, Operation
 from linearizability.model import WHOLE, Model
 from linearizability.models.kv import RESCUES, KeyValue, access, projected
-from linearizability.monitors.texts import Texts
-from linearizability.own_rules import has_own_rules
+from linearizability.online.monitors.string_appends import Texts
+from linearizability.overrides import has_own_rules
 from linearizability.values import literal
 
 ONE_KEY = KeyValue()

@@ -24,9 +24,10 @@ from typing import Any
 
 from linearizability.history import History
 from linearizability.model import Model
-from linearizability.report import page, plain_text
-from linearizability.report.clock import clock_of
-from linearizability.report.document import write_whole
+from linearizability.report import contradiction_text as plain_text
+from linearizability.report import page
+from linearizability.report.html_document import write_whole
+from linearizability.report.time_format import clock_of
 from linearizability.verdict import Result
 
 __all__ = ["contradiction_text", "write_report"]

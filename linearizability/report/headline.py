@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from linearizability.history import Operation
-from linearizability.report.bands import Fault
+from linearizability.report.fault_intervals import Fault
 
 UNCLASSIFIED = "not-linearizable"
 

@@ -18,15 +18,15 @@ from typing import Any
 from linearizability.history import CheckError, History, Outcome, validated
 from linearizability.log.claims import Claims
 from linearizability.model import Model
-from linearizability.report import document, staircase, steps, tables
-from linearizability.report.census import census
-from linearizability.report.document import copyable, section
+from linearizability.report import html_document, log_length_plot, tables, valid_prefix
+from linearizability.report.contradiction_rows import ROWS_MAX, Row
+from linearizability.report.formatting import count, escaped, plural
 from linearizability.report.headline import counted, faults_at, split_reason, term, title
+from linearizability.report.history_view import ENDINGS, Recording, shown
+from linearizability.report.html_document import copyable, section
+from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.payload import pack
-from linearizability.report.recording import ENDINGS, Recording, shown
-from linearizability.report.reproduction import Reproduction, reproduction
-from linearizability.report.rows import ROWS_MAX, Row
-from linearizability.report.text import count, escaped, plural
+from linearizability.report.violation_counts import census
 from linearizability.verdict import PartitionResult, Result, Verdict, statements
 
 PARTITIONS_LISTED = 40
@@ -49,11 +49,11 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
         contradiction(model, recording, result, command),
         partitions(model, result),
         section("operations", "Operations", tables.operations(recording)),
-        section("timeline", "Over time", document.timeline(recording, logs, has_core)),
+        section("timeline", "Over time", html_document.timeline(recording, logs, has_core)),
         section("faults", "Faults", tables.faults(recording)) if recording.faults else "",
-        section("reading", "How to read this page", document.legend(recording, logs, has_core)),
+        section("reading", "How to read this page", html_document.legend(recording, logs, has_core)),
     ]
-    return document.page(
+    return html_document.page(
         title=f"{result.verdict} – {recording.name} – {result.model}",
         brand=f"Linearizability, {recording.name} as {result.model}",
         name=f"format {history.format}",
@@ -79,14 +79,14 @@ def _name(model: Model[Any], label: Hashable) -> str:
     return shown(model.describe_partition(label))
 
 
-def _logs(model: Model[Any], history: History, result: Result) -> list[staircase.Stairs]:
+def _logs(model: Model[Any], history: History, result: Result) -> list[log_length_plot.Stairs]:
     if not result.partitions:
         return []
     try:
         logs: Mapping[str, Claims] = model.logs(validated(history.operations))
     except CheckError:
         return []
-    return staircase.chosen(logs, [op.index for op in result.core])
+    return log_length_plot.chosen(logs, [op.index for op in result.core])
 
 
 def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
@@ -145,7 +145,7 @@ def banner(recording: Recording, result: Result, violations: Mapping[str, int]) 
         told.append(faults_at(recording.faults, result.core, recording.origin).sentence)
     if recording.origin:
         told.append(f"times on this page count from the first record, which is at {recording.origin:,} ns of its clock")
-    return document.banner(str(result.verdict), headline(result, next(iter(violations), "")), told, facts, "")
+    return html_document.banner(str(result.verdict), headline(result, next(iter(violations), "")), told, facts, "")
 
 
 def contradiction(model: Model[Any], recording: Recording, result: Result, command: str) -> str:
@@ -164,9 +164,9 @@ def contradiction(model: Model[Any], recording: Recording, result: Result, comma
             f"<p>Clocks that were off by {escaped(off)} each way would excuse it. If those of the recording hosts "
             "cannot be, the system did it.</p>"
         )
-    rest += steps.listed(model, result)
+    rest += valid_prefix.listed(model, result)
     made = reproduction(model, recording.history, result)
-    drawn = document.contradiction(recording, rows, split_reason(result.reason, result.anomaly)[1], rest)
+    drawn = html_document.contradiction(recording, rows, split_reason(result.reason, result.anomaly)[1], rest)
     return drawn + (_reproduction(made, result, command) if made is not None else NO_REPRODUCTION)
 
 
@@ -176,7 +176,8 @@ def _reproduction(made: Reproduction, result: Result, command: str) -> str:
     if is_other:
         words = (
             f"A history of {plural(made.operations, 'operation')} from this contradiction. What came before is not in "
-            f"it, so its check says something else: {document.sentence(made.reason)} For the reason above, check the "
+            f"it, so its check says something else: {html_document.sentence(made.reason)} "
+            "For the reason above, check the "
             "whole history."
         )
     others = made.operations - len(result.core)
@@ -192,8 +193,8 @@ def _reproduction(made: Reproduction, result: Result, command: str) -> str:
         "reproduction",
         "Reproduce it",
         f'<p class="note">{escaped(words)} Save it as {REPRODUCTION_FILE}:</p>'
-        f'<div class="copyable"><pre id="history">{document.block(made.lines.rstrip())}\n</pre>'
-        f"{document.copy_button('history')}</div>{copyable('then', 'command', run)}",
+        f'<div class="copyable"><pre id="history">{html_document.block(made.lines.rstrip())}\n</pre>'
+        f"{html_document.copy_button('history')}</div>{copyable('then', 'command', run)}",
     )
 
 

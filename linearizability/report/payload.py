@@ -27,12 +27,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from linearizability.report import staircase
-from linearizability.report.marks import Ending
+from linearizability.report import log_length_plot
+from linearizability.report.formatting import visible
+from linearizability.report.history_view import Recording
+from linearizability.report.log_length_plot import Stairs
+from linearizability.report.outcome_symbols import Ending
 from linearizability.report.palette import family_slots, kind_slots, node_slots
-from linearizability.report.recording import Recording
-from linearizability.report.staircase import Stairs
-from linearizability.report.text import visible
 
 
 def pack(
@@ -106,5 +106,5 @@ def pack(
         ],
         "core": [position_of[index] for index in core],
         "where": recording.where,
-        "stairs": staircase.packed(logs, position_of, recording.ticks),
+        "stairs": log_length_plot.packed(logs, position_of, recording.ticks),
     }

@@ -11,13 +11,13 @@ from collections import Counter
 from collections.abc import Sequence
 from math import ceil
 
-from linearizability.report import marks
-from linearizability.report.bands import Fault
-from linearizability.report.clock import Clock
-from linearizability.report.marks import Ending
+from linearizability.report import outcome_symbols
+from linearizability.report.fault_intervals import Fault
+from linearizability.report.formatting import count, escaped
+from linearizability.report.history_view import Recording
+from linearizability.report.outcome_symbols import Ending
 from linearizability.report.palette import family_slots, kind_slots
-from linearizability.report.recording import Recording
-from linearizability.report.text import count, escaped
+from linearizability.report.time_format import Clock
 
 QUANTILES = (0.50, 0.95, 0.99, 1.00)
 """The quantiles of Jepsen's latency plots, which readers of such reports know."""
@@ -56,8 +56,8 @@ def operations(recording: Recording) -> str:
         return f'<tr class="{style}"><th scope="row" class="nowrap">{sample}{name}</th>{cells}</tr>'
 
     slots = zip(recording.kinds, kind_slots(len(recording.kinds)), strict=True)
-    body = "".join(row(kind, marks.colour(f"kind-{slot}")) for kind, slot in slots) + row(None, "", "total")
-    heads = "".join(f'<th class="n" scope="col">{marks.bar(e)}{e.value}</th>' for e in recording.endings)
+    body = "".join(row(kind, outcome_symbols.colour(f"kind-{slot}")) for kind, slot in slots) + row(None, "", "total")
+    heads = "".join(f'<th class="n" scope="col">{outcome_symbols.bar(e)}{e.value}</th>' for e in recording.endings)
     return (
         '<div class="scroll"><table><thead>'
         f'<tr class="groups"><th></th><th colspan="{len(recording.endings) + 1}"></th>'
@@ -88,7 +88,7 @@ def _fault(fault: Fault, slot: int, recording_end: int, clock: Clock) -> str:
     until = "end of the run" if fault.end is None else clock.instant(fault.end)
     lasted = fault.until(recording_end) - fault.start
     return (
-        f'<tr><td class="nowrap">{marks.colour(f"fault-{slot}")}{escaped(fault.family)}</td>'
+        f'<tr><td class="nowrap">{outcome_symbols.colour(f"fault-{slot}")}{escaped(fault.family)}</td>'
         f'<td class="nowrap">{escaped(fault.kind)}</td><td>{escaped(", ".join(fault.nodes))}</td>'
         f'<td class="n">{clock.instant(fault.start)}</td><td class="n">{until}</td>'
         f'<td class="n">{clock.duration(lasted)}</td><td class="words">{escaped(fault.description)}</td></tr>'

@@ -36,7 +36,7 @@ from typing import Any, TypeAlias
 from linearizability.history import OK, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
-from linearizability.search.steps import Steps
+from linearizability.search.interning import Steps
 
 Trail: TypeAlias = "tuple[Trail | None, Operation]"
 """The operation that took effect last, linked to those before it."""

@@ -44,8 +44,8 @@ from typing import Any, TypeAlias
 from linearizability.history import Operation
 from linearizability.limits import Limits
 from linearizability.model import Model
+from linearizability.search.interning import Steps
 from linearizability.search.lookahead import Lookahead, looks_ahead
-from linearizability.search.steps import Steps
 from linearizability.search.timeline import Move, Timeline
 from linearizability.verdict import Verdict
 

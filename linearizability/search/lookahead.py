@@ -29,8 +29,8 @@ from typing import Any, TypeAlias
 
 from linearizability.history import OK, Operation
 from linearizability.model import Model
-from linearizability.own_rules import can_look_ahead
-from linearizability.search.steps import Steps
+from linearizability.overrides import can_look_ahead
+from linearizability.search.interning import Steps
 from linearizability.search.timeline import Timeline
 
 WATCHED_AT_MOST = 64

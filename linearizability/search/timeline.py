@@ -31,7 +31,7 @@ from typing import Any, TypeAlias
 
 from linearizability.history import OK, Operation, by_call
 from linearizability.model import Model
-from linearizability.search.steps import Steps
+from linearizability.search.interning import Steps
 
 RETURNS_AT_ONCE = 8
 """Returns that the sweep prepares at once: enough to make the cost of resuming it negligible, few compared with most

@@ -33,8 +33,8 @@ from typing import Any, TypeAlias
 from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.search.answers import note_truth_value, require_states
-from linearizability.search.steps import UnhashableState
+from linearizability.search.interning import UnhashableState
+from linearizability.search.step_validation import note_truth_value, require_states
 from linearizability.verdict import Verdict
 
 States: TypeAlias = frozenset[Hashable]

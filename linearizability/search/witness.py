@@ -15,7 +15,7 @@ from typing import Any
 
 from linearizability.history import Operation, Outcome
 from linearizability.model import Model
-from linearizability.search.answers import note_truth_value
+from linearizability.search.step_validation import note_truth_value
 
 
 def objection(

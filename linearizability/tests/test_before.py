@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
+from linearizability.descriptions import WORDS_MOST, shortened
 from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find
 from linearizability.search.frontier import returns_of
@@ -18,7 +19,6 @@ from linearizability.search.witness import objection
 from linearizability.tests.collections_played import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_models import sequence
-from linearizability.words import WORDS_MOST, shortened
 
 HISTORIES_PER_MODEL = 120
 
@@ -78,7 +78,7 @@ def test_the_states_are_those_of_all_orders(name: str) -> None:
 
 @pytest.mark.parametrize("name", KINDS)
 def test_where_the_states_are_too_many_the_fast_check_gives_the_order(name: str, monkeypatch) -> None:
-    monkeypatch.setattr("linearizability.fast_paths.by_themselves.SHORT", 0)
+    monkeypatch.setattr("linearizability.fast_paths.minimal_conflicts.SHORT", 0)
     monkeypatch.setattr("linearizability.search.frontier.STATES_GRANTED", -1_000)
     monkeypatch.setattr("linearizability.search.frontier.SHORT", 0)
     model, invalid, told = find(name), 0, 0

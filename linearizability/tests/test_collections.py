@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
-from linearizability.fast_paths import by_themselves
+from linearizability.fast_paths import minimal_conflicts
 from linearizability.models import find
 from linearizability.search import ENGINES
 from linearizability.search.witness import objection
@@ -27,7 +27,7 @@ LEFT_TO_THE_SEARCH = 0.02
 @pytest.fixture(autouse=True)
 def _explained_as_long_histories_are(monkeypatch):
     """Short histories are explained by the general means."""
-    monkeypatch.setattr(by_themselves, "SHORT", 0)
+    monkeypatch.setattr(minimal_conflicts, "SHORT", 0)
 
 
 def compare(name, seeds):

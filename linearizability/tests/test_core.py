@@ -16,8 +16,8 @@ from linearizability.history import UNKNOWN
 from linearizability.limits import Limits
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.search.core import irreducible_core
 from linearizability.search.just_in_time import MOVES_AT_ONCE, Search
+from linearizability.search.minimal_core import irreducible_core
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import SUBJECTS, draw
 
@@ -215,7 +215,9 @@ def test_no_trial_is_spent_on_operations_that_an_order_has_explained(monkeypatch
     calls = [call for n in range(20) for call in ((("write", n), None), (("read", None), n))] + [(("read", None), 18)]
     operations = [Operation(n, 0, 2 * n, 2 * n + 1, *call) for n, call in enumerate(calls)]
     searches = []
-    monkeypatch.setattr("linearizability.search.core.Search", lambda *given: searches.append(1) or Search(*given))
+    monkeypatch.setattr(
+        "linearizability.search.minimal_core.Search", lambda *given: searches.append(1) or Search(*given)
+    )
     result = check(find("cas-register"), operations, fast=False)
     assert ([op.index for op in result.core], result.core_is_minimal) == ([38, 40], True)
     assert len(searches) == 1

@@ -12,12 +12,12 @@ from typing import Any, NamedTuple
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
-from linearizability.fast import FastResult
+from linearizability.fast_check import FastResult
 from linearizability.limits import Limits
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.search.core import optional
 from linearizability.search.just_in_time import MOVES_AT_ONCE
+from linearizability.search.minimal_core import optional
 from linearizability.search.witness import objection
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import Subject, draw

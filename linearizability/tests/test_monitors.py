@@ -8,15 +8,15 @@ from dataclasses import replace
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check, checker
-from linearizability.inherited import monitor_of
+from linearizability.inheritance import monitor_of
 from linearizability.models import find
 from linearizability.models.counter import Counter as CounterModel
 from linearizability.models.keyed import Keyed
-from linearizability.monitors import refuted
-from linearizability.monitors.last_writes import LastWrites
+from linearizability.online.monitors import refuted
+from linearizability.online.monitors.last_writes import LastWrites
+from linearizability.online.tests.test_incremental_check import ended
+from linearizability.online.tests.test_watcher import events
 from linearizability.tests.histories import SUBJECTS, draw
-from linearizability.tests.test_growing import ended
-from linearizability.tests.test_watch import events
 
 MONITORED = [name for name, subject in SUBJECTS.items() if monitor_of(subject.model()) is not None]
 

@@ -5,7 +5,13 @@ import random
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
-from linearizability.fast_paths import least_first, nested, set_element, unique_ranks, unique_stack
+from linearizability.fast_paths import (
+    priority_queue_order,
+    set_element,
+    stack_order,
+    unique_priority_queue,
+    unique_stack,
+)
 from linearizability.models import find
 from linearizability.search.witness import objection
 from linearizability.tests.collections_played import KINDS, played
@@ -15,18 +21,18 @@ NAMES = ("stack", "priority-queue", "unordered-queue")
 
 
 def without_the_pass(patch):
-    for module in (nested, least_first):
+    for module in (stack_order, priority_queue_order):
         patch.setattr(module, "in_order", lambda *given: None)
 
 
 def with_the_pass_alone(patch):
     patch.setattr(unique_stack, "_by_striking_out", lambda *given: None)
-    patch.setattr(unique_ranks, "_level_by_level", lambda *given: None)
+    patch.setattr(unique_priority_queue, "_level_by_level", lambda *given: None)
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_without_the_pass_the_verdict_is_that_of_brute_force(name, monkeypatch):
-    monkeypatch.setattr("linearizability.fast_paths.by_themselves.SHORT", 0)
+    monkeypatch.setattr("linearizability.fast_paths.minimal_conflicts.SHORT", 0)
     without_the_pass(monkeypatch)
     compare(name, range(500))
 

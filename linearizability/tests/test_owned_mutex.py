@@ -6,7 +6,7 @@ import random
 from collections import Counter
 
 from linearizability import Operation, Outcome, Verdict, check
-from linearizability.fast_paths import by_themselves
+from linearizability.fast_paths import minimal_conflicts
 from linearizability.models import find
 from linearizability.search.witness import objection
 from linearizability.tests.brute_force import explainable
@@ -64,7 +64,7 @@ def test_the_verdict_is_that_of_brute_force():
 
 
 def test_refusals_are_explained_as_brute_force_does(monkeypatch):
-    monkeypatch.setattr(by_themselves, "SHORT", 0)  # short histories are explained by the general means
+    monkeypatch.setattr(minimal_conflicts, "SHORT", 0)  # short histories are explained by the general means
     model, seen = find("mutex"), Counter()
     for seed in range(2 * HISTORIES):
         rng = random.Random(f"refused {seed}")

@@ -1,4 +1,4 @@
-"""Does the state machine do what ``spec.chat`` and ``spec.accounts`` say? Both are compared at every step.
+"""Does the state machine do what ``spec.chat`` and ``spec.chat.accounts`` say? Both are compared at every step.
 
 Theory of operation
 -------------------
@@ -25,24 +25,24 @@ from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
-from impl.chat import accounts as impl_accounts
 from impl.chat import commands as impl
-from impl.chat import forgetting as impl_forgetting
-from impl.chat import personal as impl_personal
-from impl.chat.accounts import EVERY_NAME, SELECT_SESSION
-from impl.chat.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
-from impl.chat.progress import storable
-from impl.chat.rules import body_of, scope_of
+from impl.chat.rules import accounts as impl_accounts
+from impl.chat.rules import erasure as impl_forgetting
+from impl.chat.rules import user_views as impl_personal
+from impl.chat.rules.accounts import EVERY_NAME, SELECT_SESSION
+from impl.chat.rules.chats import body_of, scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.applied_progress import storable
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
 from impl.raft.messages import Entry
-from spec import accounts, personal
 from spec import chat as spec
+from spec.chat import accounts, user_views
 
 NO_OP = None
 """In a batch: the empty entry with which a leader opens its term."""
 
-LogCommand: TypeAlias = spec.Write | accounts.AccountWrite | personal.PersonalWrite | accounts.InSession | None
+LogCommand: TypeAlias = spec.Write | accounts.AccountWrite | user_views.PersonalWrite | accounts.InSession | None
 
 IMPL_COMMANDS: dict[type, type[impl.Command]] = {
     spec.CreateUser: impl.CreateUser,
@@ -80,13 +80,13 @@ IMPL_COMMANDS: dict[type, type[impl.Command]] = {
     accounts.FindSession: impl.FindSession,
     accounts.ListSessions: impl.ListSessions,
     accounts.MayOperate: impl.MayOperate,
-    personal.MoveMarker: impl.MoveMarker,
-    personal.ListOwnChats: impl.ListOwnChats,
-    personal.ListRoles: impl.ListRoles,
-    personal.ReadAround: impl.ReadAround,
-    personal.ListMentions: impl.ListMentions,
-    personal.MaySearch: impl.MaySearch,
-    personal.SetProfile: impl.SetProfile,
+    user_views.MoveMarker: impl.MoveMarker,
+    user_views.ListOwnChats: impl.ListOwnChats,
+    user_views.ListRoles: impl.ListRoles,
+    user_views.ReadAround: impl.ReadAround,
+    user_views.ListMentions: impl.ListMentions,
+    user_views.MaySearch: impl.MaySearch,
+    user_views.SetProfile: impl.SetProfile,
 }
 
 IMPL_REPLIES: dict[type, type[impl.Reply]] = {
@@ -98,18 +98,18 @@ IMPL_REPLIES: dict[type, type[impl.Reply]] = {
     spec.Messages: impl.Messages,
     spec.Members: impl.Members,
     spec.Chats: impl.Chats,
-    personal.Users: impl.Users,
+    user_views.Users: impl.Users,
     spec.Rejected: impl.Rejected,
     accounts.SessionOpened: impl.SessionOpened,
     accounts.Done: impl.Done,
     accounts.DoneInPart: impl.DoneInPart,
     accounts.Account: impl.Account,
     accounts.Sessions: impl.Sessions,
-    personal.MarkerMoved: impl.MarkerMoved,
-    personal.OwnChats: impl.OwnChats,
-    personal.Roles: impl.Roles,
-    personal.FoundMessages: impl.FoundMessages,
-    personal.Granted: impl.Granted,
+    user_views.MarkerMoved: impl.MarkerMoved,
+    user_views.OwnChats: impl.OwnChats,
+    user_views.Roles: impl.Roles,
+    user_views.FoundMessages: impl.FoundMessages,
+    user_views.Granted: impl.Granted,
 }
 
 SPEC_REPLIES: dict[type[impl.Reply], type] = {theirs: ours for ours, theirs in IMPL_REPLIES.items()}
@@ -121,11 +121,11 @@ def _assert_same_vocabulary() -> None:
         *IMPL_REPLIES.items(),
         (spec.Message, impl.Message),
         (spec.ChatSummary, impl.ChatSummary),
-        (personal.User, impl.User),
+        (user_views.User, impl.User),
         (spec.Page, impl.Page),
         (accounts.Session, impl.Session),
-        (personal.OwnChat, impl.OwnChat),
-        (personal.Found, impl.Found),
+        (user_views.OwnChat, impl.OwnChat),
+        (user_views.Found, impl.Found),
     ]
     for ours, theirs in pairs:
         ours_fields, theirs_fields = tuple(ours.__annotations__), tuple(theirs.__annotations__)
@@ -142,7 +142,7 @@ def _assert_same_vocabulary() -> None:
     for limit in ("DELETED_AT_ONCE", "LOOKED_THROUGH"):
         assert getattr(accounts, limit) == getattr(impl_forgetting, limit)
     for limit in ("COUNTED", "LOOKED_AT"):
-        assert getattr(personal, limit) == getattr(impl_personal, limit)
+        assert getattr(user_views, limit) == getattr(impl_personal, limit)
     assert spec.RETENTION_MS == RETENTION_MS
     assert spec.LOG_TIME_STEP_MS == LOG_TIME_STEP_MS
 
@@ -166,7 +166,7 @@ def to_impl(command: accounts.Command) -> impl.Command:
     """A command of the specification as the struct that goes into the log."""
     if isinstance(command, accounts.InSession):
         asked = to_impl(command.command)
-        is_write = isinstance(command.command, spec.Write | accounts.AccountWrite | personal.PersonalWrite)
+        is_write = isinstance(command.command, spec.Write | accounts.AccountWrite | user_views.PersonalWrite)
         kind: Any = impl.WriteInSession if is_write else impl.QueryInSession
         in_session: impl.Command = kind(command.session_id, asked)
         return in_session
@@ -182,16 +182,18 @@ def to_spec(reply: impl.Reply) -> accounts.Reply:
         chats = tuple(spec.ChatSummary(*msgspec.structs.astuple(item)) for item in reply.items)
         return spec.Chats(chats, reply.as_of)
     if isinstance(reply, impl.Users):
-        return personal.Users(tuple(personal.User(*msgspec.structs.astuple(item)) for item in reply.items), reply.as_of)
+        return user_views.Users(
+            tuple(user_views.User(*msgspec.structs.astuple(item)) for item in reply.items), reply.as_of
+        )
     if isinstance(reply, impl.Sessions):
         items = tuple(accounts.Session(*msgspec.structs.astuple(session)) for session in reply.items)
         return accounts.Sessions(items, reply.time_ms)
     if isinstance(reply, impl.OwnChats):
-        own_chats = tuple(personal.OwnChat(*msgspec.structs.astuple(item)) for item in reply.items)
-        return personal.OwnChats(own_chats, reply.as_of)
+        own_chats = tuple(user_views.OwnChat(*msgspec.structs.astuple(item)) for item in reply.items)
+        return user_views.OwnChats(own_chats, reply.as_of)
     if isinstance(reply, impl.FoundMessages):
-        found = tuple(personal.Found(item.chat_id, message_to_spec(item.message)) for item in reply.items)
-        return personal.FoundMessages(found, reply.next, reply.as_of)
+        found = tuple(user_views.Found(item.chat_id, message_to_spec(item.message)) for item in reply.items)
+        return user_views.FoundMessages(found, reply.next, reply.as_of)
     translated: accounts.Reply = SPEC_REPLIES[type(reply)](*msgspec.structs.astuple(reply))
     return translated
 
@@ -224,9 +226,9 @@ class LogicalState(NamedTuple):
     sessions: tuple[accounts.Session, ...]
     administrators: tuple[int, ...]
     claim: str
-    markers: tuple[personal.Marker, ...]
+    markers: tuple[user_views.Marker, ...]
     closed_names: frozenset[str]  # digests, and ``EVERY_NAME`` while registration is closed
-    profiles: tuple[personal.Profile, ...]
+    profiles: tuple[user_views.Profile, ...]
 
 
 def specified_state(service: accounts.State) -> LogicalState:
@@ -307,9 +309,9 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         tuple(accounts.Session(*row) for row in sessions),
         tuple(user_id for (user_id,) in administrators),
         claims[0][0] if claims else "",
-        tuple(personal.Marker(*row) for row in markers),
+        tuple(user_views.Marker(*row) for row in markers),
         frozenset(name for (name,) in connection.execute("SELECT name FROM closed_names")),
-        tuple(personal.Profile(*row) for row in profiles),
+        tuple(user_views.Profile(*row) for row in profiles),
     )
 
 
@@ -359,7 +361,7 @@ class Lockstep:
         return expected
 
     def ask(
-        self, query: spec.Query | accounts.AccountQuery | personal.PersonalQuery | accounts.InSession
+        self, query: spec.Query | accounts.AccountQuery | user_views.PersonalQuery | accounts.InSession
     ) -> accounts.Reply:
         """Put one question to both sides. Raises ``Divergence``."""
         command = to_impl(query)

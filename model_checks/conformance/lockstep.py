@@ -9,7 +9,7 @@ to what has happened so far (``counterpart``), and compares. The check takes as 
 
 After every step, core and specification have to agree in all that is observed, in the writes to the disk, in the
 messages sent, in the committed entries that are handed out to be applied, and in the answers to clients
-(``model_checks.conformance.answers``). The properties of the specification are evaluated along the way.
+(``model_checks.conformance.client_replies``). The properties of the specification are evaluated along the way.
 
 A step without a counterpart raises ``NotRefined``, which names the event, the expected action, and the guard that
 failed or the first difference.
@@ -23,12 +23,13 @@ from dataclasses import dataclass, field
 from impl.raft import events
 from impl.raft.messages import Entry, HardState, NodeId
 from impl.raft.observation import HiddenState, Observed
-from model_checks.conformance import answers, refinement
-from model_checks.conformance.counterpart import FEATURES, Counterpart, NotRefined, dense, piece
+from model_checks.conformance import client_replies as answers
+from model_checks.conformance import refinement
+from model_checks.conformance.shadow_state import FEATURES, Counterpart, NotRefined, dense, piece
 from model_checks.conformance.step_check import StepCheck
-from spec import values
 from spec.language import Disabled
-from spec.values import Action
+from spec.raft import state as values
+from spec.raft.state import Action
 
 __all__ = ["FEATURES", "Lockstep", "NotRefined", "piece"]
 

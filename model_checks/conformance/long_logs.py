@@ -20,7 +20,7 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from typing import Any, overload
 
-from spec.values import Configuration, Entry
+from spec.raft.state import Configuration, Entry
 
 SHOWN = 3
 """The number of entries that are printed, from the end."""

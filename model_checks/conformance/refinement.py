@@ -3,12 +3,13 @@
 Theory of operation
 -------------------
 An ``impl.raft.observation.Observed`` is what can be observed of a core after a step; ``seen`` makes one of a server of
-the specification. It covers the whole ``spec.values.Server`` except what follows only from the past (the log before its
-end, the images on its disk, the messages held back): ``model_checks.conformance.lockstep`` keeps that.
+the specification. It covers the whole ``spec.raft.state.Server`` except what follows only from the past (the log before
+its end, the images on its disk, the messages held back): ``model_checks.conformance.lockstep`` keeps that.
 
 These are left out: timers and clocks (in the specification a timeout may happen at any time), windows and progress
 states (a leader may send from anywhere), back-pressure (any request may be refused), and pieces of snapshots (each
-stands for the whole). ``model_checks.conformance.answers`` follows tokens, and followers' questions for a read index.
+stands for the whole). ``model_checks.conformance.client_replies`` follows tokens, and followers' questions for a read
+index.
 
 Incarnations are assumed to be those that the group knows: a node that lost its disk is another server.
 """
@@ -34,33 +35,33 @@ from impl.raft.messages import Configuration as Group
 from impl.raft.messages import Entry as CoreEntry
 from impl.raft.messages import Message as CoreMessage
 from impl.raft.observation import HiddenState, Observed, numbers, stable
-from spec import values
-from spec.values import Log
+from spec.raft import state
+from spec.raft.state import Log
 
 
-def configuration(group: Group) -> values.Configuration:
+def configuration(group: Group) -> state.Configuration:
     """Learners are the members without a vote in the new configuration that are not about to leave."""
     staying = {member.node_id for member in group.members} - set(group.leaving)
-    return values.Configuration(group.voters, group.outgoing, tuple(sorted(staying - set(group.voters))))
+    return state.Configuration(group.voters, group.outgoing, tuple(sorted(staying - set(group.voters))))
 
 
-def entry(one: CoreEntry) -> values.Entry:
+def entry(one: CoreEntry) -> state.Entry:
     group = configuration_of(one)
     if group is not None:
-        return values.Entry(one.term, configuration(group))
-    return values.Entry(one.term, values.NO_OP if one.payload == NO_OP else one.payload)
+        return state.Entry(one.term, configuration(group))
+    return state.Entry(one.term, state.NO_OP if one.payload == NO_OP else one.payload)
 
 
 def log(entries: Iterable[CoreEntry]) -> Log:
     return tuple(entry(one) for one in entries)
 
 
-def message(said: CoreMessage, committed: Log) -> values.Message | None:
+def message(said: CoreMessage, committed: Log) -> state.Message | None:
     """The message as the specification has it; None for messages that it does not have. ``committed``: the log of the
     whole cluster, of which a snapshot is a prefix."""
     match said:
         case RequestVote():
-            return values.RequestVoteRequest(
+            return state.RequestVoteRequest(
                 said.source,
                 said.target,
                 said.term,
@@ -70,11 +71,11 @@ def message(said: CoreMessage, committed: Log) -> values.Message | None:
                 said.transfer,
             )
         case RequestVoteResponse():
-            return values.RequestVoteResponse(
+            return state.RequestVoteResponse(
                 said.source, said.target, said.term, said.granted, said.round, said.pre_vote
             )
         case AppendEntries():
-            return values.AppendEntriesRequest(
+            return state.AppendEntriesRequest(
                 said.source,
                 said.target,
                 said.term,
@@ -86,24 +87,24 @@ def message(said: CoreMessage, committed: Log) -> values.Message | None:
             )
         case AppendEntriesResponse():
             match_index = said.index if said.success else 0
-            return values.AppendEntriesResponse(
+            return state.AppendEntriesResponse(
                 said.source, said.target, said.term, said.success, match_index, said.round
             )
         case InstallSnapshot():
-            return values.InstallSnapshot(
+            return state.InstallSnapshot(
                 said.source, said.target, said.term, said.base.index, committed[: said.base.index], None, said.round
             )
         case InstallSnapshotResponse():
             match_index = said.index if said.done else 0
-            return values.InstallSnapshotResponse(said.source, said.target, said.term, match_index, said.round)
+            return state.InstallSnapshotResponse(said.source, said.target, said.term, match_index, said.round)
         case TimeoutNow():
-            return values.TimeoutNow(said.source, said.target, said.term)
+            return state.TimeoutNow(said.source, said.target, said.term)
     return None
 
 
-def seen(server: values.Server, stable_index: int) -> Observed:
+def seen(server: state.Server, stable_index: int) -> Observed:
     """What would be observed of a server of the specification."""
-    leads = server.role == values.LEADER
+    leads = server.role == state.LEADER
     return Observed(
         current_term=server.current_term,
         voted_for=server.voted_for,
@@ -125,14 +126,14 @@ def seen(server: values.Server, stable_index: int) -> Observed:
     )
 
 
-def without_round(said: values.Message | None) -> values.Message | None:
+def without_round(said: state.Message | None) -> state.Message | None:
     """A message as in models without reads, where rounds are not counted."""
     match said:
         case (
-            values.AppendEntriesRequest()
-            | values.AppendEntriesResponse()
-            | values.InstallSnapshot()
-            | values.InstallSnapshotResponse()
+            state.AppendEntriesRequest()
+            | state.AppendEntriesResponse()
+            | state.InstallSnapshot()
+            | state.InstallSnapshotResponse()
         ):
             return said._replace(round=0)
     return said

@@ -30,11 +30,12 @@ from impl.raft.messages import (
     TimeoutNow,
 )
 from impl.raft.observation import HiddenState, Observed
-from model_checks.conformance import answers, refinement
-from model_checks.conformance.counterpart import Counterpart, NotRefined, dense, piece
-from spec import values
-from spec.rules import stable_index
-from spec.values import Action, Read, Server
+from model_checks.conformance import client_replies as answers
+from model_checks.conformance import refinement
+from model_checks.conformance.shadow_state import Counterpart, NotRefined, dense, piece
+from spec.raft import state
+from spec.raft.rules import stable_index
+from spec.raft.state import Action, Read, Server
 
 
 @dataclass(slots=True)
@@ -49,7 +50,7 @@ class StepCheck:
     hidden_before: HiddenState
     doing: str = "stutter"
     synced: int = 0  # writes that this step has made durable
-    said: Counter[values.Message] = field(default_factory=Counter)  # messages sent by the specification in this step
+    said: Counter[state.Message] = field(default_factory=Counter)  # messages sent by the specification in this step
     served: list[Read] = field(default_factory=list)  # reads served by the specification in this step
     taken: Counter[str] = field(default_factory=Counter)  # actions, by name
     begun: int = 0  # the newest round before ``own_accord``
@@ -106,7 +107,7 @@ class StepCheck:
                     self.counterpart.durable[self.node_id] = sequence
                     self.take("Fsync", self.synced)
             case events.Read():
-                if self.server.role == values.LEADER:
+                if self.server.role == state.LEADER:
                     for _ in self.readers():
                         self.take("ReadRequest")
             case events.Reconfigure(_, _, members, voters):
@@ -125,10 +126,10 @@ class StepCheck:
 
     def tick(self) -> None:
         server, after = self.server, self.after
-        if server.role == values.LEADER:
+        if server.role == state.LEADER:
             return  # what a leader does on a tick shows in its messages
         asks = any(isinstance(said, RequestVote) for said in self.effects.send) or after.held > len(server.held)
-        if asks or after.current_term != server.current_term or after.role not in (server.role, values.FOLLOWER):
+        if asks or after.current_term != server.current_term or after.role not in (server.role, state.FOLLOWER):
             self.take("Timeout")
         elif (after.leader, after.role) != (server.leader, server.role):
             self.take("Abandon")
@@ -138,7 +139,7 @@ class StepCheck:
         if message.target != self.node_id or message.source == self.node_id:
             return
         if isinstance(message, ReadIndex):
-            if server.role == values.LEADER and message.term <= server.current_term and not self._refuses(message):
+            if server.role == state.LEADER and message.term <= server.current_term and not self._refuses(message):
                 self.take("ReadRequest")
             return
         said = counterpart.translated(message)
@@ -153,7 +154,7 @@ class StepCheck:
             if self.after.current_term == server.current_term:
                 return  # ignored
         elif isinstance(message, InstallSnapshot):
-            assert isinstance(said, values.InstallSnapshot)
+            assert isinstance(said, state.InstallSnapshot)
             counterpart.arrived.setdefault(self.node_id, []).append(said)
         elif isinstance(message, RequestVote) and self._disregards(message):
             self.take("Disregard", said)
@@ -191,9 +192,9 @@ class StepCheck:
         piece is of the same snapshot. It installs a complete snapshot, whichever member sent it."""
         server, said = self.server, self.hidden_before.receiving
         answers = (
-            said is not None and said[2] == index and said[1] == server.current_term and server.role != values.LEADER
+            said is not None and said[2] == index and said[1] == server.current_term and server.role != state.LEADER
         )
-        installs = complete and index > server.commit_index and server.role != values.LEADER
+        installs = complete and index > server.commit_index and server.role != state.LEADER
         self.counterpart.receive_again(self.node_id, index, said if answers else None)
         if installs or (answers and index <= server.commit_index):
             self.take("Install")
@@ -215,20 +216,20 @@ class StepCheck:
                 self.take("Transfer", said.target)
         for asked in self.effects.chunks:
             self.counterpart.sends(piece(self.node_id, asked))
-        if self.server.role == values.LEADER and self.after.role != values.LEADER:
+        if self.server.role == state.LEADER and self.after.role != state.LEADER:
             self.take("StepDown")
         self.rounds(self.after.round)
 
     def rounds(self, number: int) -> None:
         most = self.begun + 1 + sum(isinstance(said, AppendEntries) for said in self.effects.send)
-        if number > most and self.server.role == values.LEADER and self.counterpart.features.reads:
+        if number > most and self.server.role == state.LEADER and self.counterpart.features.reads:
             raise self.problem(f"round {number}: a step goes no further than to {most}, each round sends appends")
-        while self.counterpart.features.reads and self.server.role == values.LEADER and self.server.round < number:
+        while self.counterpart.features.reads and self.server.role == state.LEADER and self.server.round < number:
             self.take("BeginRound")
 
     # --- comparisons -----------------------------------------------------------------------------------------------
 
-    def check_persist(self, before: tuple[values.Image, ...]) -> None:
+    def check_persist(self, before: tuple[state.Image, ...]) -> None:
         """Check that the core asks for the same write as the specification."""
         batch, disk = self.effects.persist, self.server.disk
         pending = len(before) - self.synced
@@ -248,7 +249,7 @@ class StepCheck:
         entries = refinement.log(batch.entries)
         kept = batch.entries[0].index - 1 if batch.entries else len(new.log)
         base_index = batch.base.index if batch.base is not None else old.base_index
-        expected = values.Image(hard_state.term, hard_state.voted_for, new.log[:kept] + entries, base_index)
+        expected = state.Image(hard_state.term, hard_state.voted_for, new.log[:kept] + entries, base_index)
         if new != expected or (batch.base is None and new.log[:kept] != old.log[:kept]):
             raise self.problem(f"the core writes {batch}, the specification {new} after {old}")
 

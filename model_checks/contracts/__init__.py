@@ -9,7 +9,7 @@ asks a solver at each whether any could make the function return False. It ends 
 counterexample.
 
     contract          what a contract is; the decorator that makes one
-    (gallery)         ``model_checks.gallery`` plants bugs in functions, and removes them
+    (gallery)         ``model_checks.mutants`` plants bugs in functions, and removes them
     analysis          one exploration with CrossHair: the only module that imports it
     worker, run       each exploration in a process of its own, with a budget; the verdicts
     table             the output of ``telegraft model contracts``

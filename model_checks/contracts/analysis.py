@@ -24,7 +24,7 @@ from collections.abc import Callable
 from inspect import BoundArguments
 
 from model_checks.contracts.contract import CONFIRMED, NO_COUNTEREXAMPLE, REFUTED, UNKNOWN, Contract, Explored, Numbers
-from model_checks.gallery import planted
+from model_checks.mutants import planted
 
 try:
     import crosshair.core_and_libs as crosshair  # with it, CrossHair learns of the standard library

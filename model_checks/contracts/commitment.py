@@ -6,9 +6,9 @@ from typing import Any
 
 from impl.raft.leader import Leader
 from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.cores import VOTERS, leader, spec_log
-from spec import rules
-from spec.values import Configuration
+from model_checks.contracts.core_builders import VOTERS, leader, spec_log
+from spec.raft import rules
+from spec.raft.state import Configuration
 
 
 def counts_what_is_in_memory(right: Any) -> Any:

@@ -15,7 +15,7 @@ import sys
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
-from model_checks.gallery import Bug, Replacement
+from model_checks.mutants import Bug, Replacement
 
 Predicate = TypeVar("Predicate", bound=Callable[..., bool])
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from impl.raft.log import RaftLog
 from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.cores import base, entries, spec_log
-from spec import rules, values
+from model_checks.contracts.core_builders import base, entries, spec_log
+from spec.raft import rules, state
 
 
 @contract(
@@ -24,11 +24,11 @@ def stable(first1: int, first2: int, first3: int, comes_back: bool, reported: in
     """
     terms: tuple[int, ...] = (1, 1)
     log = RaftLog(entries(terms), base(0, 0))
-    images = [values.Image(9, 0, spec_log(terms), 0)]
+    images = [state.Image(9, 0, spec_log(terms), 0)]
     for sequence, (first, term) in enumerate(((first1, 2), (first2, 3), (first3, 2 if comes_back else 4)), 1):
         log.append(entries((term,), first))
         log.writing(sequence)
         terms = (*terms[: first - 1], term)
-        images.append(values.Image(9, 0, spec_log(terms), 0))
+        images.append(state.Image(9, 0, spec_log(terms), 0))
     log.persisted(reported)
     return log.stable == rules.stable_index(images[reported:])

@@ -9,8 +9,8 @@ from impl.raft.events import Persisted, Receive, Tick
 from impl.raft.log import RaftLog
 from impl.raft.messages import NOBODY, RequestVote, RequestVoteResponse
 from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.cores import GROUP, base, follower, step
-from spec import rules
+from model_checks.contracts.core_builders import GROUP, base, follower, step
+from spec.raft import rules
 
 CANDIDATE = 2
 

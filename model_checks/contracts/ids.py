@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from impl.chat import commands, snowflake
-from impl.chat.known import FirstAnswer
-from impl.chat.rules import ChatRules, Progress
+from impl.chat.rules.chats import ChatRules, Progress
 from impl.chat.snowflake import EPOCH_MS, ID_MAX, SEQUENCE_MAX, TIME_SHIFT, Snowflakes
+from impl.chat.store.cache import FirstAnswer
 from model_checks.contracts.contract import bug, contract
 from spec import chat
 

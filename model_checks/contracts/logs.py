@@ -13,10 +13,10 @@ from impl.raft.events import Receive
 from impl.raft.log import RaftLog
 from impl.raft.messages import CONFIGURATION, AppendEntries, AppendEntriesResponse, Configuration, Entry
 from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.cores import GROUP, OWN, THEIRS, base, contents, entries, follower, spec_log, step
-from spec import rules, values
+from model_checks.contracts.core_builders import GROUP, OWN, THEIRS, base, contents, entries, follower, spec_log, step
+from spec.raft import rules, state
 
-FOUNDING = values.Configuration((1, 2, 3))
+FOUNDING = state.Configuration((1, 2, 3))
 
 
 def compacted(terms: tuple[int, ...], begin: int) -> RaftLog:
@@ -160,5 +160,5 @@ def entry(index: int, term: int, configures: bool) -> Entry:
     return Entry(index, term, payload, CONFIGURATION if configures else 0)
 
 
-def spec_entry(term: int, configures: bool) -> values.Entry:
-    return values.Entry(term, values.Configuration((term,)) if configures else OWN)
+def spec_entry(term: int, configures: bool) -> state.Entry:
+    return state.Entry(term, state.Configuration((term,)) if configures else OWN)

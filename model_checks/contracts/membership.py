@@ -5,13 +5,13 @@ from __future__ import annotations
 from impl.raft import configuration as implementation
 from impl.raft.messages import Configuration, Member
 from model_checks.contracts.contract import bug, contract
-from spec import rules, values
+from spec.raft import rules, state
 
 SERVERS = (1, 2, 3, 4)
 ABSENT, LEARNER, VOTER = range(3)
 
 OWN = Configuration(tuple(Member(server) for server in SERVERS), (1, 2, 3))  # server 4 learns
-SPEC = values.Configuration((1, 2, 3), (), (4,))
+SPEC = state.Configuration((1, 2, 3), (), (4,))
 
 
 @contract(

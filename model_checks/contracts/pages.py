@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from impl.chat import commands
-from impl.chat.rules import ChatRules, Standing
+from impl.chat.rules.chats import ChatRules, Standing
 from model_checks.contracts.contract import bug, contract
 from spec import chat
 

@@ -7,8 +7,8 @@ from typing import Any
 from impl.raft import quorum
 from impl.raft.messages import Configuration
 from model_checks.contracts.contract import bug, contract
-from spec import rules
-from spec.values import Configuration as SpecConfiguration
+from spec.raft import rules
+from spec.raft.state import Configuration as SpecConfiguration
 
 THREE = (1, 2, 3)
 FOUR = (1, 2, 3, 4)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from impl.raft.events import Read, Receive, Tick
 from impl.raft.leader import Leader
 from impl.raft.messages import AppendEntriesResponse
-from impl.raft.questions import Questions
+from impl.raft.read_index_requests import Questions
 from impl.raft.reads import PendingReads
 from impl.raft.settings import Settings
 from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.cores import GROUP, VOTERS, leader
-from spec import rules, values
+from model_checks.contracts.core_builders import GROUP, VOTERS, leader
+from spec.raft import rules, state
 
 TOKEN = 7
 
@@ -30,10 +30,10 @@ def reads_of_a_round(early: bool, late: bool, commit1: int, commit2: int, confir
     for number, (arrives, commit) in enumerate(((early, commit1), (late, commit2)), 1):
         if arrives:
             pending.take((number,), committed=True)
-            expected.append(values.Read(number, commit, floor=0))
+            expected.append(state.Read(number, commit, floor=0))
         pending.begin_round(number, commit, now_ms=0)
     pending.take((TOKEN,), committed=True)  # no round has begun since
-    answered = [values.Read(read.round, read.read_index, 0) for read in expected if read.round <= confirmed]
+    answered = [state.Read(read.round, read.read_index, 0) for read in expected if read.round <= confirmed]
     return pending.confirmed(confirmed) == [(read.round, read.read_index) for read in answered]
 
 
@@ -53,7 +53,7 @@ def read_index(commit: int, answers: bool, round: int) -> bool:
     served = list(core.step(Read((TOKEN,), lease=False, now_ms=0)).reads)
     if answers:
         served += core.step(Receive(AppendEntriesResponse(GROUP, 2, 1, 2, True, 0, 0, 0, round))).reads
-    confirmed = rules.greatest_agreed(values.Configuration(VOTERS), (3, round if answers else 0, 0))
+    confirmed = rules.greatest_agreed(state.Configuration(VOTERS), (3, round if answers else 0, 0))
     expected = [(TOKEN, commit)] if commit == 2 and confirmed >= 3 else []
     return [(read.token, read.index) for read in served] == expected
 

@@ -7,8 +7,8 @@ from typing import Any
 from impl.raft.log import RaftLog
 from impl.raft.progress import Progress
 from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.cores import base, entries, spec_log
-from spec import rules
+from model_checks.contracts.core_builders import base, entries, spec_log
+from spec.raft import rules
 
 SUCCESS, REJECTION, LOSS, SNAPSHOT, SENT = range(5)
 

@@ -7,8 +7,8 @@ the chat command by command. Here the rule is compared with its own definition.
 from __future__ import annotations
 
 from model_checks.contracts.contract import bug, contract
-from spec import rules
-from spec.values import Command, Entry, Machine
+from spec.raft import rules
+from spec.raft.state import Command, Entry, Machine
 
 
 @contract(

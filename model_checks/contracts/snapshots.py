@@ -9,8 +9,8 @@ from impl.raft.follower import Follower
 from impl.raft.log import RaftLog
 from impl.raft.messages import AppendEntries, InstallSnapshot
 from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.cores import GROUP, THEIRS, base, contents, entries, follower, spec_log
-from spec import rules
+from model_checks.contracts.core_builders import GROUP, THEIRS, base, contents, entries, follower, spec_log
+from spec.raft import rules
 
 
 def forgets_what_is_committed(right: Any) -> Any:

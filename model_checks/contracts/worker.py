@@ -16,7 +16,7 @@ import sys
 import time
 from importlib import import_module
 
-from impl.ending import end_with_parent
+from impl.runtime.shutdown import end_with_parent
 from model_checks.contracts.contract import contracts_of
 
 SLACK_S = 15

@@ -20,14 +20,14 @@ from __future__ import annotations
 import os
 from array import array
 
-from model_checks.explorer.content import FINGERPRINT_BYTES, content
-from model_checks.explorer.judge import Judge
+from model_checks.explorer.fingerprint import FINGERPRINT_BYTES, content
 from model_checks.explorer.limits import Clock, Limits
 from model_checks.explorer.paths import walk
 from model_checks.explorer.progress import Listener, Progress, silent
+from model_checks.explorer.property_checker import Judge
 from model_checks.explorer.result import Path
 from model_checks.explorer.search import Search
-from model_checks.explorer.system import ExplorerError, Key, System, name_of
+from model_checks.explorer.transition_system import ExplorerError, Key, System, name_of
 
 BYTES_PER_PLACE = FINGERPRINT_BYTES + 4
 

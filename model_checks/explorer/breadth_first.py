@@ -19,10 +19,10 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from model_checks.explorer.judge import Judge, Seen, Violation
 from model_checks.explorer.limits import Clock, Limits, OutOfTime
 from model_checks.explorer.progress import Listener, Progress, silent
-from model_checks.explorer.system import Key, System, unhurried
+from model_checks.explorer.property_checker import Judge, Seen, Violation
+from model_checks.explorer.transition_system import Key, System, unhurried
 
 
 @dataclass

@@ -10,11 +10,11 @@ shorter path leads to it. Such a run is not exhaustive.
 
 from __future__ import annotations
 
-from model_checks.explorer.judge import Judge
 from model_checks.explorer.limits import Clock, Limits
-from model_checks.explorer.one_path import OnePath
+from model_checks.explorer.path_search import OnePath
 from model_checks.explorer.progress import Listener, Progress, silent
-from model_checks.explorer.system import Key, Successor, System, name_of
+from model_checks.explorer.property_checker import Judge
+from model_checks.explorer.transition_system import Key, Successor, System, name_of
 
 STEPS_PER_LOOK = 4096
 """Steps between two checks of the clock, and between two lines of progress."""

@@ -20,10 +20,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
-from model_checks.explorer.content import content
+from model_checks.explorer.fingerprint import content
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
-from model_checks.explorer.system import Key, System
+from model_checks.explorer.transition_system import Key, System
 
 Shows = Callable[[Any, Any, Any], bool]
 """Whether a step (state, action, next state) shows the violation, or whatever else the path is for."""

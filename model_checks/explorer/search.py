@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 
-from model_checks.explorer.judge import Judge, Violation
 from model_checks.explorer.limits import Clock, Limits
 from model_checks.explorer.progress import Listener
+from model_checks.explorer.property_checker import Judge, Violation
 from model_checks.explorer.result import Path
-from model_checks.explorer.system import System, Tally
+from model_checks.explorer.transition_system import System, Tally
 
 
 class Search:

@@ -18,12 +18,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from random import Random
 
-from model_checks.explorer.judge import Judge
 from model_checks.explorer.limits import Clock, Limits
-from model_checks.explorer.one_path import OnePath
+from model_checks.explorer.path_search import OnePath
 from model_checks.explorer.progress import Listener, Progress, silent
+from model_checks.explorer.property_checker import Judge
 from model_checks.explorer.specification import Named
-from model_checks.explorer.system import ExplorerError, Key, Successor, System, name_of
+from model_checks.explorer.transition_system import ExplorerError, Key, Successor, System, name_of
 
 STATES_PER_RUN = 100
 """States of a run, unless ``max_depth`` says otherwise: twice the depth of models that are exhaustible."""

@@ -29,7 +29,7 @@ from operator import getitem, itemgetter
 from typing import Any
 
 from model_checks.explorer.specification import Part
-from model_checks.explorer.system import ExplorerError, renamings
+from model_checks.explorer.transition_system import ExplorerError, renamings
 
 Tables = tuple[dict[int, int], ...]
 """A permutation: for each position, the bits of a part there -> its bits where it goes."""

@@ -35,12 +35,12 @@ from collections.abc import Sequence
 from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
-from impl.ending import end_with_parent
+from impl.runtime.shutdown import end_with_parent
 from model_checks.explorer.breadth_first import BreadthFirst, Level
-from model_checks.explorer.content import content
-from model_checks.explorer.judge import Seen
+from model_checks.explorer.fingerprint import content
 from model_checks.explorer.progress import silent
-from model_checks.explorer.system import ExplorerError, Key, System, Tally, WorkerLost
+from model_checks.explorer.property_checker import Seen
+from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerLost
 
 WORTH_FORKING = 50_000
 """States seen before the search forks. With fewer states, synchronising costs more than the shared work saves."""

@@ -9,8 +9,8 @@ from model_checks.explorer.explore import explore
 from model_checks.explorer.result import Verdict
 from model_checks.profiles import PROFILES, Profile
 from spec import raft
-from spec.constants import Constants, Features
-from spec.values import State
+from spec.raft.constants import Constants, Features
+from spec.raft.state import State
 
 QUICK = (
     "lease-reads",

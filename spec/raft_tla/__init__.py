@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from spec.language import Disabled, EachPair, EachServer, Property, Sometimes
-from spec.raft_tla.parts import (
+from spec.raft_tla.decomposition import (
     action_names,
     group_steps,
     groups,

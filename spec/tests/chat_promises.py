@@ -12,7 +12,7 @@ from typing import NamedTuple
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
-from harness.chat_model.commands import BY_NAME, DIRECTORY, entry_of, subject
+from harness.chat.oracle.commands import BY_NAME, DIRECTORY, entry_of, subject
 from spec import chat as spec
 from spec.chat import LOG_TIME_STEP_MS, RETENTION_MS, TIME_SHIFT, State, Write
 

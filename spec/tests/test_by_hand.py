@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from spec import by_hand
-from spec.by_hand import Cluster, founded
-from spec.constants import Constants, Features
 from spec.language import Disabled
+from spec.raft import interactive
+from spec.raft.constants import Constants, Features
+from spec.raft.interactive import Cluster, founded
 
 PAGE = Path(__file__).parents[2] / "docs" / "specification.md"
 
@@ -26,7 +26,7 @@ def test_the_page_that_teaches_raft_is_true() -> None:
 
 
 def test_the_beginning_of_the_module_is_true() -> None:
-    assert doctest.testmod(by_hand) == (0, 2)
+    assert doctest.testmod(interactive) == (0, 2)
 
 
 def test_every_method_is_an_action_or_says_why_not() -> None:

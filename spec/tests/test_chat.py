@@ -8,8 +8,8 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from model_checks.gallery import Bug, planted
-from model_checks.gallery.chat import CHAT_BUGS
+from model_checks.mutants import Bug, planted
+from model_checks.mutants.chat import CHAT_BUGS
 from spec import chat as spec
 from spec.chat import (
     LOG_TIME_STEP_MS,

@@ -9,7 +9,7 @@ import pytest
 
 from harness.report.data import RecordedRun, ReportError, read_run
 from harness.report.tests.fixtures import MS, History
-from linearizability.report.marks import Ending
+from linearizability.report.outcome_symbols import Ending
 
 
 def test_outcomes_and_latencies(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from harness.report import contradiction_text, write_report
 from harness.report.log_search import text_of
 from harness.report.tests.fixtures import ALICE, GENERAL, History
 from harness.report.wall_clock import WallClock
-from harness.run_params import RunParams
+from harness.run.params import RunParams
 from linearizability.report.tests.fixtures import data_of
 
 RUN_DIR = "runs/demo/20260101T120000Z-7"

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from harness import log_times
-from harness.log_times import Growth
 from harness.report import ReportError, write_report
 from harness.report.node_logs import COLUMNS, LINES, lines_of
 from harness.report.tests.fixtures import MS, History
+from harness.run import log_timestamps
+from harness.run.log_timestamps import Growth
 from linearizability.report.tests.fixtures import HOSTILE, checked
 
 
@@ -33,7 +33,7 @@ def run_with(folder: Path, logs: dict[int, list[tuple[int, str]]], **verdict: st
             notes.append([at_ms * MS, {node: len(content)}])
         (folder / "nodes" / f"{node}.log").write_bytes(content)
     notes.sort(key=lambda note: note[0])
-    (folder / "nodes" / log_times.FILE).write_text("".join(json.dumps(note) + "\n" for note in notes))
+    (folder / "nodes" / log_timestamps.FILE).write_text("".join(json.dumps(note) + "\n" for note in notes))
     return write_report(folder).read_text()
 
 
@@ -86,7 +86,7 @@ def test_without_a_contradiction_or_notes_there_are_no_lines(tmp_path: Path) -> 
     assert "node-logs" in run_with(tmp_path / "copied", {1: [(20_000, "x")], 2: [(20_000, "y")]})
     (tmp_path / "copied" / "nodes" / "1.log").unlink()
     assert "node-logs" in write_report(tmp_path / "copied").read_text()
-    (tmp_path / "copied" / "nodes" / log_times.FILE).write_text('[1, {"1": 5}]\n[2, {"1"')
+    (tmp_path / "copied" / "nodes" / log_timestamps.FILE).write_text('[1, {"1": 5}]\n[2, {"1"')
     with pytest.raises(ReportError, match=r"log-times.jsonl, line 2: .* Remove the file"):
         write_report(tmp_path / "copied")
 

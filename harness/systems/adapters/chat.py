@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from importlib import metadata
 from typing import Any, ClassVar
 
-from harness.cluster.cluster import SEGMENT_BYTES, format_founder, prepare_node, text
+from harness.chat.cluster import SEGMENT_BYTES, format_founder, prepare_node, text
 from harness.systems.system import HOST, NotDone, Site, System
 from impl.chat.service import Consistency, NodeStatus
 from impl.client import errors

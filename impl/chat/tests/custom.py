@@ -6,7 +6,7 @@ from pathlib import Path
 
 from impl.chat.commands import CustomCommand, encode_command
 from impl.chat.snowflake import TIME_SHIFT
-from impl.custom.process import CustomProcess
+from impl.plugin.process import CustomProcess
 from impl.raft.messages import Entry
 
 KV = Path(__file__).parents[3] / "docs/examples/kv.py"

@@ -10,9 +10,9 @@ from pathlib import Path
 import msgspec
 
 from impl.chat.commands import CreateChat, CreateUser, Join, Leave, Send, Write, encode_command
-from impl.chat.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
 from impl.raft.messages import Entry
 
 LENGTH = 160

@@ -6,9 +6,10 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat import checkpoints, state_machine
-from impl.chat.checkpoints import Checkpoints
+from impl.chat import state_machine
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store import checkpoints
+from impl.chat.store.checkpoints import Checkpoints
 from impl.chat.tests.logs import LENGTH, digest_after, the_log
 
 

@@ -9,15 +9,15 @@ import sys
 import httpx2
 import pytest
 
+from impl.api.app import create_app
+from impl.api.tests.one_machine import OneMachine
 from impl.chat.commands import CustomCommand, CustomError, CustomQuery, CustomReply, encode_command
 from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.tests.custom import KV, entry, program
 from impl.client.client import Client
-from impl.custom import process, rows
-from impl.custom.process import ProcessSilent
-from impl.http.app import create_app
-from impl.http.tests.one_machine import OneMachine
+from impl.plugin import process, rows
+from impl.plugin.process import ProcessSilent
 from impl.raft.messages import Entry
 
 GUIDE = KV.parents[1] / "your_own_state_machine.md"

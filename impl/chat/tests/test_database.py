@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from impl.chat import database
 from impl.chat.commands import (
     AskForSessions,
     CreateChat,
@@ -21,10 +20,18 @@ from impl.chat.commands import (
     Write,
     encode_command,
 )
-from impl.chat.database import DATABASE_VERSION, LATEST_VERSION, Origin, StateDamaged, StateUnusable, is_about_content
-from impl.chat.prepared_state import prepare_state
-from impl.chat.rebuild import applied_in
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store import database
+from impl.chat.store.database import (
+    DATABASE_VERSION,
+    LATEST_VERSION,
+    Origin,
+    StateDamaged,
+    StateUnusable,
+    is_about_content,
+)
+from impl.chat.store.rebuild import applied_in
+from impl.chat.store.snapshot_import import prepare_state
 from impl.chat.tests.logs import LENGTH, applied, digest_after, the_log
 from impl.raft.messages import Entry
 

@@ -6,9 +6,9 @@ from contextlib import closing
 import pytest
 
 from impl.chat.commands import CreateChat, CreateUser, Join, ListMentions, Send, encode_command
-from impl.chat.mentions import names_in
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.mentions import names_in
 from impl.raft.messages import Entry
 
 ANN, BOB, TEA = 1, 2, 3

@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat import snapshot as snapshots
-from impl.chat.snapshot import SnapshotAbandoned
+from impl.chat.store import snapshot_export as snapshots
+from impl.chat.store.snapshot_export import SnapshotAbandoned
 from impl.chat.tests.logs import LENGTH, applied, the_log
 from impl.raft.messages import Entry
 

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.search import SearchIndex
+from impl.chat.search_index import SearchIndex
 from impl.chat.tests.logs import applied, the_log
 from impl.chat.tests.test_read_transactions import pinned_pages
 

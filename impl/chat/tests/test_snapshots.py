@@ -10,13 +10,14 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from impl.chat import checkpoints, state_machine
+from impl.chat import state_machine
 from impl.chat.commands import CreateChat, CreateUser, Send
-from impl.chat.database import Origin, StateUnusable
-from impl.chat.prepared_state import place_database, prepare_state
-from impl.chat.snapshot import SnapshotAbandoned
-from impl.chat.snapshot_format import SnapshotUnusable
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
+from impl.chat.store import checkpoints
+from impl.chat.store.database import Origin, StateUnusable
+from impl.chat.store.snapshot_export import SnapshotAbandoned
+from impl.chat.store.snapshot_format import SnapshotUnusable
+from impl.chat.store.snapshot_import import place_database, prepare_state
 from impl.chat.tests.logs import (
     LENGTH,
     MIDDLE,

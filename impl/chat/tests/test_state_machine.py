@@ -11,8 +11,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from impl.apart.machine import AnyMachine
-from impl.apart.tests.in_thread import InThread, opened, served
 from impl.chat.commands import (
     ChatCreated,
     Chats,
@@ -37,10 +35,12 @@ from impl.chat.commands import (
     decode_reply,
     encode_command,
 )
-from impl.chat.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
-from impl.chat.rules import UnusableEntry, body_of, scope_of
+from impl.chat.out_of_process.proxy import AnyMachine
+from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
+from impl.chat.rules.chats import UnusableEntry, body_of, scope_of
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import PURGED_PER_WRITE, ChatStateMachine, OutOfOrder, StateMachineStatistics
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
 from impl.chat.tests.logs import entries_of, quiet_day, stamp
 from impl.raft.messages import Entry
 

@@ -8,7 +8,7 @@ from typing import get_args
 import msgspec
 import pytest
 
-from impl.chat import commands, versions
+from impl.chat import commands
 from impl.chat.commands import (
     ABOUT,
     DESCRIBE,
@@ -25,9 +25,10 @@ from impl.chat.commands import (
     decode_command,
     encode_command,
     schema_of,
+    versions,
 )
-from impl.chat.together import TOGETHER_SCHEMA, may_share
-from impl.chat.versions import ARGUMENTS, SCHEMA_VERSION, UNKNOWN, Values, version_of
+from impl.chat.commands.batch_entry import TOGETHER_SCHEMA, may_share
+from impl.chat.commands.versions import ARGUMENTS, SCHEMA_VERSION, UNKNOWN, Values, version_of
 
 LIST = Path(__file__).with_name("released_commands.txt")
 
@@ -65,7 +66,7 @@ def problems(now, released, schema_version=SCHEMA_VERSION):
         if released.get(name, version) != version:
             yield f"{name} is of version {released[name]}, and not {version}"
         elif name not in released and not newest < version <= schema_version:
-            yield f"{name} is new: give it version {newest + 1} in impl/chat/versions.py"
+            yield f"{name} is new: give it version {newest + 1} in impl/chat/commands/versions.py"
         elif name not in released:
             yield f"{name} is new: add the line `{version} {name}` to {LIST.name}"
 
@@ -87,7 +88,7 @@ def test_every_argument_that_names_a_kind_has_a_version_for_each():
 def test_a_new_kind_needs_a_new_version(monkeypatch):
     following = SCHEMA_VERSION + 1
     monkeypatch.setitem(KINDS, SendAbout, (*ABOUT, "pin"))
-    wanted = [f"SendAbout pin is new: give it version {following} in impl/chat/versions.py"]
+    wanted = [f"SendAbout pin is new: give it version {following} in impl/chat/commands/versions.py"]
     assert [*problems(dict(known()), released())] == wanted  # it has none
     monkeypatch.setitem(ARGUMENTS[SendAbout]["kind"].since, "pin", 2)
     assert [*problems(dict(known()), released())] == wanted  # it has that of the other kinds

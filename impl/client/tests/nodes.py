@@ -5,9 +5,9 @@ from functools import partial
 
 import trio
 
-from impl.http.app import create_app
+from impl.api.app import create_app
+from impl.api.tests.test_subscriptions import Talking
 from impl.http.server import serve
-from impl.http.tests.test_feed import Talking
 
 
 class Nodes:

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from impl.api.tests.fake_service import FakeService
 from impl.chat.commands import Posted, Rejected, Send
 from impl.chat.service import NotDone as ServiceNotDone
 from impl.chat.service import OutcomeUnknown as ServiceOutcomeUnknown
@@ -13,7 +14,6 @@ from impl.client.tests.scripted import LOST, answers, not_done
 from impl.client.tests.test_against_server import connected
 from impl.client.tests.test_client import ENDED, INVALID, A, B, C, client
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
-from impl.http.tests.fake_service import FakeService
 
 DONE = {"status": 201, "seq": 5, "message_id": "55", "as_of": 5}
 POSTED = Posted(5, 55, 5)

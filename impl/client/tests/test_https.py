@@ -8,17 +8,17 @@ import httpx2
 import pytest
 import trio
 
+from impl.api.app import create_app
+from impl.api.tests.fake_service import STATUS, FakeService
 from impl.client import outcomes
 from impl.client.client import Client
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE, open_http
 from impl.client.operator import NodeApi, OperatorError
 from impl.client.tests.deaf import deaf
-from impl.http.app import create_app
 from impl.http.https import Https
 from impl.http.server import serve
-from impl.http.tests.fake_service import STATUS, FakeService
-from impl.tls.certificates import CertificateUnusable
-from impl.tls.tests.authority import files
+from impl.transport.tls.certificates import CertificateUnusable
+from impl.transport.tls.tests.authority import files
 
 
 @asynccontextmanager

@@ -7,10 +7,10 @@ from itertools import product
 
 import httpx2
 
+from impl.api.openapi import OPERATIONS, template
 from impl.chat import commands
 from impl.client.client import Client
 from impl.client.errors import RequestInvalid
-from impl.http.openapi import OPERATIONS, template
 from impl.http.tokens import token_of
 
 ELSEWHERE = {

@@ -9,12 +9,12 @@ import pytest
 import telegraft
 import trio
 
+from impl.api.app import create_app
+from impl.api.tests.one_machine import OneMachine
 from impl.chat.commands import AskForSessions, Unchanged
 from impl.chat.secrets import digest_of
 from impl.client.client import Client
 from impl.client.sync import SyncClient
-from impl.http.app import create_app
-from impl.http.tests.one_machine import OneMachine
 from impl.http.wire import ID_MAX
 
 PASSWORD = "correct horse"

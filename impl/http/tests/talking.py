@@ -6,12 +6,12 @@ from functools import partial
 
 import trio
 
+from impl.api.app import create_app
+from impl.api.tests.one_machine import OneMachine
 from impl.chat import commands
-from impl.feed.feed import Feed
-from impl.http.app import create_app
+from impl.chat.subscriptions.dispatcher import Feed
 from impl.http.server import ServerLimits, serve_on
 from impl.http.tests.memory_net import MemoryListener, request_bytes
-from impl.http.tests.one_machine import OneMachine
 
 
 class Talking(OneMachine):

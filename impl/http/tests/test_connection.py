@@ -10,12 +10,12 @@ import trio
 from structlog.testing import capture_logs
 
 from impl.http.connection import QUICK_BODY_S
+from impl.http.counters import Traffic
 from impl.http.exchange import Answer
 from impl.http.limits import BATCH_MAX_BYTES, BODY_DRAIN_MAX_BYTES
 from impl.http.server import serve_on
 from impl.http.stream import LAST_ANSWER_TIMEOUT_S, READ_BYTES
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
-from impl.http.traffic import Traffic
 
 START = {"type": "http.response.start", "status": 200, "headers": []}
 

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from impl.http.app import create_app
-from impl.http.openapi import OPERATIONS, PATH
-from impl.http.quick import QuickWay
-from impl.http.tests.asgi import call, head_of
-from impl.http.tests.fake_service import FakeService
-from impl.http.tests.one_machine import OneMachine
+from impl.api.app import create_app
+from impl.api.fast_path import QuickWay
+from impl.api.openapi import OPERATIONS, PATH
+from impl.api.tests.asgi import call, head_of
+from impl.api.tests.fake_service import FakeService
+from impl.api.tests.one_machine import OneMachine
 
 POLLED = (
     "/v1/users/me/chats",

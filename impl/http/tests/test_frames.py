@@ -13,9 +13,9 @@ from structlog.testing import capture_logs
 from trio.testing import MockClock, lockstep_stream_pair
 from wsproto.events import BytesMessage, CloseConnection, Ping, Pong, TextMessage
 
-from harness.workloads.web_socket import Socket, SocketClosed
-from impl.client.events import _Stream
+from harness.chat.workloads.websocket_client import Socket, SocketClosed
 from impl.client.requests import event_of, missed_of
+from impl.client.subscriptions import _Stream
 from impl.http.limits import CREDITS_MAX
 from impl.http.tests.memory_net import request_bytes
 from impl.http.tests.talking import message, talking

@@ -9,15 +9,15 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.http.app import create_app
+from impl.api.app import create_app
+from impl.api.tests.fake_service import FakeService
+from impl.http.counters import Traffic
 from impl.http.exchange import Answer
 from impl.http.https import Https
 from impl.http.server import ServerLimits, parse_bind, serve, serve_on
-from impl.http.tests.fake_service import FakeService
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
-from impl.http.traffic import Traffic
-from impl.tls.streams import SecureStream
-from impl.tls.tests.authority import authority, files
+from impl.transport.tls.streams import SecureStream
+from impl.transport.tls.tests.authority import authority, files
 
 LIMITS = ServerLimits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
 STATUS = request_bytes("GET", "/v1/status")

@@ -14,14 +14,14 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
+from impl.api.app import create_app
+from impl.api.tests.fake_service import FakeCluster, FakeService
 from impl.http import limits
-from impl.http.app import create_app
-from impl.http.places import IDLE_MIN_S, WAIT_S
+from impl.http.connection_limiter import IDLE_MIN_S, WAIT_S
+from impl.http.counters import HttpStatistics, Traffic
 from impl.http.server import HEAD_MAX_BYTES, REFUSALS_MAX, ServerLimits, serve_on, within_open_files
-from impl.http.tests.fake_service import FakeCluster, FakeService
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
-from impl.http.traffic import HttpStatistics, Traffic
-from impl.open_files import OWN_FILES
+from impl.runtime.file_limit import OWN_FILES
 
 LIMITS = ServerLimits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
 

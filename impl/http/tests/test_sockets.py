@@ -11,20 +11,20 @@ import trio
 from starlette.requests import Request
 from trio.testing import wait_all_tasks_blocked
 
-from impl import quick_loop
+from impl.api.app import create_app
+from impl.api.tests.fake_service import FakeService
 from impl.http import server
-from impl.http.app import create_app
 from impl.http.exchange import Answer
 from impl.http.server import AddressInUse, CannotListen, ServerLimits, parse_bind
 from impl.http.stream import ClientStream
-from impl.http.tests.fake_service import FakeService
 from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.node.slots import Slots, Tokens
+from impl.node.futures import Slots, Tokens
+from impl.runtime import event_loop
 
 
 async def serve(*arguments, **named):
     """As in a node: the quick loop runs the requests."""
-    quick_loop.install()
+    event_loop.install()
     await server.serve(*arguments, **named)
 
 

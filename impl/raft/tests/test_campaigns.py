@@ -11,11 +11,11 @@ from collections import Counter
 
 import pytest
 
-from harness.simulation.seeds import first_found, seeds_from
+from harness.simulation.seed_search import first_found, seeds_from
 from impl.raft.invariants import CheckedCore
 from impl.raft.tests.campaigns import CAMPAIGNS, Campaign
-from model_checks.gallery import planted
-from model_checks.gallery.core import BUGS
+from model_checks.mutants import planted
+from model_checks.mutants.core import BUGS
 
 CHUNK = 25
 """Seeds per test: small enough that a failing one is near in the output."""

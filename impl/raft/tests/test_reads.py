@@ -21,7 +21,7 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.raft.questions import Questions
+from impl.raft.read_index_requests import Questions
 from impl.raft.reads import PendingReads
 from impl.raft.settings import Settings
 from impl.raft.tests.single import (

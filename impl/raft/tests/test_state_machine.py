@@ -20,8 +20,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from harness.simulation.world import Violation, World
 from impl.raft.configuration import configuration_of as named
 from impl.raft.core import Core
-from model_checks.gallery import planted
-from model_checks.gallery.core import BUGS
+from model_checks.mutants import planted
+from model_checks.mutants.core import BUGS
 
 SMALL = st.integers(0, 63)
 

@@ -10,8 +10,8 @@ from harness.simulation.world import Violation
 from impl.raft.tests.trace_index import PAGE, THEMES, load, page
 from impl.raft.tests.trace_language import FORMS, Trace, TraceError, parse
 from impl.raft.tests.trace_runner import Runner, difference
-from model_checks.gallery import Bug, planted
-from model_checks.gallery.core import BUGS
+from model_checks.mutants import Bug, planted
+from model_checks.mutants.core import BUGS
 
 TRACES = load()
 

@@ -39,7 +39,7 @@ change,
 
 writes the outputs anew (and this page); review the change as a diff. The lines that begin with `expect` say the point
 of a file. They are never regenerated, so that a mistake cannot slip into the files that way; a file without any is
-refused. The `rejects` line of a file names bugs from `model_checks/gallery/core.py`: a test plants each of them in the
+refused. The `rejects` line of a file names bugs from `model_checks/mutants/core.py`: a test plants each of them in the
 core and shows that the file fails by an expectation, an invariant, or a step that cannot be taken.
 
 ## How to read one

@@ -6,7 +6,7 @@ from itertools import chain
 import pytest
 
 from harness.simulation.disk import SimulatedDisk
-from impl.storage import reserve
+from impl.storage import reserved_space
 from impl.storage.tests.crash_checks import (
     BASE_SCRIPT,
     DIRECTORY,
@@ -42,8 +42,8 @@ def test_a_full_disk_loses_nothing_and_the_log_goes_on_once_there_is_space():
 
 def test_a_full_disk_that_copies_on_write_does_neither(monkeypatch: pytest.MonkeyPatch):
     """Writing into a segment that was allocated needs room there; for votes the log keeps some in files of its own."""
-    monkeypatch.setattr(reserve, "files_beside", lambda _: 2)
-    monkeypatch.setattr(reserve, "FILE_BYTES", 800)
+    monkeypatch.setattr(reserved_space, "files_beside", lambda _: 2)
+    monkeypatch.setattr(reserved_space, "FILE_BYTES", 800)
     check_full_disk(BASE_SCRIPT, stride=97, copies_on_write=True)
 
 

@@ -14,10 +14,10 @@ import pytest
 from harness.simulation.disk import SimulatedDisk, SimulatedFile
 from impl.raft.messages import Base, HardState
 from impl.storage.errors import AlreadyFormatted, DiskFull, SnapshotDamaged, SnapshotMissing, StorageFailed
-from impl.storage.formatting import format_directory
 from impl.storage.identity import encode_identity, settled_directory_id
-from impl.storage.pins import Pin, Pins
-from impl.storage.setting_aside import set_aside
+from impl.storage.initialization import format_directory
+from impl.storage.peer_pins import Pin, Pins
+from impl.storage.quarantine import set_aside
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.tests.crash_checks import DIRECTORY, IDENTITY, SEGMENT_BYTES, entry
 from impl.storage.wal import Wal

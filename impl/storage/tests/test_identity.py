@@ -14,7 +14,6 @@ from hypothesis import strategies as st
 
 from harness.simulation.disk import SimulatedDisk
 from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, StorageFailed, WrongIdentity
-from impl.storage.formatting import format_directory
 from impl.storage.identity import (
     MAX_CLUSTER_NAME_BYTES,
     Identity,
@@ -26,6 +25,7 @@ from impl.storage.identity import (
     read_identity_file,
     settled_directory_id,
 )
+from impl.storage.initialization import format_directory
 
 FILE = Path("/d/identity")
 

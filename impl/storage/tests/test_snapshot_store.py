@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from harness.simulation.disk import SimulatedDisk
-from impl.checksum import crc32c
+from impl.runtime.checksum import crc32c
 from impl.storage import snapshot_file, snapshots
 from impl.storage.errors import DiskFull, FormatTooNew, SnapshotDamaged, SnapshotMissing
 from impl.storage.snapshots import ReceivedSoFar, SnapshotStoreStatistics

@@ -15,9 +15,9 @@ from harness.simulation.disk import PowerLost, SimulatedDisk
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage import wal as wal_module
 from impl.storage.codec import MAX_BODY_BYTES, RecordTooLarge, decode_segment_header, encode_record
-from impl.storage.continuity import Discontinuity
 from impl.storage.disk import Disk, RealDisk
 from impl.storage.errors import StorageFailed
+from impl.storage.record_validation import Discontinuity
 from impl.storage.tests.crash_checks import (
     EMPTY,
     IDENTITY,

@@ -14,12 +14,12 @@ import pytest
 
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.log.check import METHOD, check_log
-from linearizability.log.earliest import up_to
+from linearizability.log.earliest_violation import up_to
 from linearizability.log.tests.corners import CORNERS
 from linearizability.log.tests.histories import draw
 from linearizability.models.log import Log
 from linearizability.search import ENGINES
-from linearizability.search.core import until
+from linearizability.search.minimal_core import until
 from linearizability.search.witness import objection
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.test_against_brute_force import PARTS

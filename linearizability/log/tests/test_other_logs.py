@@ -16,12 +16,12 @@ import pytest
 
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
 from linearizability.log.claims import NO_BOUND, Range
-from linearizability.log.ranks import Change, ranges_where
+from linearizability.log.length_predicates import Change, ranges_where
 from linearizability.models import find
 from linearizability.models.group_log import GroupLog
 from linearizability.models.joined_logs import JoinedLogs
 from linearizability.models.sparse_log import SparseLog
-from linearizability.monitors import refuted
+from linearizability.online.monitors import refuted
 from linearizability.search import ENGINES
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.test_against_brute_force import PARTS

@@ -6,14 +6,14 @@ import re
 
 import pytest
 
-from linearizability.report.bands import Strip
-from linearizability.report.clock import LINES, NANOSECONDS
-from linearizability.report.drawing import draw, ticks_of
-from linearizability.report.marks import Ending
-from linearizability.report.narrow import listed
+from linearizability.report.contradiction_mobile import listed
+from linearizability.report.contradiction_rows import ROWS_MAX, Precedence, Row, precedences, window_of
+from linearizability.report.contradiction_svg import draw, ticks_of
+from linearizability.report.contradiction_text import as_text
+from linearizability.report.fault_intervals import Strip
+from linearizability.report.outcome_symbols import Ending
 from linearizability.report.palette import FAMILY_SLOTS, SLOTS, family_slots
-from linearizability.report.plain_text import as_text
-from linearizability.report.rows import ROWS_MAX, Precedence, Row, precedences, window_of
+from linearizability.report.time_format import LINES, NANOSECONDS
 
 
 def row(index: int, call: int, end: int | None, asked: str = "x", gave_up: int | None = None) -> Row:

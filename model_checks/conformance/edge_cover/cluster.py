@@ -26,11 +26,11 @@ from impl.raft.messages import Base, HardState, InstallSnapshot, Message
 from impl.raft.messages import Entry as CoreEntry
 from impl.raft.observation import HiddenState, hidden_state, observed
 from impl.raft.settings import Settings
-from model_checks.conformance import answers, refinement
+from model_checks.conformance import client_replies, refinement
 from model_checks.conformance.lockstep import Lockstep
-from spec import values
-from spec.constants import Constants
-from spec.values import Action, Id, State
+from spec.raft import state as values
+from spec.raft.constants import Constants
+from spec.raft.state import Action, Id, State
 
 ELECTION_TICKS = 3
 HEARTBEAT_TICKS = 2
@@ -49,7 +49,7 @@ class Node:
     bases: Mapping[int, Base]  # by index: of snapshots taken or received, and of compacted logs
     durable: int = 0  # batches reported as written since the last start
     released: int = 0  # index of the last entry handed out to be applied
-    pending: answers.Pending = answers.NOTHING  # requests that are not answered yet
+    pending: client_replies.Pending = client_replies.NOTHING  # requests that are not answered yet
     incoming: Base | None = None  # of the last received snapshot, until it is stored
 
 

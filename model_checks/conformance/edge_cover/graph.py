@@ -2,7 +2,8 @@
 
 Theory of operation
 -------------------
-A plain breadth-first walk over the states that the model checker has compiled (``model_checks.explorer.grouped``).
+A plain breadth-first walk over the states that the model checker has compiled
+(``model_checks.explorer.compiled_steps``).
 
 A core takes other requests than ``spec.raft`` lists. Its clients ask for bytes: ``b"1"`` for the value 1. And its group
 changes as the edge-cover model says, with learners, which ``spec.raft`` does not list by itself.
@@ -15,12 +16,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
-from model_checks.explorer.grouped import GroupedSystem
+from model_checks.explorer.compiled_steps import GroupedSystem
 from spec import raft
-from spec.cluster import server_step
-from spec.constants import Constants
 from spec.language import Disabled, Group
-from spec.values import Action, Id, State
+from spec.raft.cluster import server_step
+from spec.raft.constants import Constants
+from spec.raft.state import Action, Id, State
 
 StateId: TypeAlias = int
 

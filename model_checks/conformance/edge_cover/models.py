@@ -19,7 +19,7 @@ from typing import Any
 
 from model_checks.conformance.edge_cover.graph import Change
 from model_checks.conformance.lockstep import FEATURES
-from spec.constants import Constants, Features
+from spec.raft.constants import Constants, Features
 
 CORE = FEATURES._replace(
     losses=False,

@@ -19,11 +19,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from impl.raft.core import Core
-from model_checks.conformance.edge_cover.design import BY_DESIGN
-from model_checks.conformance.edge_cover.drive import Failure, cover
+from model_checks.conformance.edge_cover.driver import Failure, cover
+from model_checks.conformance.edge_cover.excluded_edges import BY_DESIGN
 from model_checks.conformance.edge_cover.graph import walk
 from model_checks.conformance.edge_cover.models import Model
-from spec.server import RULES
+from spec.raft.server import RULES
 
 NETWORK = ("DropMessage", "DuplicateMessage")
 """Actions of the network alone: they are carried out and not counted."""

@@ -1,4 +1,5 @@
-"""The state machine against ``spec.accounts``, in lockstep, over random programs, and planted bugs that this catches.
+"""The state machine against ``spec.chat.accounts``, in lockstep, over random programs, and planted bugs that this
+catches.
 
 There are three users, a handful of passwords and secrets, and a clock that goes on by hours or by weeks. Who asks, and
 in which session, is drawn apart, so that ended, foreign and invented sessions come up all the time.
@@ -12,13 +13,13 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from impl.chat import forgetting
+from impl.chat.rules import erasure
 from impl.chat.state_machine import ChatStateMachine
 from model_checks.conformance.chat import Divergence
 from model_checks.conformance.tests.program import BothSides
-from spec import accounts, personal
 from spec import chat as spec
-from spec import forgetting as spec_forgetting
+from spec.chat import accounts, user_views
+from spec.chat import erasure as spec_forgetting
 
 HOUR_MS = 60 * 60 * 1000
 NAMES = ("ann", "bob", "cid")
@@ -71,7 +72,7 @@ SMALL = 4
 @pytest.fixture(autouse=True)
 def _small_parts(monkeypatch):
     """Of what is forgotten at once: nothing here is longer than the real ones."""
-    for module in (spec_forgetting, forgetting):
+    for module in (spec_forgetting, erasure):
         for limit in ("DELETED_AT_ONCE", "LOOKED_THROUGH"):
             monkeypatch.setattr(module, limit, SMALL)
 
@@ -319,12 +320,12 @@ def tokens_of_programs(both: Program) -> None:
             for number, chat in enumerate((one, two)):
                 both.ask(spec.ReadMessages(ann, chat, 0, 9), session)
                 both.write(spec.Send(ann, chat, f"t{session}-{hours}-{number}", "text", both.stamp), session)
-                both.write(personal.MoveMarker(ann, chat, 1, both.stamp), session)
+                both.write(user_views.MoveMarker(ann, chat, 1, both.stamp), session)
             both.write(spec.CreateChat(ann, f"t{session}-{hours}", "chat", both.stamp), session)
             both.write(spec.CreateUser("t", f"user-{session}-{hours}", both.stamp), session)
-            both.write(personal.SetProfile(ann, "Ann", "", both.stamp), session)
+            both.write(user_views.SetProfile(ann, "Ann", "", both.stamp), session)
             both.ask(spec.ListChats(ann), session)
-            both.ask(personal.ListOwnChats(ann, spec.Page(0, 9)), session)
+            both.ask(user_views.ListOwnChats(ann, spec.Page(0, 9)), session)
             both.ask(spec.LookUpUsers(ann, (bob,)), session)
             both.ask(accounts.ListSessions(ann), session)
             both.ask(accounts.MayOperate(ann), session)
@@ -352,7 +353,7 @@ def closed_accounts(both: Program) -> None:
         both.write(accounts.LogIn(user, "one", secret, "", both.stamp))
         both.write(accounts.MakeToken(user, f"{secret}2", "bot", True, 0, 0, both.stamp))
     both.write(accounts.CloseAccount(ann, ann, "two", both.stamp), both.opened[0])
-    both.write(personal.SetProfile(ann, "Ann", "", both.stamp), both.opened[1])
+    both.write(user_views.SetProfile(ann, "Ann", "", both.stamp), both.opened[1])
     both.write(accounts.CloseAccount(ann, ann, "one", both.stamp), both.opened[1])
     # In one batch with a repetition of what had made the user.
     again = accounts.Register("t", "ann", "one", both.stamp)
@@ -386,7 +387,7 @@ def what_is_to_be_forgotten(both: Program) -> None:
     both.write(spec.SendAbout(bob, both.chat(2), "reply", "reply", 2, "a reply", both.stamp))
     both.write(spec.SendAbout(bob, both.chat(2), "edit", "edit", 2, "another text", both.stamp))
     both.write(spec.SendAbout(bob, both.chat(2), "react", "react", 2, "!", both.stamp))
-    both.write(personal.MoveMarker(bob, both.chat(0), 3, both.stamp))
+    both.write(user_views.MoveMarker(bob, both.chat(0), 3, both.stamp))
     both.write(accounts.ForgetTexts(cid, bob, 0, both.stamp))
     after = 0
     while after is not None:
@@ -405,7 +406,7 @@ def what_is_to_be_forgotten(both: Program) -> None:
     for user in (ann, bob):  # everybody is out, though a part of it is still there
         both.ask(spec.ReadMessages(user, first, 0, 9))
         both.write(spec.Join(user, first, "t9", both.stamp))
-        both.ask(personal.ListOwnChats(user, spec.Page(0, 9)))
+        both.ask(user_views.ListOwnChats(user, spec.Page(0, 9)))
     both.move_to_another_replica()
     while both.chat() == first:
         both.write(accounts.DeleteChat(ann, first, both.stamp))

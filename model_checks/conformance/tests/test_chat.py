@@ -27,15 +27,15 @@ from hypothesis.stateful import (
 
 from impl.chat import commands, snowflake
 from impl.chat.commands import Send
-from impl.chat.known import FirstAnswer
-from impl.chat.prepared_state import PreparedState, prepare_state
-from impl.chat.rules import Progress
+from impl.chat.rules.chats import Progress
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.cache import FirstAnswer
+from impl.chat.store.snapshot_import import PreparedState, prepare_state
 from impl.storage.disk import Disk
 from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat import IMPL_REPLIES, NO_OP, Divergence, Lockstep, LogCommand, same, to_impl, to_spec
 from spec import chat as spec
-from spec import personal
+from spec.chat import user_views
 
 NAMES = ("ann", "bob", "cid", "")
 TEXTS = ("hello", "", "h\N{LATIN SMALL LETTER E WITH ACUTE}llo\x00\N{GRINNING FACE}")
@@ -428,7 +428,7 @@ def test_equal_fields_in_another_type_are_not_the_same() -> None:
         spec.Messages((spec.Message(1, 5, "create", 4, "t", "name"),), 1),
         spec.Members((4, 5), 3),
         spec.Chats((spec.ChatSummary(5, "name", 3, "topic"),), 2),
-        personal.Users((personal.User(5, "ann", "Ann", ""),), 2),
+        user_views.Users((user_views.User(5, "ann", "Ann", ""),), 2),
         spec.Rejected("unknown-chat", 0),
     ],
 )

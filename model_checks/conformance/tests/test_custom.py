@@ -1,4 +1,4 @@
-"""The state machine's way with a program of somebody else, against ``spec.custom``, in lockstep.
+"""The state machine's way with a program of somebody else, against ``spec.chat.plugin``, in lockstep.
 
 The program carries out what the command lists: so hypothesis writes the programs. The process is killed now and then,
 and some commands kill it themselves at their first attempt.
@@ -15,13 +15,13 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from impl.chat import commands as impl
-from impl.chat.custom import CustomRules
+from impl.chat.rules.plugin import CustomRules
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
-from impl.custom.process import CustomProcess
+from impl.plugin.process import CustomProcess
 from impl.raft.messages import Entry
-from spec import custom as spec
 from spec.chat import Rejected
+from spec.chat import plugin as spec
 
 PROGRAM = """
 import os

@@ -1,4 +1,5 @@
-"""The feed against ``spec.feed``: listeners who come and go, read now and then, and fall behind; and planted bugs."""
+"""The feed against ``spec.chat.subscriptions``: listeners who come and go, read now and then, and fall behind; and
+planted bugs."""
 
 from __future__ import annotations
 
@@ -9,15 +10,16 @@ from hypothesis import strategies as st
 
 from impl.chat.commands import QueryInSession
 from impl.chat.state_machine import ChatStateMachine
-from impl.feed import feed as feed_module
-from impl.feed import listener as listener_module
-from impl.feed.feed import Feed
-from impl.feed.listener import Ended, Gap, Listener
+from impl.chat.subscriptions import dispatcher as feed_module
+from impl.chat.subscriptions import subscriber as listener_module
+from impl.chat.subscriptions.dispatcher import Feed
+from impl.chat.subscriptions.subscriber import Ended, Gap, Listener
 from impl.http.wire import ID_MAX
 from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat import Lockstep, message_to_spec
-from spec import accounts, chat
-from spec.feed import News, news
+from spec import chat
+from spec.chat import accounts
+from spec.chat.subscriptions import News, news
 
 USERS, CHATS = 3, 2
 

@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 
 import pytest
 
-from harness.simulation.seeds import first_found, seeds_from
+from harness.simulation.seed_search import first_found, seeds_from
 from harness.simulation.world import Violation, World
 from impl.raft.core import Core
 from impl.raft.observation import hidden_state, observed
@@ -25,9 +25,9 @@ from impl.raft.tests.test_state_machine import run as run_machine
 from model_checks.conformance.lockstep import NotRefined
 from model_checks.conformance.tests.lockstep_campaign import LOCKSTEP_CAMPAIGNS
 from model_checks.conformance.tests.lockstep_world import LockstepWorld
-from model_checks.gallery import answers, core, planted
-from spec.server import RULES
-from spec.values import Configuration
+from model_checks.mutants import client_replies, core, planted
+from spec.raft.server import RULES
+from spec.raft.state import Configuration
 
 CLOCKS = {"LeaseRead", "Tick"}
 """Actions that are about clocks, which lockstep does not see."""
@@ -199,7 +199,7 @@ def test_cluster_longer() -> None:
 
 # --- planted bugs are not --------------------------------------------------------------------------------------------
 
-BUGS = {**core.BUGS, **answers.BUGS}
+BUGS = {**core.BUGS, **client_replies.BUGS}
 
 SEEN = {
     "vote-not-persisted": ("faults", 0),

@@ -7,8 +7,8 @@ import random
 import pytest
 
 from model_checks.conformance.long_logs import LongLog, empty
-from spec.rules import configuration_index
-from spec.values import Configuration, Entry, Log
+from spec.raft.rules import configuration_index
+from spec.raft.state import Configuration, Entry, Log
 
 
 def entry(chance: random.Random) -> Entry:

@@ -1,4 +1,5 @@
-"""The state machine against ``spec.personal``, in lockstep over random programs, and planted bugs that this catches."""
+"""The state machine against ``spec.chat.user_views``, in lockstep over random programs, and planted bugs that this
+catches."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from impl.chat.state_machine import ChatStateMachine
 from model_checks.conformance.chat import Divergence
 from model_checks.conformance.tests.program import STRANGER, BothSides
 from spec import chat as spec
-from spec import personal
+from spec.chat import user_views
 
 NAMES = ("ann", "bob", "cid")
 
@@ -74,7 +75,7 @@ class Program(BothSides):
                 remark = "" if what == "delete" else TEXTS[three]
                 self.write(spec.SendAbout(actor, chat, self.txn_id(), what, 2 + three, remark))
             case "profile":
-                self.write(personal.SetProfile(actor, ("", "Ann", "<b>", "B\0b")[three], TEXTS[two]))
+                self.write(user_views.SetProfile(actor, ("", "Ann", "<b>", "B\0b")[three], TEXTS[two]))
             case "who":
                 self.ask(spec.LookUpUsers(actor, (self.user(two), self.user(three), 2**64)))
                 self.ask(spec.FindUser((*NAMES, "dan")[three]))
@@ -83,7 +84,7 @@ class Program(BothSides):
             case "mentions":
                 messages = spec.chat_of(self.lockstep.state.chat, chat).messages
                 before = messages[-1 - three].message_id if three < len(messages) else 2**63
-                self.ask(personal.ListMentions(actor, before, three))
+                self.ask(user_views.ListMentions(actor, before, three))
             case "role":
                 self.write(spec.Manage(actor, chat, self.txn_id(), spec.ROLES[three % 3], self.user(two)))
             case "join":
@@ -92,12 +93,12 @@ class Program(BothSides):
                 self.write(spec.Leave(actor, chat, self.txn_id()))
             case "read":
                 length = spec.chat_of(self.lockstep.state.chat, chat).as_of
-                self.write(personal.MoveMarker(actor, chat, length + 1 - three))
+                self.write(user_views.MoveMarker(actor, chat, length + 1 - three))
             case "look":
-                self.ask(personal.ListOwnChats(actor, spec.Page(chat * (three == 0), three)))
-                self.ask(personal.ListRoles(actor, chat))
-                self.ask(personal.ListRoles(actor, chat, spec.Page(self.user(two), three)))
-                self.ask(personal.ReadAround(actor, chat, two + three, 2 + three))
+                self.ask(user_views.ListOwnChats(actor, spec.Page(chat * (three == 0), three)))
+                self.ask(user_views.ListRoles(actor, chat))
+                self.ask(user_views.ListRoles(actor, chat, spec.Page(self.user(two), three)))
+                self.ask(user_views.ReadAround(actor, chat, two + three, 2 + three))
             case _:
                 self.move_to_another_replica()
 
@@ -131,30 +132,30 @@ def a_long_chat(both: Program) -> None:
     """More messages than are counted, of others and of one's own."""
     ann, bob, tea = both.user(0), both.user(1), both.chat(0)
     page = spec.Page(0, 9)
-    both.write(personal.MoveMarker(bob, tea, 1))
-    both.write(personal.SetProfile(STRANGER, "", ""))
+    both.write(user_views.MoveMarker(bob, tea, 1))
+    both.write(user_views.SetProfile(STRANGER, "", ""))
     strange = (
-        personal.ListOwnChats(STRANGER, page),
-        personal.ListMentions(STRANGER, 9, 9),
-        personal.ListRoles(STRANGER, tea),
-        personal.ReadAround(STRANGER, tea, 1, 1),
+        user_views.ListOwnChats(STRANGER, page),
+        user_views.ListMentions(STRANGER, 9, 9),
+        user_views.ListRoles(STRANGER, tea),
+        user_views.ReadAround(STRANGER, tea, 1, 1),
     )
     for query in strange:
         both.ask(query)
     both.write(spec.Join(bob, tea, both.txn_id()))
-    both.lockstep.apply([spec.Send(ann, tea, both.txn_id(), "hello") for _ in range(personal.COUNTED)])
-    for read in (0, 3, 2, personal.COUNTED - 1):
-        both.write(personal.MoveMarker(bob, tea, read))
-        both.ask(personal.ListOwnChats(bob, page))
-        both.ask(personal.ListOwnChats(ann, page))
+    both.lockstep.apply([spec.Send(ann, tea, both.txn_id(), "hello") for _ in range(user_views.COUNTED)])
+    for read in (0, 3, 2, user_views.COUNTED - 1):
+        both.write(user_views.MoveMarker(bob, tea, read))
+        both.ask(user_views.ListOwnChats(bob, page))
+        both.ask(user_views.ListOwnChats(ann, page))
     both.write(spec.SendAbout(ann, tea, both.txn_id(), "edit", 3, "hi"))
     both.write(spec.Leave(bob, tea, both.txn_id()))
     both.write(spec.Send(ann, tea, both.txn_id(), "gone?"))
-    both.write(personal.MoveMarker(bob, tea, 4))  # not told how long the chat is now
+    both.write(user_views.MoveMarker(bob, tea, 4))  # not told how long the chat is now
     both.write(spec.Join(bob, tea, both.txn_id()))
     both.move_to_another_replica()
-    both.ask(personal.ListOwnChats(bob, page))
-    both.write(personal.MoveMarker(bob, tea, spec.chat_of(both.lockstep.state.chat, tea).as_of + 1))
+    both.ask(user_views.ListOwnChats(bob, page))
+    both.write(user_views.MoveMarker(bob, tea, spec.chat_of(both.lockstep.state.chat, tea).as_of + 1))
 
 
 def many_mentions(both: Program) -> None:
@@ -165,15 +166,15 @@ def many_mentions(both: Program) -> None:
     both.write(spec.CreateUser(both.txn_id(), "dan"))
     both.write(spec.Join(bob, milk, both.txn_id()))
     both.write(spec.Join(bob, tea, both.txn_id()))
-    both.lockstep.apply([spec.Send(ann, tea, both.txn_id(), "@bob") for _ in range(personal.LOOKED_AT)])
+    both.lockstep.apply([spec.Send(ann, tea, both.txn_id(), "@bob") for _ in range(user_views.LOOKED_AT)])
     both.write(spec.Send(bob, tea, both.txn_id(), "@bob"))
     for _ in range(2):
         before = 2**64
         while before:
-            reply = both.lockstep.ask(personal.ListMentions(bob, before, personal.LOOKED_AT - 1))
+            reply = both.lockstep.ask(user_views.ListMentions(bob, before, user_views.LOOKED_AT - 1))
             before = reply.next
-        both.ask(personal.ListOwnChats(bob, spec.Page(0, 9)))
-        both.ask(personal.ListMentions(both.user(3), 2**64, 9))
+        both.ask(user_views.ListOwnChats(bob, spec.Page(0, 9)))
+        both.ask(user_views.ListMentions(both.user(3), 2**64, 9))
         both.write(spec.Leave(bob, tea, both.txn_id()))
         both.move_to_another_replica()
 
@@ -195,7 +196,7 @@ def old_messages(both: Program) -> None:
     length = spec.chat_of(both.lockstep.state.chat, tea).as_of
     for seq in (-1, *range(length + 3), 2**64 - 1):
         for limit in (-1, 0, 1, 2, 3, 4, length, length + 1, 2**64 - 1):
-            both.ask(personal.ReadAround(ann, tea, seq, limit))
+            both.ask(user_views.ReadAround(ann, tea, seq, limit))
 
 
 def test_the_state_machine_does_what_the_specification_says():

@@ -1,4 +1,4 @@
-"""The search index against ``spec.searching``, a plain search of everything, over random programs."""
+"""The search index against ``spec.chat.search``, a plain search of everything, over random programs."""
 
 from __future__ import annotations
 
@@ -9,13 +9,14 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from impl.chat import search
-from impl.chat.prepared_state import prepare_state
-from impl.chat.search import Question, SearchIndex, words_in
+from impl.chat import search_index as search
+from impl.chat.search_index import Question, SearchIndex, words_in
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.snapshot_import import prepare_state
 from model_checks.conformance.chat import Lockstep
-from spec import accounts, searching
 from spec import chat as spec
+from spec.chat import accounts
+from spec.chat import search as searching
 
 NAMES = ("ann", "bob")
 WORDS = ("tea", "T\u00c9A", "\u8336\u8336\u9053", 'NEAR("tea"', "AND", "-tea*", "words:tea", "milk!")

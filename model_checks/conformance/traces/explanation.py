@@ -8,8 +8,8 @@ from typing import NamedTuple
 from impl.raft import events
 from impl.raft.messages import InstallSnapshot, NodeId, ReadIndex, RequestVote
 from model_checks.conformance.lockstep import Lockstep
-from model_checks.conformance.traces.reading import Stepped
-from spec.values import Action
+from model_checks.conformance.traces.reader import Stepped
+from spec.raft.state import Action
 
 
 class Refusal(NamedTuple):

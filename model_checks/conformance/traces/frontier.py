@@ -19,8 +19,8 @@ from impl.raft import events
 from impl.raft.messages import InstallSnapshot, Message, NodeId
 from model_checks.conformance.lockstep import piece
 from model_checks.conformance.traces.explanation import Refusal
-from model_checks.conformance.traces.reading import Begun, Ended, Line, Stepped
-from model_checks.conformance.traces.survey import NodeTrace
+from model_checks.conformance.traces.reader import Begun, Ended, Line, Stepped
+from model_checks.conformance.traces.trace_files import NodeTrace
 
 Verdict = Literal["valid", "invalid", "unknown"]
 

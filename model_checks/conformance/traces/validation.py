@@ -30,8 +30,8 @@ from impl.raft.messages import Message, NodeId, ReadIndex, ReadIndexResponse
 from model_checks.conformance.lockstep import Lockstep, NotRefined
 from model_checks.conformance.traces.explanation import refusals
 from model_checks.conformance.traces.frontier import Stop, StopKind, Verdict, in_words, say_who_waits, verdict_of
-from model_checks.conformance.traces.reading import Begun, Line, Stepped
-from model_checks.conformance.traces.survey import NodeTrace, Survey, cannot_begin, files_of, surveyed
+from model_checks.conformance.traces.reader import Begun, Line, Stepped
+from model_checks.conformance.traces.trace_files import NodeTrace, Survey, cannot_begin, files_of, surveyed
 
 THINNING = 0.2
 """Steps between two evaluations of the whole state, for each committed entry; see ``Lockstep.thinning``."""

@@ -16,13 +16,13 @@ import pytest
 from typer.testing import CliRunner
 
 from impl.storage import codec
+from model_checks.cli import contracts as cli
 from model_checks.cli import model_app
-from model_checks.commands import contracts as cli
-from model_checks.contracts.catalogue import all_contracts, named
 from model_checks.contracts.contract import Contract, contracts_of
+from model_checks.contracts.registry import all_contracts, named
 from model_checks.contracts.run import Explored, Finding, explored, judge, overall
 from model_checks.contracts.tests import specimens
-from model_checks.gallery import planted
+from model_checks.mutants import planted
 
 DOCS = Path(__file__).parents[3] / "docs" / "contracts.md"
 CONTRACTS = all_contracts()
@@ -331,7 +331,7 @@ def test_the_worst_verdict_is_the_verdict() -> None:
 def test_without_crosshair_everything_but_the_exploration_can_be_imported() -> None:
     program = (
         "import sys; sys.modules['crosshair'] = None\n"
-        "import model_checks.cli, model_checks.contracts.catalogue as c; c.all_contracts()\n"
+        "import model_checks.cli, model_checks.contracts.registry as c; c.all_contracts()\n"
         "import model_checks.contracts.analysis"
     )
     done = subprocess.run([sys.executable, "-P", "-c", program], capture_output=True, text=True, check=False)

@@ -23,7 +23,7 @@ from model_checks.explorer.tests.toys import (
     replays,
     shape,
 )
-from model_checks.models import two_phase
+from model_checks.profiles import two_phase
 from spec import raft_tla
 from spec.language import (
     Always,

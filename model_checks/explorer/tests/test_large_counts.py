@@ -9,7 +9,7 @@ from model_checks.explorer.limits import Limits
 from model_checks.explorer.result import Verdict
 from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.toys import TWO_PHASE, shape
-from model_checks.models import two_phase
+from model_checks.profiles import two_phase
 from spec import raft_tla
 
 THREE_SERVERS = raft_tla.Constants(servers=3, values=1, max_term=2, max_log=1, max_messages=1)

@@ -7,7 +7,7 @@ import copy
 from impl.raft.core import Core
 from impl.raft.events import Persisted, Propose, Tick
 from model_checks.conformance.edge_cover.cluster import copied
-from model_checks.conformance.edge_cover.drive import cover
+from model_checks.conformance.edge_cover.driver import cover
 from model_checks.conformance.edge_cover.graph import walk
 from model_checks.conformance.edge_cover.models import MODELS
 

@@ -21,11 +21,11 @@ from model_checks.conformance.edge_cover import report as report_module
 from model_checks.conformance.edge_cover.cluster import Trial
 from model_checks.conformance.edge_cover.models import CI, DEEP, MODELS, Model
 from model_checks.conformance.edge_cover.report import Report, never_taken, record, report_on, verdict, words
-from model_checks.gallery import Bug, Replacement, answers, core, planted
-from spec.server import RULES
-from spec.values import Action
+from model_checks.mutants import Bug, Replacement, client_replies, core, planted
+from spec.raft.server import RULES
+from spec.raft.state import Action
 
-BUGS = {**core.BUGS, **answers.BUGS}
+BUGS = {**core.BUGS, **client_replies.BUGS}
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -7,7 +7,7 @@ import pytest
 from model_checks.conformance.edge_cover.graph import TooLarge, payloads, walk
 from model_checks.conformance.edge_cover.models import MODELS
 from spec import raft
-from spec.values import Action, State
+from spec.raft.state import Action, State
 
 
 @pytest.mark.parametrize("name", ["elections-of-3", "replication"])

@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
-from harness.simulation.seeds import first_found, seeds_from
+from harness.simulation.seed_search import first_found, seeds_from
 from harness.simulation.world import Member, Violation, World
 from impl.raft.core import Core
 from impl.raft.events import Effects, Event

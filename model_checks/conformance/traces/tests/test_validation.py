@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from harness.simulation.seeds import first_found, seeds_from
+from harness.simulation.seed_search import first_found, seeds_from
 from model_checks.conformance.traces.frontier import StopKind
 from model_checks.conformance.traces.tests.corruption import (
     Record,
@@ -22,8 +22,8 @@ from model_checks.conformance.traces.tests.corruption import (
 )
 from model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful, recorded
 from model_checks.conformance.traces.validation import Result, validate
-from model_checks.gallery import planted
-from model_checks.gallery.core import BUGS
+from model_checks.mutants import planted
+from model_checks.mutants.core import BUGS
 
 SHOWING = (
     "vote-not-persisted",
@@ -487,7 +487,7 @@ def test_a_planted_bug_shows_in_a_trace(name: str, tmp_path: Path) -> None:
 
 def test_a_log_that_is_made_to_begin_at_a_snapshot(tmp_path: Path) -> None:
     """A node has received a snapshot whole, and is killed before its log begins there: the driver makes up for that
-    before it starts the core (``impl.node.opening``)."""
+    before it starts the core (``impl.node.data_directory``)."""
     world = RecordedWorld(3)
     world.elect(1)
     world.isolate(3)

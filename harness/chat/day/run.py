@@ -1,0 +1,152 @@
+"""Carries out the script of the day, phase by phase, while clients chat, and records the outcome of each phase.
+
+A run like every other (``harness.run.runner``): the same clients, the same recorder, the same judge. There are two
+differences: the script decides what happens to the cluster, and further chats are filled with data, which is audited at
+the end.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections import Counter
+from typing import Any
+
+import msgspec
+import trio
+
+from harness.chat.cluster import Cluster
+from harness.chat.day.cluster import DayCluster, prepare_day
+from harness.chat.day.filling import Filling, FillingFailed
+from harness.chat.day.gaps import longest_gap_s, successful_writes
+from harness.chat.day.operator import Operator
+from harness.chat.day.params import DayParams
+from harness.chat.day.script import MAX_WRITE_GAP_S, PHASES, Phase
+from harness.chat.day.upkeep import Upkeep
+from harness.chat.run import ChatRun
+from harness.chat.workloads.client_calls import ServiceCaller
+from harness.cluster.node import NodeFailed
+from harness.run.checker_process import Judgement
+from harness.run.display import HEALED_COLOUR
+from harness.run.node_status import Watch
+from harness.run.recorded_calls import RecordedCaller
+from harness.run.verdict import Findings
+from impl.client.client import Client
+from impl.client.connections import open_http
+from impl.client.operator import REQUEST_TIMEOUT_S
+from impl.runtime.output import leaves
+
+FILLING_PROCESS = 1_000_000
+"""The filling's process number, in units of clients: far beyond those that clients take after unknown outcomes."""
+
+
+class PhaseOutcome(msgspec.Struct):
+    """The outcome of a phase. Times in seconds; ``begin_s`` since the start of the run."""
+
+    name: str
+    begin_s: float
+    duration_s: float
+    passed: bool
+    why: str = ""  # if it did not pass
+    longest_write_gap_s: float = 0.0
+    facts: dict[str, Any] = {}
+
+
+class DayRun(ChatRun):
+    """One day."""
+
+    params: DayParams
+    filling: Filling
+
+    @functools.cached_property
+    def outcomes(self) -> list[PhaseOutcome]:
+        """The outcomes of the phases so far."""
+        return []
+
+    @functools.cached_property
+    def faults(self) -> Counter[str]:
+        """The number of phases so far, by family."""
+        return Counter(dict.fromkeys((phase.family for phase in PHASES if phase.family), 0))
+
+    # --- as a run ----------------------------------------------------------------------------------------------------
+
+    async def prepared(self) -> Cluster:
+        return prepare_day(self.folder.path, self.params.name, self.node_options)
+
+    async def while_chatting(self, cluster: Cluster, observer: Watch) -> None:
+        assert isinstance(cluster, DayCluster)
+        async with Client(cluster.client_urls()) as client, open_http(REQUEST_TIMEOUT_S) as http:
+            caller = RecordedCaller(ServiceCaller(client, {}), self.recorder, FILLING_PROCESS * self.params.clients)
+            self.filling = Filling(client, caller, self.params.seed)
+            upkeep = Upkeep(cluster, Operator(http, cluster.urls_up), self.filling, self.params)
+            for number, phase in enumerate(PHASES, 1):
+                self.enter(f"phase {number} of {len(PHASES)}: {phase.name}")
+                if not await self._carry_out(phase, upkeep):
+                    return
+
+    async def after_chatting(self) -> None:
+        self.enter("auditing the data that the chats were filled with")
+        assert self.cluster is not None
+        async with Client(self.cluster.client_urls()) as client:
+            self.filling.through(client)
+            try:
+                self.problems += await self.filling.audit()
+            except FillingFailed as failure:
+                self.problems.append(str(failure))
+
+    def findings(self, judgement: Judgement) -> Findings:
+        """Everything that was found, with the gaps between writes: one that is too long is a lack of progress."""
+        found = super().findings(judgement)
+        found.faults = dict(self.faults)
+        writes = successful_writes(self.folder.history)
+        allowed_s = MAX_WRITE_GAP_S * self.time_scale
+        too_long = []
+        for outcome in self.outcomes:
+            gap_s = round(longest_gap_s(writes, outcome.begin_s, outcome.begin_s + outcome.duration_s), 3)
+            outcome.longest_write_gap_s = gap_s
+            if gap_s <= allowed_s:
+                continue
+            words = f"nobody could write for {gap_s:.1f} s, at most {allowed_s:g} s are allowed"
+            too_long.append(f"{outcome.name}: {words}")
+            if outcome.passed:
+                outcome.passed, outcome.why = False, words
+        found.liveness = "; ".join(filter(None, [found.liveness, *too_long]))
+        return found
+
+    def more_to_tell(self) -> dict[str, Any]:
+        filled = {"bytes": 0, "messages": 0, "audited": 0}
+        if hasattr(self, "filling"):
+            filled = {"bytes": self.filling.bytes, "messages": self.filling.messages, "audited": self.filling.audited}
+        complete = len(self.outcomes) == len(PHASES) and all(outcome.passed for outcome in self.outcomes)
+        return {
+            "phases": [msgspec.structs.asdict(outcome) for outcome in self.outcomes],
+            "filled": filled,
+            "day_passed": complete,
+        }
+
+    # --- phases ------------------------------------------------------------------------------------------------------
+
+    async def _carry_out(self, phase: Phase, upkeep: Upkeep) -> bool:
+        """Carry out one phase; returns whether the day can continue."""
+        began, begin_s = trio.current_time(), self.recorder.now_ns() / 1e9
+        value = {"kind": phase.name, "nodes": [], "description": phase.name}
+        if phase.family:
+            self.faults[phase.family] += 1
+            self.recorder.nemesis(phase.family, {"phase": "start", **value})
+        why, facts = "", {}
+        try:
+            with self.machine.move_on_after(phase.bound_s * max(1.0, self.params.duration_scale)) as scope:
+                facts = await phase.carry_out(upkeep)
+                await upkeep.whole()
+            if scope.cancelled_caught:
+                why = f"not done within {phase.bound_s:g} s; the last that was said: {upkeep.last_words}"
+        except* (NodeFailed, FillingFailed) as failures:
+            why = "; ".join(str(failure) for failure in leaves(failures))
+        if phase.family:
+            self.recorder.nemesis(phase.family, {"phase": "end", **value})
+        duration_s = trio.current_time() - began
+        self.outcomes.append(PhaseOutcome(phase.name, begin_s, round(duration_s, 3), not why, why, 0.0, facts))
+        if why:
+            self.problems.append(f"{phase.name}: {why}")
+            return False
+        self._note(f"done in {duration_s:.1f} s: {phase.name}", HEALED_COLOUR)
+        return True

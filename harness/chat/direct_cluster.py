@@ -1,0 +1,52 @@
+"""A cluster without proxies: nodes and clients reach each other directly, so that nothing but the nodes takes time.
+
+For benchmarks, and for the scripted day, whose faults are not those of links. The nodes are started as all others of
+the harness (``harness.chat.cluster``).
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from harness.chat.cluster import Cluster, Node, prepare_node, text
+from harness.cluster.links import Links
+from harness.cluster.node import HOST
+from harness.cluster.ports import free_ports
+from harness.cluster.proxy import Address
+
+
+class DirectCluster(Cluster):
+    """Nodes that are reached where they listen."""
+
+    def __init__(self, nodes: dict[int, Node]) -> None:
+        super().__init__(nodes, Links({}, {}))
+
+    def client_urls(self) -> dict[int, str]:
+        return {node_id: f"http://{text(node.http)}" for node_id, node in self.nodes.items()}
+
+
+def prepare_direct(
+    directory: Path, *, nodes: int, name: str, spares: int = 0, bug: str = "", options: dict[str, Any] | None = None
+) -> DirectCluster:
+    """Choose ports and write the config files below ``directory``/nodes; ``options`` are keys that all of them have.
+
+    The first ``nodes`` found the group, the ``spares`` behind them are to join it. Nothing is started yet.
+    """
+    home = directory / "nodes"
+    home.mkdir(parents=True, exist_ok=True)
+    ports = free_ports(2 * (nodes + spares))
+    ids = range(1, nodes + spares + 1)
+    founders = range(1, nodes + 1)
+    http: dict[int, Address] = {i: (HOST, ports[2 * i - 2]) for i in ids}
+    peer: dict[int, Address] = {i: (HOST, ports[2 * i - 1]) for i in ids}
+    members: dict[int, Node] = {}
+    for i in ids:
+        config = {
+            "cluster": name,
+            "peers": {str(j): text(peer[j]) for j in founders} if i in founders else {},
+            "peer_urls": {str(j): f"http://{text(http[j])}" for j in founders} if i in founders else {},
+            **(options or {}),
+        }
+        members[i] = prepare_node(home, i, http[i], peer[i], config, bug)
+    return DirectCluster(members)

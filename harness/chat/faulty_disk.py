@@ -1,0 +1,138 @@
+"""A real disk that is full, slow or hung on command, for nodes that the harness starts.
+
+Theory of operation
+-------------------
+The harness writes the faults of a node's disk into a small file beside the node's log, the *control file*, which the
+node's disk reads (``harness.cluster.disk_control``). ``FaultyDisk`` is a ``RealDisk`` in everything but these:
+
+*full*: whatever needs room fails with ENOSPC, before anything is changed: new files and directories, and writes that
+make a file grow. Writing where a file is already long enough, removing and truncating work, as they do on a real disk.
+
+*slow*: each sync takes ``slow_ms`` longer.
+
+*hung*: a sync does not return until the fault heals; at most ``HANG_MAX_S``, so that no process is stuck for ever.
+
+The control file costs one ``stat`` per ``LOOK_EVERY_S``; it is replaced atomically, and read again only after that.
+*Slow* and *hung* affect the files written through ``Disk``: the log and the snapshots. SQLite writes the state
+machine's database by itself: only *full* affects it (``harness.chat.node_main``). It is derived from the others.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Self
+
+import msgspec
+
+from harness.cluster.disk_control import IN_ORDER, DiskState
+from impl.storage.disk import RealDisk, RealFile
+
+LOOK_EVERY_S = 0.01
+"""The longest time that a fault takes to show: a tick of a node."""
+
+HANG_MAX_S = 60.0
+"""Longer than any fault of a schedule; for nodes whose harness is gone."""
+
+
+class Faults:
+    """The node's end: the present faults of the disk. Safe to use from any thread."""
+
+    def __init__(
+        self,
+        path: Path,
+        *,
+        clock_s: Callable[[], float] = time.monotonic,
+        sleep: Callable[[float], None] = time.sleep,
+    ) -> None:
+        self._path = path
+        self._clock_s = clock_s
+        self._sleep = sleep
+        self._look_at_s = float("-inf")
+        self._seen: tuple[int, int] | None = None
+        self._state = IN_ORDER
+        self._lock = threading.Lock()
+
+    def state(self) -> DiskState:
+        """The state in the control file, at most ``LOOK_EVERY_S`` old. Raises if the file is unreadable: a bug here."""
+        with self._lock:
+            now_s = self._clock_s()
+            if now_s >= self._look_at_s:
+                self._look_at_s = now_s + LOOK_EVERY_S
+                self._look()
+            return self._state
+
+    def _look(self) -> None:
+        try:
+            found = os.stat(self._path)
+        except FileNotFoundError:
+            self._seen, self._state = None, IN_ORDER
+            return
+        seen = (found.st_ino, found.st_mtime_ns)
+        if seen != self._seen:
+            self._state = msgspec.json.decode(self._path.read_bytes(), type=DiskState)
+            self._seen = seen
+
+    def need_room(self, path: str) -> None:
+        """Raises OSError (ENOSPC) while the disk is full."""
+        if self.state().full:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), path)
+
+    def before_sync(self) -> None:
+        """Wait as long as the disk is slow or hung."""
+        self._sleep(self.state().slow_ms / 1000)
+        give_up_s = self._clock_s() + HANG_MAX_S
+        while self.state().hung and self._clock_s() < give_up_s:
+            self._sleep(LOOK_EVERY_S)
+
+
+class FaultyFile(RealFile):
+    """A file on a ``FaultyDisk``."""
+
+    def __init__(self, descriptor: int, name: str, faults: Faults) -> None:
+        super().__init__(descriptor)
+        self._name = name
+        self._faults = faults
+
+    @classmethod
+    def instead_of(cls, file: RealFile, name: str, faults: Faults) -> Self:
+        """The same open file, from now on hit by faults; ``file`` is not to be used any more."""
+        return cls(file._descriptor, name, faults)
+
+    def write(self, offset: int, data: bytes) -> None:
+        if offset + len(data) > os.fstat(self._descriptor).st_size:
+            self._faults.need_room(self._name)
+        super().write(offset, data)
+
+    def allocate(self, size_bytes: int) -> None:
+        self._faults.need_room(self._name)
+        super().allocate(size_bytes)
+
+    def sync(self) -> None:
+        self._faults.before_sync()
+        super().sync()
+
+
+class FaultyDisk(RealDisk):
+    """The operating system's files, on a disk that a control file makes full, slow or hung."""
+
+    def __init__(self, faults: Faults) -> None:
+        super().__init__()
+        self._faults = faults
+
+    def make_directory(self, path: Path) -> None:
+        self._faults.need_room(str(path))
+        super().make_directory(path)
+
+    def open_file(self, path: Path, *, create: bool = False) -> FaultyFile:
+        if create:
+            self._faults.need_room(str(path))
+        return FaultyFile.instead_of(super().open_file(path, create=create), str(path), self._faults)
+
+    def sync_directory(self, path: Path) -> None:
+        self._faults.before_sync()
+        super().sync_directory(path)

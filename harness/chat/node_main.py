@@ -1,0 +1,93 @@
+"""A node as the harness starts it: the real program, on a disk that can be broken, with or without a planted bug.
+
+``python -m harness.chat.node_main --disk CONTROL [--bug BUG] --config FILE ...``. Disk faults and bugs are planted
+from outside (``model_checks.mutants``): the implementation has no switch for either. Small segments of the
+log make a full disk show within seconds. Everything else, from the log's format to the HTTP server, is what runs in
+production.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sqlite3
+import sys
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from impl.cli.startup import quick_imports
+from impl.runtime.shutdown import end_with_parent
+
+with quick_imports():
+    from harness.chat.faulty_disk import Faults, FaultyDisk
+    from impl.chat.rules.chats import Progress
+    from impl.chat.state_machine import ChatStateMachine
+    from impl.cli import node_process
+    from impl.storage.wal import Wal
+    from model_checks.mutants import Bug, Replacement, planted
+    from model_checks.mutants.demo_bugs import DEMONSTRATED
+    from model_checks.mutants.node import BUGS
+
+
+def on_faulty_disk(control: Path, clock_s: Callable[[], float] = time.monotonic) -> Bug:
+    """Give a node the disk that the control file describes. SQLite does not write through ``Disk``: while the disk is
+    full, the state machine commits nothing, and raises SQLite's error for a full disk."""
+    faults = Faults(control, clock_s=clock_s)
+
+    def without_room(save: Callable[..., None]) -> Callable[..., None]:
+        def wrong(self: ChatStateMachine, progress: Progress) -> None:
+            if faults.state().full:
+                error = sqlite3.OperationalError("database or disk is full")
+                error.sqlite_errorcode = sqlite3.SQLITE_FULL
+                raise error
+            save(self, progress)
+
+        return wrong
+
+    return Bug(
+        "faulty-disk",
+        "the disk is full, slow or hung",
+        replaces=(
+            Replacement(node_process, "RealDisk", lambda _: lambda: FaultyDisk(faults)),
+            Replacement(ChatStateMachine, "_save", without_room),
+        ),
+    )
+
+
+def with_segments(segment_bytes: int) -> Bug:
+    """Give a node's log segments of this size."""
+
+    def sized(open_log: Any) -> Any:
+        def wrong(wal_class: type[Wal], *arguments: Any, **options: Any) -> Any:
+            return open_log.__func__(wal_class, *arguments, **options | {"segment_bytes": segment_bytes})
+
+        return classmethod(wrong)
+
+    return Bug("segments", "the log is kept in small segments", replaces=(Replacement(Wal, "open", sized),))
+
+
+def main(arguments: list[str]) -> int:
+    """Run a node to its end. Returns the exit status; wrong usage raises ``SystemExit(2)``."""
+    parser = argparse.ArgumentParser(prog="python -m harness.chat.node_main", description=__doc__)
+    parser.add_argument("--disk", type=Path, required=True, help="the control file of its disk; it need not exist")
+    parser.add_argument("--bug", choices=tuple(DEMONSTRATED), help="run it with this planted bug")
+    parser.add_argument("--segment-bytes", type=int, help="the size of the log's segments, if not the usual one")
+    parser.add_argument("--config", type=Path, required=True, help="the node's configuration, a TOML file")
+    parser.add_argument("--end-with-parent", action="store_true", help="end when the starting process ends")
+    parser.add_argument("--parent-id", type=int, help="with --end-with-parent: the id of the starting process")
+    given = parser.parse_args(arguments)
+    if given.end_with_parent:
+        end_with_parent(given.parent_id)
+    with ExitStack() as changes:
+        changes.enter_context(planted(on_faulty_disk(given.disk)))
+        if given.segment_bytes:
+            changes.enter_context(planted(with_segments(given.segment_bytes)))
+        if given.bug:
+            changes.enter_context(planted(BUGS[given.bug]))
+        return node_process.main(given.config)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,69 @@
+"""``GrowingService`` is ``spec.chat.apply``: the same commands get the same replies, one by one."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from harness.chat.oracle.commands import COMMANDS
+from harness.chat.oracle.incremental_spec import GrowingService
+from spec import chat as spec
+
+STEPS_MS = (0, 0, 1, 5, -3, 60_000, spec.LOG_TIME_STEP_MS, 3 * spec.LOG_TIME_STEP_MS, -spec.LOG_TIME_STEP_MS)
+TEXTS = ("", "a", "b")
+KINDS = {spec.Manage: spec.MANAGE, spec.Describe: spec.DESCRIBE}
+SEEDS, COUNT = 30, 500
+
+OFTEN = [kind for kind in COMMANDS if kind.name in ("join", "send", "send_about", "make_private", "manage")] * 6
+"""Few messages are about one that can be edited, and few chats are made private twice."""
+
+
+def steps(seed):
+    """Commands, their stamps and what the specification answers: few names, so that everything meets; ids as they are
+    given out, and others."""
+    draw = random.Random(seed)
+    now_ms, ids, state = 1000, [0, 1, 7], spec.initial()
+    for _ in range(COUNT):
+        now_ms = max(0, now_ms + draw.choice(STEPS_MS))
+        actor, chat, txn = draw.choice(ids), draw.choice(ids), draw.choice("pqrst")
+        fields = {
+            "actor": actor,
+            "chat_id": chat,
+            "txn_id": draw.choice((txn, txn, str(now_ms))),
+            "text": draw.choice(TEXTS),
+            "name": draw.choice(TEXTS),
+            "username": draw.choice("uvwxyz"),
+            "after": draw.choice((-1, 0, 1, 3)),
+            "limit": draw.choice((-1, 0, 1, 100)),
+            "user_ids": (chat, actor, 1),
+            "user_id": draw.choice(ids),
+            "seq": draw.choice((-1, 0, 2, 3, 3, 4)),
+            "remark": draw.choice(TEXTS),
+        }
+        made = draw.choice((*COMMANDS, *OFTEN)).command
+        fields["kind"] = draw.choice(KINDS.get(made, spec.ABOUT))
+        command = made(**{name: fields[name] for name in made._fields if name in fields})
+        stamp = draw.choice([0, (now_ms << spec.TIME_SHIFT) + draw.randrange(3)])
+        asked = command._replace(proposed_id=stamp) if isinstance(command, spec.Write) else command
+        state, reply = spec.apply(state, asked)
+        ids += [getattr(reply, name) for name in ("user_id", "chat_id") if hasattr(reply, name)] * 3
+        yield command, stamp, reply
+
+
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_it_answers_as_the_specification_does(seed):
+    made = list(steps(seed))
+    scopes = [spec.scope_of(command) for command, _, _ in made if isinstance(command, spec.Write)]
+    used_again = {scope for scope in scopes if scopes.count(scope) > 1}
+    for service in (GrowingService(), GrowingService(used_again)):
+        for command, stamp, reply in made:
+            told = service.apply(command, stamp)
+            assert (type(told), told) == (type(reply), reply), command
+
+
+@pytest.mark.long
+def test_each_command_gets_every_reply_that_the_table_of_commands_has_for_it():
+    answered = [(command, reply) for seed in range(SEEDS) for command, _, reply in steps(seed)]
+    seen = {(type(command), getattr(reply, "reason", type(reply))) for command, reply in answered}
+    assert seen == {(kind.command, answer) for kind in COMMANDS for answer in (*kind.replies, *kind.refusals)}

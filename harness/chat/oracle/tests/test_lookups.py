@@ -1,0 +1,68 @@
+"""Look-ups of users in a history: the right ones are explained, and each kind of wrong answer is found."""
+
+from __future__ import annotations
+
+import pytest
+
+from harness.chat.oracle import chat_model
+from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
+
+ANN, BOB, CID = {"user_id": "1", "username": "ann"}, {"user_id": "2", "username": "bob"}, {"username": "cid"}
+
+
+def users(*items):
+    return {"type": "users", "items": list(items), "as_of": 2}
+
+
+def created(index, call, ret, user, as_of):
+    request = ("create_user", {"username": user["username"], "txn_id": f"t{index}"})
+    return Operation(index, 0, call, ret, request, {"type": "user_created", "user_id": user["user_id"], "as_of": as_of})
+
+
+def by_name(index, call, ret, name, *found):
+    return Operation(index, 1, call, ret, ("find_user", {"username": name}), users(*found))
+
+
+def by_id(index, call, ret, ids, *found):
+    return Operation(index, 1, call, ret, ("look_up_users", {"actor": "1", "user_ids": ids.split()}), users(*found))
+
+
+LOST = Operation(2, 2, 25, None, ("create_user", {"username": "cid", "txn_id": "t2"}), UNKNOWN, outcome=Outcome.UNKNOWN)
+HISTORY = [
+    created(0, 0, 10, ANN, 1),
+    created(1, 15, 30, BOB, 2),
+    LOST,
+    by_name(3, 16, 29, "bob"),  # while it is being created, both answers are right
+    by_name(4, 30, 40, "bob", BOB),
+    by_id(5, 41, 50, "2 1 7 2", ANN, BOB),
+    by_name(6, 51, 60, "cid"),
+    by_name(7, 61, 70, "cid", CID | {"user_id": "3"}),
+    by_name(8, 71, 80, "nobody"),
+]
+
+
+def test_right_answers_are_explained() -> None:
+    for fast in (True, False):
+        assert check(chat_model(), HISTORY, fast=fast).verdict is Verdict.VALID
+
+
+@pytest.mark.parametrize(
+    ("wrong", "anomaly", "core"),
+    [
+        (by_name(9, 90, 99, "bob"), "stale-read", [1, 9]),
+        (by_id(9, 90, 99, "1 2", ANN), "stale-read", [1, 9]),
+        (by_name(9, 90, 99, "cid"), "stale-read", [7, 9]),
+        (by_name(9, 90, 99, "bob", BOB | {"user_id": "1"}), "diverged", [0, 9]),
+        (by_id(9, 90, 99, "1", ANN | {"username": "bob"}), "diverged", [0, 9]),
+        (by_name(9, 90, 99, "dan", {"username": "dan", "user_id": "4"}), "phantom-message", [9]),
+        (by_name(9, 11, 14, "bob", BOB), "phantom-message", [9]),
+        (by_id(9, 90, 99, "1", ANN, BOB), "impossible-reply", [9]),
+        (by_name(9, 90, 99, "bob", ANN), "impossible-reply", [9]),
+    ],
+)
+def test_a_wrong_answer_is_a_violation_that_names_what_it_contradicts(wrong, anomaly, core) -> None:
+    operations = sorted([*HISTORY, wrong], key=lambda op: op.call)
+    for fast in (True, False):
+        result = check(chat_model(), operations, fast=fast)
+        assert (result.verdict, result.anomaly) == (Verdict.INVALID, anomaly)
+        assert sorted(op.index for op in result.core) == core

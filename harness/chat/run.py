@@ -1,0 +1,257 @@
+"""A run with Telegraft's chat: clients that chat, listen and move their read markers, in sessions if asked for.
+
+Theory of operation
+-------------------
+The phases are those of every run (``harness.run.runner``). Beside the history, which is checked against the model of
+the chat, there are four logs with rules of their own: ended sessions must not be used, what was deleted must not be
+shown, read markers never go back, and listeners are told each message once and in order.
+
+A *secured* run has a group as one puts it on a network: TLS between nodes and for clients, and nobody is served without
+a token.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import Any
+
+import trio
+
+from harness.chat.cluster import Cluster, prepare
+from harness.chat.demo.fault_feed import ToldFaults
+from harness.chat.demo.guests import HOST_CREATION, TooManyAccounts, add_accounts, open_chat
+from harness.chat.demo.redirect_server import Entrance
+from harness.chat.status_observer import Observer
+from harness.chat.workloads.accounts import Accounts, ask_for_sessions
+from harness.chat.workloads.chat import SET_UP_TIMEOUT_S, ChatWorkload, Person
+from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
+from harness.chat.workloads.deletions import REFUSED, DeletionLog, Deletions
+from harness.chat.workloads.read_markers import MarkerLog, Readers
+from harness.chat.workloads.revoked_subscribers import listeners_of
+from harness.chat.workloads.sessions import InSessions, SessionLog
+from harness.chat.workloads.subscribers import Listeners
+from harness.faults.plan import FaultPlan
+from harness.faults.schedule import Schedule
+from harness.randomness import substream
+from harness.recorder import Recorder, Tally
+from harness.run.checker_process import Judgement
+from harness.run.display import Display
+from harness.run.folder import RunFolder
+from harness.run.params import RunParams
+from harness.run.recorded_calls import Caller, SetUpFailed
+from harness.run.runner import Run
+from harness.run.verdict import Findings
+from impl.cli.connection_hints import view_of_nodes, ways_in
+from impl.client.client import Client
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.identity import user_header
+from impl.runtime.config import NodeConfig
+
+TICK_MS: int = NodeConfig.model_fields["tick_ms"].default
+
+INVITE_S = 5.0
+"""The time to open the chat for people, on an undisturbed cluster."""
+
+LISTENERS = 3
+"""Clients that listen beside their other work: each costs the machine as much as several others."""
+
+CLOSED_ACCOUNTS = 3
+"""Accounts that are closed at the end: enough for different followers to be paused meanwhile."""
+
+
+class ChatRun(Run[Cluster]):
+    """One run."""
+
+    activity = "chatting"
+
+    def __init__(
+        self, params: RunParams, schedule: Schedule, folder: RunFolder, recorder: Recorder, display: Display
+    ) -> None:
+        super().__init__(params, schedule, folder, recorder, display)
+        self.accounts = Accounts() if params.secured else None
+        self.sessions = SessionLog()
+        self.deletions = DeletionLog()
+        self.markers = MarkerLog()
+        self.listeners = Listeners(())
+        self.told_faults = ToldFaults()
+
+    async def prepared(self) -> Cluster:
+        params, traces = self.params, self.folder.traces if self.params.trace else None
+        return await prepare(
+            self.folder.path,
+            nodes=params.nodes,
+            name=params.name,
+            bug=params.bug,
+            traces=traces,
+            options=self.node_options,
+            secured=params.secured,
+            apart=params.nodes if self._has_one_apart else 0,
+        )
+
+    @property
+    def _has_one_apart(self) -> bool:
+        """Whether the state machine of the last node has a process of its own, to be killed.
+
+        Planted bugs change the nodes' own processes, so runs with one have none. Nor does the state of that node meet a
+        full disk.
+        """
+        return not self.params.bug and self.params.checked_by == "chat" and "kill" in self.params.faults
+
+    def watched(self, cluster: Cluster) -> Observer:
+        return Observer(cluster, self.recorder, self.time_scale)
+
+    @property
+    def node_options(self) -> dict[str, Any]:
+        """The keys that the config files of all nodes have in common."""
+        return {"tick_ms": round(TICK_MS * self.time_scale)}
+
+    async def with_clients(self, cluster: Cluster, params: RunParams) -> None:
+        async with self._service(cluster, params) as service:
+            workload = ChatWorkload(params, self.recorder, self._callers(service), self.machine.move_on_after)
+            self.enter("setting up users and chats")
+            await workload.set_up()
+            if self.accounts is not None:
+                await self._ask_for_sessions(workload, service, self.accounts)
+            urls = list(cluster.client_urls().values())
+            async with self._open_to_people(workload, cluster), self._listening(workload, service, urls):
+                await self.work(workload, cluster)
+                self.enter("healed; waiting for progress")
+                self.liveness = await workload.wait_for_progress()
+                self.enter("reading every chat to its end")
+                unread = await workload.read_everything()
+                self.liveness = self.liveness or unread or await self._look_at_markers(service, cluster)
+            if self.params.sessions:
+                self.enter("closing accounts")
+                await self._close_accounts(service, cluster, int(workload.people[0].user_id))
+            await self.after_chatting()
+
+    def _service(self, cluster: Cluster, params: RunParams) -> Service:
+        credentials = user_header if self.accounts is None else self.accounts.headers
+        attempt_timeout_s = ATTEMPT_TIMEOUT_S * self.time_scale
+        urls = cluster.client_urls()
+        return Service(urls, params.clients, attempt_timeout_s, tls=cluster.tls, credentials=credentials)
+
+    async def _ask_for_sessions(self, workload: ChatWorkload, service: Service, accounts: Accounts) -> None:
+        self.enter("asking everybody to log in")
+        caller = workload.people[0].caller
+        with self.machine.move_on_after(SET_UP_TIMEOUT_S) as scope:
+            self.deletions.idle_users += await ask_for_sessions(caller, service.client(0), service.through, accounts)
+        if scope.cancelled_caught:
+            raise SetUpFailed(f"the nodes did not ask everybody to log in within {SET_UP_TIMEOUT_S:g} s")
+
+    @asynccontextmanager
+    async def showing_nodes(self, cluster: Cluster) -> AsyncIterator[str]:
+        """People may look at the nodes and the faults meanwhile. Gives the URL for browsers; it is empty if the nodes
+        speak TLS, or if there are no links in front of them."""
+        if self.params.secured or not cluster.links.client:
+            yield ""
+            return
+        assert self.observer is not None
+        cluster.links.answer_clients(self.told_faults.answer_to)
+        entrance = Entrance(cluster, self.observer)
+        host, port = await entrance.open()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(entrance.serve)
+            url = f"http://{host}:{port}"
+            self.view.nodes_page = view_of_nodes(url)
+            yield url
+            self.told_faults.note_beside("all nodes are stopped, because the run is over", lasts=True)
+            nursery.cancel_scope.cancel()
+
+    @asynccontextmanager
+    async def _open_to_people(self, workload: ChatWorkload, cluster: Cluster) -> AsyncIterator[None]:
+        """People may chat at the nodes of a demo meanwhile: open a chat for them, and show the ways there. Without it,
+        the run goes on all the same."""
+        async with self.showing_nodes(cluster) as url:
+            if url and self.params.is_demo and not self.params.bug:
+                with self.machine.move_on_after(INVITE_S), suppress(NotDone, OutcomeUnknown):
+                    await workload.people[0].caller.call("create_user", HOST_CREATION, timeout_s=INVITE_S)
+                    chat_id = await open_chat(list(cluster.client_urls().values()))
+                    self.view.invitation = ways_in(f"{url}/#{chat_id}")
+            yield
+
+    def _announce(self, plan: FaultPlan, description: str, started: bool) -> None:
+        self.told_faults.note(plan.index, description, started=started)
+        super()._announce(plan, description, started)
+
+    async def after_chatting(self) -> None:
+        """Further checks, once everything is healed and every chat is read to its end."""
+
+    async def judged(self) -> Judgement:
+        self.listeners.write(self.folder.path / "listeners.jsonl")
+        if self.params.sessions:
+            self.sessions.write(self.folder.path / "sessions.jsonl")
+        if self.cluster is not None and self.params.checked_by == "chat":
+            try:
+                data_dirs = [node.data_dir for node in self.cluster.nodes.values()]
+                people = add_accounts(self.folder.history, data_dirs, self.deletions.closed_names)
+            except TooManyAccounts as crowd:
+                return Judgement("unknown", str(crowd))
+            self.recorder.tallies.setdefault("create_user", Tally()).pending += people
+        return await super().judged()
+
+    def findings(self, judgement: Judgement) -> Findings:
+        found = super().findings(judgement)
+        found.misused_session, found.session_probes = self.sessions.violation(), self.sessions.probes
+        found.without_token = self.sessions.without_token
+        found.heard_sessions_end = self.listeners.sessions_ended
+        found.shown_deleted, found.looks_for_deleted = self.deletions.violation, self.deletions.looks
+        found.lost_marker, found.markers_moved = self.markers.violation, self.markers.moves
+        found.wrongly_told, found.told = self.listeners.violation, self.listeners.told
+        return found
+
+    @asynccontextmanager
+    async def _listening(self, workload: ChatWorkload, service: Service, urls: list[str]) -> AsyncIterator[None]:
+        """Some clients listen meanwhile; then the messages that they got are compared with the chats."""
+
+        def client_of(person: Person) -> Client:
+            return service.client_of(person.lane, person.user_id)
+
+        listening, params = workload.people[:LISTENERS], self.params
+        of_run = listeners_of(listening, service, urls, params.seed, in_sessions=params.sessions)
+        self.listeners = listeners = Listeners(of_run, self.machine.move_on_after)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(listeners.run)
+            yield
+            if not self.liveness:
+                self.enter("comparing what listeners were told")
+                members = {int(chat): client_of(owner) for chat, owner in workload.owners.items()}
+                self.liveness = await listeners.compare(members)
+            nursery.cancel_scope.cancel()
+
+    def _callers(self, service: Service) -> Callable[[int], Caller]:
+        seed = self.params.seed
+
+        def caller_of(lane: int) -> Caller:
+            plain = service.caller_of(lane)
+            caller: Caller = plain
+            if self.params.sessions:
+                caller = InSessions(
+                    plain, self.sessions, substream(seed, "sessions", lane), self.deletions, self.accounts
+                )
+            return Readers(caller, plain, self.markers, substream(seed, "markers", lane))
+
+        return caller_of
+
+    async def _close_accounts(self, service: Service, cluster: Cluster, witness: int) -> None:
+        """Close some accounts, each while a follower is paused, if the others are a majority. ``witness`` is the id of
+        a user who looks for them."""
+        rng = substream(self.params.seed, "closing accounts")
+        token = "" if self.accounts is None else self.accounts.tokens[witness]
+        deletions = Deletions(service.caller_of(0), self.deletions, rng, token)
+        assert self.observer is not None
+        views = self.observer.views
+        followers = [node for node_id, node in cluster.nodes.items() if views[node_id].role == "follower"]
+        for number in range(CLOSED_ACCOUNTS):
+            paused = rng.choice(followers) if len(cluster.nodes) > 2 and followers else None
+            with suppress(*REFUSED):
+                await deletions.close_account(f"closed-{number}", service.client(0), paused)
+
+    async def _look_at_markers(self, service: Service, cluster: Cluster) -> str:
+        """Ask each member for all read markers; returns in words why that failed, or an empty string."""
+        try:
+            await self.markers.look_everywhere({node: service.through[node] for node in sorted(cluster.members)})
+        except (NotDone, RequestInvalid, RequestRejected) as error:
+            return f"the read markers could not be looked at: {error}"
+        return ""

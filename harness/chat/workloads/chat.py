@@ -1,0 +1,489 @@
+"""The chat workload: clients that send, read, join and leave, and sometimes make requests that must be refused.
+
+Theory of operation
+-------------------
+Each client is a user of its own and a member of two *home* chats that it never leaves; of the others it joins and
+leaves at random. It makes one operation after another, at a given rate, each drawn from ``MIX``:
+
+* reads mostly ask for the messages after the last one seen, sometimes for an older window, sometimes from the start: a
+  stale or a rewritten prefix has many chances to show;
+* *again* repeats an earlier send of the same client, same transaction and same text, as an operation of its own through
+  another node: it must get the first answer. Sends whose outcome stayed unknown are repeated too;
+* *manage* changes the role or the membership of another client in a chat that was created during the run, allowed or
+  not. The creator of a chat stays in it: half of the chats may be handed over, and in the others people are removed;
+* *reuse* takes a transaction id again for another text, *trespass* writes to a chat the client is not in, and other
+  draws name chats that do not exist and names that are taken: refusals are answers, and answers are checked.
+
+Every text is unique, so that a message in a read can be traced to the one operation that wrote it.
+
+After the run and after all faults are healed, ``wait_for_progress`` needs a write and a read to succeed through each
+node, and ``read_everything`` reads each chat from its first message to its last. Both are operations like all others.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import deque
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+import trio
+
+from harness.chat.oracle.commands import BY_NAME
+from harness.chat.oracle.history_records import REQUESTS
+from harness.randomness import substream
+from harness.recorder import Recorder, Value
+from harness.run.machine_load import TimeLimit
+from harness.run.params import RunParams
+from harness.run.recorded_calls import Caller, Completion, RecordedCaller, SetUpFailed
+from spec.chat import ABOUT, DESCRIBE, MANAGE
+
+KINDS = tuple(BY_NAME)
+"""Every kind of operation that the workload makes; a run in which one never succeeded proves little."""
+
+MIX: tuple[tuple[str, int], ...] = (
+    ("send", 36),
+    ("read_new", 22),
+    ("read_back", 8),
+    ("read_all", 3),
+    ("again", 5),
+    ("trespass", 2),
+    ("reuse", 1),
+    ("manage", 3),
+    ("open_direct", 1),
+    ("list_members", 4),
+    ("list_chats", 4),
+    ("look_up", 3),
+    ("remark", 3),
+    ("join", 4),
+    ("leave", 3),
+    ("create_user", 1),
+    ("create_chat", 1),
+)
+"""The actions of clients with their weights in percent; each is the method of this name with ``_`` before it."""
+
+HOME_CHATS = 2
+"""The number of chats of which each client is a member throughout."""
+
+MAX_EXTRA_CHATS = 8
+"""Chats created on the way: few, because a contradiction needs several operations on the same chat."""
+
+RECENT_SENDS = 16
+"""The number of latest sends from which *again* and *reuse* choose."""
+
+READ_LIMIT = 20
+FROM_START_LIMIT = 50
+FINAL_READ_LIMIT = 200
+FINAL_READ_PAGES = 1000
+"""A bound for the final read of one chat: 200,000 messages, more than a run of an hour writes."""
+
+PAUSE_CAP = 4.0
+"""The longest pause between two operations, in units of the mean: a client that rests for seconds sees nothing."""
+
+SET_UP_TIMEOUT_S = 30.0
+"""The time to create users, chats and memberships, on an undisturbed cluster."""
+
+PROGRESS_TIMEOUT_S = 15.0
+"""After the last fault is healed: ten election timeouts, and time for a node to catch up."""
+
+FINAL_READ_TIMEOUT_S = 60.0
+"""For all final reads together: a thousand messages take well under a second on an idle cluster."""
+
+RETRY_PAUSE_S = 0.1
+
+REGISTERED_ONE_IN = 4
+"""Where everybody has to log in, only one in this many new users is created: to hash a password takes as long as 50
+messages, and a node takes only one new account a second from an address. Otherwise the client looks users up."""
+
+NO_SUCH_CHAT = NO_SUCH_USER = "1"
+
+RECENT_USERS = 8
+"""The number of latest users that are looked up by name: a stale answer lacks those that were just created."""
+
+LOOKED_UP = 5
+"""The number of known users in one look-up."""
+
+
+@dataclass
+class Person:
+    """One client: its user, the chats where it expects to be a member, what it has seen there, and its latest sends."""
+
+    lane: int
+    rng: random.Random
+    caller: RecordedCaller
+    user_id: str = ""
+    homes: tuple[str, ...] = ()
+    member_of: set[str] = field(default_factory=set)
+    seen: dict[str, int] = field(default_factory=dict)
+    recent: deque[tuple[Value, bool]] = field(default_factory=lambda: deque(maxlen=RECENT_SENDS))  # request, was ok
+    posted: tuple[str, int] | None = None  # its last message: chat and place
+    written: int = 0
+
+    def next_txn(self) -> str:
+        self.written += 1
+        return f"t{self.lane}-{self.written}"
+
+    def request(self, f: str, **fields: Any) -> Value:
+        """A request with these fields; the client's id and a new transaction id are added if it has such fields."""
+        keys = {field.key for field in REQUESTS[f].fields} - fields.keys()
+        if "actor" in keys:
+            fields["actor"] = self.user_id
+        if "txn_id" in keys:
+            fields["txn_id"] = self.next_txn()
+        return fields
+
+
+class ChatWorkload:
+    """One run's clients; ``caller_of(lane)`` provides the calls of each. ``move_on_after`` applies the time limits
+    before and after the run."""
+
+    def __init__(
+        self,
+        params: RunParams,
+        recorder: Recorder,
+        caller_of: Callable[[int], Caller],
+        move_on_after: TimeLimit = trio.move_on_after,
+    ) -> None:
+        self._move_on_after = move_on_after
+        self._params = params
+        self._timeout_s = params.operation_timeout_s
+        self.people = [
+            Person(lane, substream(params.seed, "workload", lane), RecordedCaller(caller_of(lane), recorder, lane))
+            for lane in range(params.clients)
+        ]
+        self.chats: list[str] = []
+        self._owner: dict[str, Person] = {}  # the creator of each chat: a member throughout
+        self._extra_chats = 0
+        self._usernames: list[str] = []  # that a client asked for, the latest last
+        self._user_ids: list[str] = []
+        self._stopping = False
+
+    @property
+    def owners(self) -> dict[str, Person]:
+        """For each chat a client that is a member throughout."""
+        return dict(self._owner)
+
+    # --- before ------------------------------------------------------------------------------------------------
+
+    async def set_up(self) -> None:
+        """Create one user per client and the home chats, and let all clients join. Raises ``SetUpFailed``."""
+        with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
+            if self._params.secured:  # a node hashes one password at a time, also for clients that have given up
+                for person in self.people:
+                    await self._register(person)
+            else:
+                await self._all(self._register)
+            for number in range(self._params.chats):
+                await self._found(self.people[number % len(self.people)], f"chat-{number}")
+            await self._all(self._join_homes)
+        if scope.cancelled_caught:
+            raise SetUpFailed(f"users and chats could not be created within {SET_UP_TIMEOUT_S:g} s")
+
+    async def _all(self, part: Callable[[Person], Awaitable[object]]) -> None:
+        async with trio.open_nursery() as nursery:
+            for person in self.people:
+                nursery.start_soon(part, person)
+
+    async def _register(self, person: Person) -> None:
+        completion = await self._insist(person, "create_user", "user_created", username=f"user-{person.lane}")
+        person.user_id = str(completion.reply["user_id"])
+        self._usernames.append(f"user-{person.lane}")
+        self._user_ids.append(person.user_id)
+
+    async def _found(self, person: Person, name: str) -> None:
+        self._created(person, await self._insist(person, "create_chat", "chat_created", name=name))
+
+    def _created(self, person: Person, completion: Completion) -> None:
+        chat = str(completion.reply["chat_id"])
+        self.chats.append(chat)
+        self._owner[chat] = person
+        person.homes += (chat,)
+        person.member_of.add(chat)
+
+    async def _join_homes(self, person: Person) -> None:
+        wanted = {self.chats[(person.lane + step) % len(self.chats)] for step in range(HOME_CHATS)}
+        for chat in sorted(wanted - set(person.homes)):
+            await self._insist(person, "join", "posted", chat=chat)
+            person.homes += (chat,)
+            person.member_of.add(chat)
+
+    async def _insist(self, person: Person, f: str, wanted: str, **fields: Any) -> Completion:
+        """Repeat an operation, under the same transaction id, until it gets the wanted answer."""
+        request = person.request(f, **fields)
+        while True:
+            completion = await self._call(person, f, **request)
+            if completion.reply_type == wanted:
+                return completion
+            if completion.outcome == "ok":
+                raise SetUpFailed(f"{f} {request} was answered {completion.reply} instead of {wanted}")
+            await trio.sleep(RETRY_PAUSE_S)
+
+    # --- during ------------------------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Let every client work until ``stop``; each then finishes the operation under way."""
+        await self._all(self._live)
+
+    def stop(self) -> None:
+        self._stopping = True
+
+    async def _live(self, person: Person) -> None:
+        mean_s = 1 / self._params.rate_per_client
+        names, weights = zip(*MIX, strict=True)
+        name = names[-1 - person.lane % len(names)]  # the rarest kinds once while nothing is broken yet
+        next_at = trio.current_time() + person.rng.uniform(0, mean_s)
+        while not self._stopping:
+            await trio.sleep_until(next_at)
+            if self._stopping:
+                return
+            next_at = trio.current_time() + min(person.rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
+            await getattr(self, f"_{name}")(person)
+            name = person.rng.choices(names, weights)[0]
+
+    async def _send(self, person: Person) -> None:
+        await self._post(person, person.rng.choice(sorted(person.member_of)))
+
+    async def _trespass(self, person: Person) -> None:
+        strange = [chat for chat in self.chats if chat not in person.member_of]
+        await self._post(person, person.rng.choice([*strange, NO_SUCH_CHAT]))
+
+    async def _post(self, person: Person, chat: str) -> None:
+        txn_id = person.next_txn()
+        request = person.request("send", chat=chat, txn_id=txn_id, text=f"message {txn_id}")
+        completion = await self._call(person, "send", **request)
+        person.recent.append((request, completion.outcome == "ok"))
+        if completion.reply_type == "posted":
+            person.posted = chat, int(completion.reply["seq"])
+
+    async def _remark(self, person: Person) -> None:
+        """Send a message about the client's last message, or about any other."""
+        is_first = person.posted is None
+        if is_first:
+            await self._post(person, person.homes[0])
+        chat, seq = person.posted or (person.homes[0], 1)
+        if not is_first and person.rng.random() < 0.4:
+            seq = person.rng.randint(max(seq - READ_LIMIT, 0), seq + 1)
+        txn_id = person.next_txn()
+        kind = person.rng.choice(ABOUT)
+        remark = "" if kind == "delete" else f"remark {txn_id}"
+        await self._call(person, "send_about", chat=chat, txn_id=txn_id, kind=kind, seq=seq, remark=remark)
+
+    async def _manage(self, person: Person) -> None:
+        """Manage another member, or describe the chat: mostly where the client is a member, and often in a chat that it
+        created, where it is allowed to."""
+        extra = self.chats[self._params.chats :] or self.chats
+        others = [other for other in self.people if other is not person]
+        joined = [chat for chat in extra if chat in person.member_of]
+        own = [
+            chat for chat in joined if self._owner[chat] is person and any(chat in each.member_of for each in others)
+        ]
+        chat = person.rng.choice((person.rng.random() < 0.5 and own) or joined or extra)
+        if person.rng.random() < 0.2:
+            await self._describe(person, chat)
+            return
+        other = person.rng.choice([other for other in others if chat in other.member_of] or others or [person])
+        never = ("remove", "owner")[self.chats.index(chat) // 2 % 2]
+        kinds = [kind for kind in MANAGE if kind != never]
+        kind = person.rng.choice(kinds + kinds.count("remove") * ["remove"] * 2)
+        await self._call(person, "manage", chat=chat, kind=kind, user_id=other.user_id)
+
+    async def _describe(self, person: Person, chat: str) -> None:
+        txn_id = person.next_txn()
+        kind = person.rng.choice(DESCRIBE)
+        await self._call(person, "describe", chat=chat, txn_id=txn_id, kind=kind, text=f"{kind} {txn_id}")
+
+    async def _again(self, person: Person) -> None:
+        if not person.recent:
+            return
+        request, _ = person.rng.choice(person.recent)
+        await self._call(person, "send", node=person.rng.randint(1, self._params.nodes), **request)
+
+    async def _reuse(self, person: Person) -> None:
+        settled = [request for request, was_ok in person.recent if was_ok]
+        if not settled:
+            return
+        person.written += 1
+        request = person.rng.choice(settled)
+        await self._call(person, "send", **{**request, "text": f"other text {person.lane}-{person.written}"})
+
+    async def _read_new(self, person: Person) -> None:
+        chat = person.rng.choice(sorted(person.member_of))
+        await self._read(person, chat, person.seen.get(chat, 0), READ_LIMIT)
+
+    async def _read_back(self, person: Person) -> None:
+        chat = person.rng.choice(self.chats)
+        after = max(0, person.seen.get(chat, 0) - person.rng.randint(0, 2 * READ_LIMIT))
+        await self._read(person, chat, after, person.rng.randint(1, READ_LIMIT))
+
+    async def _read_all(self, person: Person) -> None:
+        await self._read(person, person.rng.choice(sorted(person.member_of)), 0, FROM_START_LIMIT)
+
+    async def _read(self, person: Person, chat: str, after: int, limit: int) -> None:
+        completion = await self._call(person, "read", chat=chat, after=after, limit=limit)
+        if completion.reply_type == "messages" and completion.reply["items"]:
+            last = int(completion.reply["items"][-1]["seq"])
+            person.seen[chat] = max(last, person.seen.get(chat, 0))
+
+    async def _list_members(self, person: Person) -> None:
+        await self._call(person, "list_members", chat=person.rng.choice(self.chats))
+
+    async def _list_chats(self, person: Person) -> None:
+        await self._call(person, "list_chats")
+
+    async def _look_up(self, person: Person) -> None:
+        """Look up one of the latest users by its name, or some by their ids, with an id that no user has."""
+        if person.rng.random() < 0.5:
+            await self._call(person, "find_user", username=person.rng.choice(self._usernames[-RECENT_USERS:]))
+        else:
+            ids = person.rng.sample(self._user_ids, min(LOOKED_UP, len(self._user_ids)))
+            await self._call(person, "look_up_users", user_ids=[*ids, NO_SUCH_USER])
+
+    async def _join(self, person: Person) -> None:
+        strange = [chat for chat in self.chats if chat not in person.member_of]
+        chat = person.rng.choice(strange or self.chats)
+        if (await self._call(person, "join", chat=chat)).reply_type in {"posted", "unchanged"}:
+            person.member_of.add(chat)
+
+    async def _leave(self, person: Person) -> None:
+        leavable = sorted(person.member_of - set(person.homes)) or [
+            chat for chat in self.chats if chat not in person.homes
+        ]
+        if not leavable:
+            return
+        chat = person.rng.choice(leavable)
+        # From the call on, the client may be out: it must not count as a member while the outcome is open.
+        person.member_of.discard(chat)
+        await self._call(person, "leave", chat=chat)
+
+    async def _create_user(self, person: Person) -> None:
+        is_first = len(self._usernames) == len(self.people)
+        if self._params.secured and not is_first and person.rng.randrange(REGISTERED_ONE_IN):
+            await self._look_up(person)
+            return
+        txn_id = person.next_txn()
+        taken = person.rng.random() < 0.25
+        username = f"user-{person.rng.randrange(len(self.people))}" if taken else f"extra-{txn_id}"
+        self._usernames.append(username)
+        completion = await self._call(person, "create_user", username=username, txn_id=txn_id)
+        if completion.reply_type == "user_created":
+            self._user_ids.append(str(completion.reply["user_id"]))
+
+    async def _create_chat(self, person: Person) -> None:
+        if self._extra_chats >= MAX_EXTRA_CHATS:
+            await self._list_chats(person)
+            return
+        self._extra_chats += 1
+        txn_id = person.next_txn()
+        completion = await self._call(person, "create_chat", txn_id=txn_id, name=f"extra-{txn_id}")
+        if completion.reply_type == "chat_created":
+            self._created(person, completion)
+            if self._extra_chats % 2:
+                await self._close(person, str(completion.reply["chat_id"]))
+                await self._open_direct(person)
+
+    async def _open_direct(self, person: Person) -> None:
+        """Write to another client in a direct chat; the two clients of a pair write to each other."""
+        other = self.people[(person.lane ^ 1) % len(self.people)]
+        completion = await self._call(person, "open_direct", user_id=other.user_id)
+        if completion.reply_type not in {"chat_created", "chat_found"}:
+            return
+        chat = str(completion.reply["chat_id"])
+        if chat not in self.chats:
+            self.chats.append(chat)
+            self._owner[chat] = person
+        if chat not in person.homes:
+            person.homes += (chat,)
+            person.member_of.add(chat)
+        await self._post(person, chat)
+
+    async def _close(self, person: Person, chat: str) -> None:
+        """Make a chat private, invite two others, and withdraw the last invitation. Other clients will try to join."""
+        await self._call(person, "make_private", chat=chat)
+        others = [user_id for user_id in self._user_ids if user_id != person.user_id] or [NO_SUCH_USER]
+        for _ in range(2):
+            invited = person.rng.choice(others)
+            await self._call(person, "invite", chat=chat, user_id=invited)
+        await self._call(person, "manage", chat=chat, kind="uninvite", user_id=invited)
+        await self._describe(person, chat)
+
+    async def _call(self, person: Person, f: str, node: int | None = None, **fields: Any) -> Completion:
+        completion = await person.caller.call(f, person.request(f, **fields), node=node, timeout_s=self._timeout_s)
+        if completion.reply.get("reason") == "not-a-member":  # removed by another client
+            person.member_of.discard(fields["chat"])
+        return completion
+
+    # --- after -------------------------------------------------------------------------------------------------
+
+    async def wait_for_progress(self) -> str:
+        """Write and read through each node until both succeed; returns what did not, in words, or an empty string."""
+        missing = [f"{what} through node {node}" for node in self._nodes() for what in ("write", "read")]
+        person = self.people[0]
+        with self._move_on_after(PROGRESS_TIMEOUT_S):
+            for node in self._nodes():
+                for probe in (self._probe_write, self._probe_read):
+                    while not await probe(person, node):  # noqa: ASYNC110 - the cluster cannot tell us when
+                        await trio.sleep(RETRY_PAUSE_S)
+                    del missing[0]
+        return f"no {missing[0]} succeeded within {PROGRESS_TIMEOUT_S:g} s after all faults healed" if missing else ""
+
+    def _nodes(self) -> range:
+        return range(1, self._params.nodes + 1)
+
+    async def _probe_write(self, person: Person, node: int) -> bool:
+        txn_id = person.next_txn()
+        text = f"message {txn_id}"
+        completion = await self._call(person, "send", node, chat=person.homes[0], txn_id=txn_id, text=text)
+        return completion.reply_type == "posted"
+
+    async def _probe_read(self, person: Person, node: int) -> bool:
+        completion = await self._call(person, "read", node, chat=person.homes[0], after=0, limit=1)
+        return completion.reply_type == "messages"
+
+    async def read_everything(self) -> str:
+        """Read each chat to its end, its members and their names; returns what could not be read, in words, or an empty
+        string."""
+        failed: list[str] = []
+
+        async def read_own(person: Person) -> None:
+            for chat in self.chats:
+                if self._owner[chat] is person:
+                    failed.extend(filter(None, [await self._read_chat(person, chat)]))
+            completion = await self._finally(person, "find_user", username=f"user-{person.lane}")
+            if completion.reply_type != "users":
+                failed.append(f"the final look-up of user-{person.lane} failed: {completion.value}")
+                # A cluster that came back empty refuses every login, but lets a taken name be registered again.
+                await self._call(person, "create_user", username=f"user-{person.lane}")
+
+        with self._move_on_after(FINAL_READ_TIMEOUT_S) as scope:
+            await self._all(read_own)
+        if scope.cancelled_caught:
+            failed.append(f"the final reads did not end within {FINAL_READ_TIMEOUT_S:g} s")
+        return "; ".join(failed)
+
+    async def _read_chat(self, person: Person, chat: str) -> str:
+        after = 0
+        for _ in range(FINAL_READ_PAGES):
+            completion = await self._finally(person, "read", chat=chat, after=after, limit=FINAL_READ_LIMIT)
+            if completion.reply_type != "messages":
+                return f"the final read of chat {chat} failed: {completion.value}"
+            items = completion.reply["items"]
+            if not items or items[-1]["seq"] >= completion.reply["as_of"]:
+                break
+            after = int(items[-1]["seq"])
+        completion = await self._finally(person, "list_members", chat=chat)
+        if completion.reply_type != "members":
+            return f"the final list of members of chat {chat} failed: {completion.value}"
+        completion = await self._finally(person, "look_up_users", user_ids=completion.reply["user_ids"])
+        if completion.reply_type != "users":
+            return f"the final look-up of the members of chat {chat} failed: {completion.value}"
+        return ""
+
+    async def _finally(self, person: Person, f: str, **fields: Any) -> Completion:
+        """One final operation, with two more chances: the cluster is healed, but the machine may be busy."""
+        for _ in range(2):
+            completion = await self._call(person, f, **fields)
+            if completion.outcome == "ok":
+                return completion
+            await trio.sleep(RETRY_PAUSE_S)
+        return await self._call(person, f, **fields)

@@ -1,0 +1,168 @@
+"""Calls of the service under test, through the product's own client.
+
+Theory of operation
+-------------------
+Requests of the history become commands, replies become JSON; in between works ``impl.client``, with its retries, its
+search for the leader and its reuse of the transaction id. Its three outcomes are those of the history: a reply is *ok*
+(a rejection too), not done is *fail*, unknown is *info*. A request that the server refuses for its form is *fail* too,
+with the server's words; the workload makes none.
+
+Every lane starts with another node. Even lanes follow the leader, odd ones stay with the node that last answered, which
+forwards to the leader: at any time some clients talk to followers. An operation that names a node goes through a client
+that knows no other.
+"""
+
+from __future__ import annotations
+
+import random
+import ssl
+from collections.abc import Awaitable, Callable
+from functools import partial
+from types import TracebackType
+from typing import Any, Self
+
+import trio
+
+from harness.chat.oracle import history_records
+from harness.recorder import EndType, Value
+from harness.run.recorded_calls import Completion
+from impl.chat import commands
+from impl.chat.commands import ChatCommand
+from impl.client.client import CALL_TIMEOUT_S, Answer, Client
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.identity import Credentials, user_header
+
+
+def command_of(f: str, request: Value) -> ChatCommand:
+    """The command for one operation of the history: the implementation's, with the fields of the specification's."""
+    specified = history_records.command_of(f, request)
+    command: ChatCommand = getattr(commands, type(specified).__name__)(*specified)
+    return command
+
+
+ATTEMPT_TIMEOUT_S = 1.0
+"""For one request: an operation of 2.5 s then tries at least two nodes."""
+
+
+class Service:
+    """The clients of a run. ``urls`` maps node ids to the URLs for clients. An async context manager."""
+
+    def __init__(
+        self,
+        urls: dict[int, str],
+        lanes: int,
+        attempt_timeout_s: float = ATTEMPT_TIMEOUT_S,
+        timeout_s: float = CALL_TIMEOUT_S,
+        *,
+        tls: ssl.SSLContext | None = None,
+        credentials: Credentials = user_header,
+    ) -> None:
+        """``timeout_s`` is for calls that name none. ``tls`` and ``credentials`` are those of all clients."""
+        self.tls = tls
+
+        def client(nodes: dict[int, str], *, follow_leader: bool = True) -> Client:
+            return Client(
+                nodes,
+                timeout_s=timeout_s,
+                attempt_timeout_s=attempt_timeout_s,
+                follow_leader=follow_leader,
+                credentials=credentials,
+                tls=tls,
+            )
+
+        self._through = {node: client({node: url}) for node, url in urls.items()}
+        self._of_lane = [client(rotated(urls, lane), follow_leader=lane % 2 == 0) for lane in range(lanes)]
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        with trio.CancelScope(shield=True):
+            for client in (*self._of_lane, *self._through.values()):
+                await client.aclose()
+
+    def client(self, lane: int) -> Client:
+        """A client of one lane, without a user."""
+        return self._of_lane[lane]
+
+    def client_of(self, lane: int, user_id: str) -> Client:
+        """A client of one lane, for a user."""
+        return self._of_lane[lane].as_user(int(user_id))
+
+    def caller_of(self, lane: int) -> ServiceCaller:
+        return ServiceCaller(self._of_lane[lane], self._through)
+
+    @property
+    def through(self) -> dict[int, Client]:
+        """By node, a client that knows no other."""
+        return self._through
+
+
+class ServiceCaller:
+    """The calls of one lane."""
+
+    def __init__(self, client: Client, through: dict[int, Client]) -> None:
+        self._client = client
+        self._through = through
+
+    def through_any(self, rng: random.Random, token: str = "") -> tuple[int, Client]:
+        """One of the nodes, and a client that knows no other, in the session of the token."""
+        node = rng.choice(sorted(self._through))
+        return node, self._through[node].in_session(token)
+
+    def through_one(self, node: int) -> tuple[int, Client]:
+        """This node, and a client that knows no other."""
+        return node, self._through[node]
+
+    async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float, token: str = "") -> Completion:
+        """Run one operation, in the session of the token if there is one; see ``Caller``."""
+        client = self._client if node is None else self._through[node]
+        if token:
+            client = client.in_session(token)
+        return await _completion(request, partial(client.call, command_of(f, request), timeout_s=timeout_s))
+
+    async def register(self, request: Value, password: str, *, timeout_s: float) -> Completion:
+        """``call`` for ``create_user``, for a user with a password. Everybody may do that, without a session."""
+
+        async def registered() -> Answer:
+            try:
+                with trio.fail_after(timeout_s):
+                    user = await self._client.create_user(
+                        request["username"], password=password, txn_id=request["txn_id"]
+                    )
+            except RequestRejected as refused:
+                return Answer(refused.reply, refused.attempts, refused.node)
+            except trio.TooSlowError:
+                raise OutcomeUnknown(f"no answer within {timeout_s:g} s", attempts=1, node=0) from None
+            return Answer(user, 1, 0)
+
+        return await _completion(request, registered)
+
+
+async def _completion(request: Value, call: Callable[[], Awaitable[Answer]]) -> Completion:
+    """The completion of the operation that ``call`` carries out."""
+    try:
+        answer = await call()
+    except NotDone as error:
+        return failed("fail", request, error.reason, error.detail, error.attempts, error.node)
+    except OutcomeUnknown as error:
+        return failed("info", request, "unknown", error.detail, error.attempts, error.node)
+    except RequestInvalid as error:
+        return failed("fail", request, f"http-{error.status}", str(error), error.attempts, error.node)
+    value = {"request": request, "reply": history_records.reply_record(answer.reply), "attempts": answer.attempts}
+    return Completion("ok", value | ({"node": answer.node} if answer.node else {}))
+
+
+def failed(outcome: EndType, request: Value, error: str, detail: str, attempts: int, node: int) -> Completion:
+    """The completion of an operation without a reply."""
+    value: dict[str, Any] = {"request": request, "error": error, "detail": detail, "attempts": attempts}
+    return Completion(outcome, value | ({"node": node} if node else {}))
+
+
+def rotated(urls: dict[int, str], steps: int) -> dict[int, str]:
+    """The same nodes, beginning with another one."""
+    nodes = sorted(urls)
+    first = steps % len(nodes)
+    return {node: urls[node] for node in nodes[first:] + nodes[:first]}

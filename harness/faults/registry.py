@@ -1,0 +1,32 @@
+"""All fault families by name."""
+
+from __future__ import annotations
+
+from harness.faults.client_link import ClientLink
+from harness.faults.clock_step import ClockStep
+from harness.faults.disk import DiskFull, DiskHung, DiskSlow
+from harness.faults.family import Family
+from harness.faults.kill import Kill
+from harness.faults.partial_partition import PartialPartition
+from harness.faults.partition import Partition
+from harness.faults.pause import Pause
+from harness.faults.rolling_restart import RollingRestart
+from harness.faults.slow_link import SlowLink
+from harness.run.params import FaultFamily
+
+FAMILIES: dict[FaultFamily, Family] = {
+    family.name: family
+    for family in (
+        Kill(),
+        Pause(),
+        Partition(),
+        ClientLink(),
+        DiskFull(),
+        DiskSlow(),
+        DiskHung(),
+        ClockStep(),
+        PartialPartition(),
+        SlowLink(),
+        RollingRestart(),
+    )
+}

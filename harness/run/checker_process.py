@@ -1,0 +1,131 @@
+"""The judge: checks a recorded history against a model, in a process of its own.
+
+``python -m harness.run.checker_process HISTORY DEADLINE_S MODEL FIELD`` prints one JSON object. A process, because a
+checker that runs out of memory, loops in compiled code or crashes must not take the run's verdict with it: whatever
+happens to the judge, the answer to "is it valid?" is then ``unknown``. The same check as ``telegraft check HISTORY
+--model MODEL``.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any, Literal
+
+import msgspec
+import trio
+
+from harness.run.machine_load import TimeLimit
+
+GRACE_S = 30.0
+"""Time beyond the checker's own deadline: to start, to read the history and to look for the core of a violation."""
+
+COUNTING_S = 10.0
+"""The part of that time for counting the violations of an invalid history."""
+
+ERROR_CHARACTERS = 400
+
+
+class Judgement(msgspec.Struct):
+    """The result of checking a history alone. ``core`` holds indices of ``invoke`` records.
+
+    ``violations`` has lower bounds by class, the class of the core first. ``active_faults`` were active during the
+    core; ``fault_context`` says so in a sentence.
+    """
+
+    verdict: Literal["valid", "invalid", "unknown"]
+    reason: str
+    check_s: float = 0.0
+    operations: int = 0
+    core: list[int] = []
+    anomaly: str = ""
+    progress: str = ""
+    violations: dict[str, int] = {}
+    active_faults: list[str] = []
+    fault_context: str = ""
+
+
+async def judge(
+    history: Path,
+    deadline_s: float,
+    move_on_after: TimeLimit = trio.move_on_after,
+    model: str = "chat",
+    partition_by: str = "",
+) -> Judgement:
+    """Check the history in a separate process; never raises, whatever happens to that process.
+
+    ``partition_by``: the field of requests that names independent objects; empty if the model needs none.
+    ``move_on_after`` applies the time limit of the process, which is longer than the deadline of the check.
+    """
+    command = [
+        sys.executable,
+        "-P",
+        "-m",
+        "harness.run.checker_process",
+        str(history),
+        str(deadline_s),
+        model,
+        partition_by,
+    ]
+    started = trio.current_time()
+    with move_on_after(deadline_s + GRACE_S):
+        done = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
+        return read_judgement(done, trio.current_time() - started)
+    seconds = trio.current_time() - started
+    return Judgement("unknown", f"the checker did not end within {seconds:.0f} s and was stopped", check_s=seconds)
+
+
+def read_judgement(done: subprocess.CompletedProcess[bytes], seconds: float) -> Judgement:
+    """The judgement that the judge's process printed; ``unknown`` with the end of its stderr if that is unreadable."""
+    try:
+        return msgspec.json.decode(done.stdout, type=Judgement)
+    except msgspec.DecodeError:
+        said = done.stderr.decode(errors="replace").strip()[-ERROR_CHARACTERS:]
+        return Judgement("unknown", f"the checker crashed (exit code {done.returncode}): {said}", check_s=seconds)
+
+
+def check_history(history: Path, deadline_s: float, model: str = "chat", partition_by: str = "") -> Judgement:
+    """Check the history in this process."""
+    from linearizability import HistoryError, Verdict, check, models
+    from linearizability.formats import jsonl
+    from linearizability.models.keyed import Keyed
+
+    try:
+        recorded = jsonl.read(history)
+        judged_by = models.find(model)
+        if partition_by:
+            judged_by = Keyed(judged_by, partition_by)
+        result = check(judged_by, recorded.operations, deadline_s=deadline_s)
+    except HistoryError as error:
+        return Judgement("unknown", f"the history cannot be read: {error}")
+    judgement = Judgement(
+        verdict=result.verdict.value,
+        reason=result.reason,
+        check_s=round(result.seconds, 3),
+        operations=result.operations,
+        core=[operation.index for operation in result.core],
+        anomaly=result.anomaly or "",
+        progress=result.progress,
+    )
+    if result.verdict is Verdict.INVALID:
+        from linearizability.report.headline import faults_at
+        from linearizability.report.history_view import Recording
+        from linearizability.report.violation_counts import census
+
+        judgement.violations = census(judged_by, recorded.operations, result, COUNTING_S)
+        if result.core:
+            recording = Recording(recorded)
+            context = faults_at(recording.faults, result.core, recording.origin)
+            judgement.active_faults, judgement.fault_context = context
+    return judgement
+
+
+def main(arguments: list[str]) -> None:
+    history, deadline_s, model, partition_by = arguments
+    answer: Any = check_history(Path(history), float(deadline_s), model, partition_by)
+    sys.stdout.buffer.write(msgspec.json.encode(answer))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

@@ -1,0 +1,206 @@
+"""The workload for small objects with keys: registers, key-value stores, sets and queues, of whatever system.
+
+Theory of operation
+-------------------
+All clients work on the same few keys, and change to new ones together after a while: the check then has short
+histories, one for each key. If each changed by itself, those that only read would soon be ahead of the others, whose
+writes wait for faults to end, and would look where nobody writes. Every value is written once, so that a read says
+which operation it has seen. Elements of a set stay where they are, so sets keep their keys, and so do queues, which
+nobody empties before the end.
+
+Some clients only read, each through one node. The others leave a node that is cut off, because their writes fail there;
+these stay, and see whether it answers from an old state.
+
+At the end everything is read once more through each node, which shows lost writes. What a queue still has is taken out
+until it says that it is empty: a value that was put in and never came out is then lost.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+import trio
+
+from harness.chat.workloads.chat import FINAL_READ_TIMEOUT_S, PAUSE_CAP, PROGRESS_TIMEOUT_S, RETRY_PAUSE_S
+from harness.randomness import substream
+from harness.recorder import Recorder, Value
+from harness.run.machine_load import TimeLimit
+from harness.run.params import RunParams
+from harness.run.recorded_calls import Caller, RecordedCaller
+
+KEYS = 4
+"""The number of keys in use at a time."""
+
+OPERATIONS_ON_KEYS = 40
+"""Operations for each client before all change to other keys."""
+
+PROGRESS_KEY = "progress"
+
+MAX_FAILED_READS = 2
+"""The first read through a node may fail only because its connection is from before a restart."""
+
+VALUES_OF_CLIENT = 1_000_000
+"""Numbers that one client writes: more than an hour's."""
+
+
+@dataclass(frozen=True)
+class Mix:
+    """What clients ask of objects of one model."""
+
+    weights: Mapping[str, int]  # of the operations, in percent: the read, the update, and perhaps cas
+    texts: bool = False  # whether values are texts, and that of a new key is empty
+    grows: bool = False  # whether an object keeps all values, so that clients stay with it
+    takes: bool = False  # whether a read takes the value out, and replies None if there is none
+
+    @property
+    def read(self) -> str:
+        return next(iter(self.weights))
+
+    @property
+    def update(self) -> str:
+        return list(self.weights)[1]
+
+
+MIXES: Mapping[str, Mix] = {
+    "register": Mix({"read": 50, "write": 50}),
+    "cas-register": Mix({"read": 45, "write": 30, "cas": 25}),
+    "kv": Mix({"get": 45, "put": 30, "cas": 25}, texts=True),
+    "set": Mix({"read": 5, "add": 95}, grows=True),
+    "unordered-queue": Mix({"dequeue": 50, "enqueue": 50}, grows=True, takes=True),
+}
+"""By the names of the models."""
+
+
+@dataclass
+class Lane:
+    """One client, and the last value that it saw of each key."""
+
+    rng: random.Random
+    caller: RecordedCaller
+    number: int
+    operations: int = 0
+    seen: dict[str, Any] = field(default_factory=dict)
+    error: str = ""  # of the last operation that did not succeed
+
+
+class KeyedWorkload:
+    """One run's clients. ``caller_of`` makes the caller of each, by its number."""
+
+    def __init__(
+        self,
+        params: RunParams,
+        recorder: Recorder,
+        caller_of: Callable[[int], Caller],
+        mix: Mix,
+        move_on_after: TimeLimit = trio.move_on_after,
+    ) -> None:
+        self._params = params
+        self._mix = mix
+        self._move_on_after = move_on_after
+        self._lanes = [
+            Lane(substream(params.seed, "key-value", lane), RecordedCaller(caller_of(lane), recorder, lane), lane)
+            for lane in range(params.clients)
+        ]
+        # One for each node. Reading whole sets all the time costs too much.
+        self._readers = 0 if mix.grows else min(params.nodes, params.clients // 2)
+        self._keys: set[str] = set()
+        self._operations = 0
+        self._stopping = False
+
+    async def run(self) -> None:
+        """Let every client work until ``stop``; each then finishes the operation under way."""
+        async with trio.open_nursery() as nursery:
+            for lane in self._lanes:
+                nursery.start_soon(self._work, lane)
+
+    def stop(self) -> None:
+        self._stopping = True
+
+    async def _work(self, lane: Lane) -> None:
+        mean_s = 1 / self._params.rate_per_client
+        next_at = trio.current_time() + lane.rng.uniform(0, mean_s)
+        kinds, weights = list(self._mix.weights), list(self._mix.weights.values())
+        while True:
+            await trio.sleep_until(next_at)
+            if self._stopping:
+                return
+            next_at = trio.current_time() + min(lane.rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
+            period = 0 if self._mix.grows else self._operations // (OPERATIONS_ON_KEYS * len(self._lanes))
+            key = f"{period}-{lane.rng.randrange(KEYS)}"
+            if lane.number < self._readers:
+                await self._call(lane, self._mix.read, key, node=1 + lane.number)
+            else:
+                await self._call(lane, lane.rng.choices(kinds, weights)[0], key)
+
+    async def _call(self, lane: Lane, f: str, key: str, node: int | None = None) -> bool:
+        """One operation; returns whether it succeeded."""
+        lane.operations += 1
+        self._operations += 1
+        self._keys.add(key)
+        old = lane.seen.get(key, "" if self._mix.texts else None)
+        if f == "cas" and old is None:  # nothing to compare with yet
+            f = self._mix.update
+        texts = self._mix.texts
+        new: Any = f"{lane.number}-{lane.operations}" if texts else lane.number * VALUES_OF_CLIENT + lane.operations
+        request: Value = {"key": key}
+        if f != self._mix.read:
+            request["value"] = [old, new] if f == "cas" else new
+        done = await lane.caller.call(f, request, node=node, timeout_s=self._params.operation_timeout_s)
+        if done.outcome != "ok":
+            lane.error = str(done.value.get("detail", ""))
+            return False
+        if f == self._mix.read:
+            lane.seen[key] = done.value["reply"]
+        elif f == self._mix.update or done.value["reply"] is True:
+            lane.seen[key] = new
+        return True
+
+    # --- after -------------------------------------------------------------------------------------------------
+
+    async def wait_for_progress(self) -> str:
+        """Write and read through each node until both succeed; returns what did not, in words, or an empty string."""
+        kinds = (self._mix.update, self._mix.read)
+        missing = [(f, node) for node in range(1, self._params.nodes + 1) for f in kinds]
+        with self._move_on_after(PROGRESS_TIMEOUT_S):
+            while missing:
+                f, node = missing[0]
+                if await self._call(self._lanes[0], f, PROGRESS_KEY, node):
+                    del missing[0]
+                else:
+                    await trio.sleep(RETRY_PAUSE_S)
+        if not missing:
+            return ""
+        f, node = missing[0]
+        after = " after all faults healed" if self._params.faults else ""
+        error = f": {self._lanes[0].error}" if self._lanes[0].error else ""
+        return f"no {f} through node {node} succeeded within {PROGRESS_TIMEOUT_S:g} s{after}{error}"
+
+    async def read_everything(self) -> str:
+        """Read each key through each node; returns what could not be read, in words, or an empty string."""
+        nodes = range(1, self._params.nodes + 1)
+        unread = [(key, node) for key in sorted(self._keys) for node in nodes]
+        with self._move_on_after(FINAL_READ_TIMEOUT_S):
+            while unread:
+                key, node = unread[-1]
+                if not await self._call(self._lanes[0], self._mix.read, key, node):
+                    await trio.sleep(RETRY_PAUSE_S)
+                elif not self._mix.takes or self._lanes[0].seen[key] is None:
+                    unread.pop()
+        keys = {key for key, _ in unread}
+        return f"{len(keys)} keys could not be read through every node at the end" if keys else ""
+
+    async def read_what_is_left(self) -> None:
+        """The final reads of a cluster that makes no progress: they may still show lost writes. Nothing is retried, and
+        a node is given up after ``MAX_FAILED_READS`` failures in a row."""
+        lane = self._lanes[0]
+        with self._move_on_after(FINAL_READ_TIMEOUT_S):
+            for node in range(1, self._params.nodes + 1):
+                unread, failures = sorted(self._keys - {PROGRESS_KEY}), 0
+                while unread and failures < MAX_FAILED_READS:
+                    succeeded = await self._call(lane, self._mix.read, unread[-1], node)
+                    failures = 0 if succeeded else failures + 1
+                    if not succeeded or not self._mix.takes or lane.seen[unread[-1]] is None:
+                        unread.pop()

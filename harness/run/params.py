@@ -1,0 +1,231 @@
+"""The parameters of a run. With the code, they decide everything but the timing of the machine.
+
+They are written to ``params.json`` in the run folder before anything starts, and read back for a replay.
+"""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+from typing import ClassVar, Literal, TypeAlias, get_args
+
+from pydantic import BaseModel, ConfigDict, Field, model_validator
+
+FaultFamily: TypeAlias = Literal[
+    "kill", "pause", "partition", "client-link", "disk-full", "disk-slow", "disk-hung",
+    "clock-step", "partial-partition", "slow-link", "rolling-restart",
+]  # fmt: skip
+
+ON_REQUEST: tuple[FaultFamily, ...] = ("clock-step", "partial-partition", "slow-link", "rolling-restart")
+"""Fault families for ``--system`` only, and only if ``--faults`` names them: some programs cannot take steps of their
+clocks, and a short run has room for few faults."""
+
+FAMILY_NAMES: tuple[FaultFamily, ...] = tuple(name for name in get_args(FaultFamily) if name not in ON_REQUEST)
+"""The fault families of Telegraft's own nodes; ``all`` means these."""
+
+ALL_FAULTS = "all"
+"""In ``--faults``: every family that the system under test has by default."""
+
+MIN_DURATION_S = 2.0
+"""Shorter runs end before the first fault does."""
+
+MAX_DURATION_S = 3600.0
+"""An hour of history is about what fits in memory when it is checked."""
+
+MAX_NODES = 9
+"""Links grow with the square of the nodes: nine nodes are 72 peer links, each with its own listener."""
+
+MAX_CLIENTS = 64
+"""Each client keeps a connection per node; more of them starve the nodes on one machine."""
+
+
+FAULT_S = (2.0, 3.5)
+"""The shortest and the longest time in which nodes are out of the quorum. An election of Telegraft takes some tenths of
+a second, and one more if the vote splits: two seconds let leadership move."""
+
+LEADER_CHANGE_FROM_S = 20.0
+"""From this duration on the schedule has room to hit the leader of the chat often enough that leadership must have
+moved. Of another system that is asked in every run: only that shows that its faults last long enough."""
+
+
+class RunParams(BaseModel):
+    """One run. Durations in seconds, rates in operations per second and client."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    kind: ClassVar[str] = "run"
+    """The kind of run, as params.json names it."""
+
+    name: str = Field(default="demo", pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]*$", max_length=64)
+    seed: int = Field(ge=0)
+    duration_s: float = Field(default=30.0, ge=MIN_DURATION_S, le=MAX_DURATION_S)
+    nodes: int = Field(default=3, ge=1, le=MAX_NODES)
+    clients: int = Field(default=8, ge=1, le=MAX_CLIENTS)
+    chats: int = Field(default=4, ge=1, le=64)
+    rate_per_client: float = Field(default=25.0, gt=0, le=1000)
+    faults: tuple[FaultFamily, ...] = FAMILY_NAMES
+    named_faults: tuple[FaultFamily, ...] = ()  # those that --faults spelled out; see ``required_faults``
+    trace: bool = False  # nodes write down their steps, in traces/ of the run folder
+    sessions: bool = False  # clients log in, and end sessions on the way
+    secured: bool = False  # with ``sessions``: nodes speak TLS, and take no request without a token
+    bug: str = ""  # a name in ``model_checks.mutants.demo_bugs``, or empty
+    operation_timeout_s: float = Field(default=2.5, gt=0, le=60)
+    check_deadline_s: float = Field(default=60.0, gt=0, le=3600)
+
+    @model_validator(mode="after")
+    def _consistent(self) -> RunParams:
+        if self.secured and not self.sessions:
+            raise ValueError("nodes that take no request without a token need clients that log in: set sessions, too")
+        return self
+
+    @property
+    def is_demo(self) -> bool:
+        """Whether this is what ``telegraft demo`` does, where people may chat meanwhile."""
+        return self.name == "demo" and not self.secured
+
+    @property
+    def required_faults(self) -> tuple[FaultFamily, ...]:
+        """The families that must fire for a valid verdict: those chosen by name, as opposed to implied by ``all``."""
+        default = type(self).model_fields["faults"].default
+        implied = default if set(self.faults).issuperset(default) else ()
+        return tuple(name for name in self.faults if name in self.named_faults or name not in implied)
+
+    @property
+    def planned_s(self) -> float | None:
+        """How long clients chat; None if the script of the run decides that."""
+        return self.duration_s
+
+    @property
+    def kinds(self) -> tuple[str, ...]:
+        """The kinds of operations; empty: those of the chat."""
+        return ()
+
+    @property
+    def checked_by(self) -> str:
+        """The name of the model."""
+        return "chat"
+
+    @property
+    def partition_by(self) -> str:
+        """The field of requests that names independent objects, if the model does not know it itself."""
+        return ""
+
+    @property
+    def quorum_fault_s(self) -> tuple[float, float]:
+        """The shortest and the longest time that a fault takes nodes out of the quorum."""
+        return FAULT_S
+
+    @property
+    def cuts_off_a_follower(self) -> bool:
+        """Whether a partition has to leave the leader with a majority, and clients with a node that cannot know it."""
+        return False
+
+    @property
+    def expects_leader_changes(self) -> bool:
+        """Whether faults of the leader must have moved the leadership."""
+        return self.nodes > 1 and self.duration_s >= LEADER_CHANGE_FROM_S
+
+    @property
+    def is_first_look(self) -> bool:
+        """Whether the run asks only if an adapter works. A few operations of each kind answer that."""
+        return False
+
+    def replay_command(self, out: Path) -> str:
+        """The shell command that starts this run again; its first faults come at the same instants."""
+        defaults = RunParams(seed=self.seed)
+        as_demo = self.is_demo and self.faults == defaults.faults and not self.required_faults
+        faults = self.faults if self.required_faults == self.faults else (ALL_FAULTS, *self.required_faults)
+        parts = ["telegraft", "demo"] if as_demo else ["telegraft", "harness", "run", "--name", self.name]
+        parts += ["--seed", str(self.seed), "--duration", f"{self.duration_s:g}"]
+        if self.nodes != defaults.nodes:
+            parts += ["--nodes", str(self.nodes)]
+        if not as_demo:
+            parts += ["--clients", str(self.clients)]
+            parts += [] if self.kinds else ["--chats", str(self.chats)]
+            parts += ["--rate", f"{self.rate_per_client:g}", "--faults", ",".join(faults) or "none"]
+        if self.trace:
+            parts += ["--trace"]
+        if self.secured:
+            parts += ["--secured"]
+        elif self.sessions and not as_demo:  # there a bug that needs them brings them
+            parts += ["--sessions"]
+        if self.bug:
+            parts += ["--bug", self.bug]
+        if out != Path("runs"):
+            parts += ["--out", str(out)]
+        return shlex.join(parts)
+
+
+class CustomParams(RunParams):
+    """A run with a user's own state machine."""
+
+    kind: ClassVar[str] = "state-machine"
+    state_machine: str  # the path of the program
+    model: Literal["kv"] = "kv"
+
+    @property
+    def kinds(self) -> tuple[str, ...]:
+        return ("get", "put", "cas")
+
+    @property
+    def checked_by(self) -> str:
+        return self.model
+
+    def replay_command(self, out: Path) -> str:
+        more = ["--state-machine", self.state_machine, "--model", self.model]
+        return f"{super().replay_command(out)} {shlex.join(more)}"
+
+
+SYSTEM_FAULTS: tuple[FaultFamily, ...] = ("kill", "pause", "partition", "client-link")
+"""What can be done to any system. Faults of disks need a node that takes them; see also ``ON_REQUEST``."""
+
+
+class SystemParams(RunParams):
+    """A run with somebody else's system."""
+
+    kind: ClassVar[str] = "system"
+
+    adapter: str  # a name in ``harness.systems.registry``, or the path of a file
+    model: str
+    options: dict[str, str] = Field(default_factory=dict)
+    operations: tuple[str, ...]  # the kinds that clients use
+    fault_s: tuple[float, float] = FAULT_S
+    has_leader: bool = True
+    lose_unsynced: bool = False  # a killed node loses the writes that it has not synced
+    faults: tuple[FaultFamily, ...] = SYSTEM_FAULTS
+
+    @property
+    def kinds(self) -> tuple[str, ...]:
+        return self.operations
+
+    @property
+    def checked_by(self) -> str:
+        return self.model
+
+    @property
+    def partition_by(self) -> str:
+        return "" if self.model == "kv" else "key"
+
+    @property
+    def quorum_fault_s(self) -> tuple[float, float]:
+        return self.fault_s
+
+    @property
+    def cuts_off_a_follower(self) -> bool:
+        return self.nodes > 2 and not self.lose_unsynced  # that needs the room for kills
+
+    @property
+    def expects_leader_changes(self) -> bool:
+        return self.has_leader and self.nodes > 1
+
+    @property
+    def is_first_look(self) -> bool:
+        return not self.faults
+
+    def replay_command(self, out: Path) -> str:
+        more = ["--system", self.adapter, "--model", self.model]
+        for name, value in self.options.items():
+            more += ["--option", f"{name}={value}"]
+        if self.lose_unsynced:
+            more += ["--lose-unsynced"]
+        return f"{super().replay_command(out)} {shlex.join(more)}"

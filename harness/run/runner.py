@@ -1,0 +1,404 @@
+"""One run, from nothing to a verdict: nodes up, clients at work, faults, healing, progress, final reads, judgement.
+
+Theory of operation
+-------------------
+The phases follow each other and each has a bound, so that a run always ends:
+
+    start       the nodes, each within a time limit; once more on other ports if one was taken
+    set up      what the workload needs, on an undisturbed cluster
+    work        ``duration_s`` of workload and nemesis; longer if the machine is busy
+    heal        all faults are healed; nodes that were ended are started again
+    progress    a write and a read through each node: the liveness half of the verdict
+    final reads everything that was written
+    stop        the nodes, in order where the system has one
+    judge       the history against the model, in a process of its own with a deadline
+    report      verdict.json and report.html
+
+If every node exits during the work, the faults stop at once and the nodes are restarted, since they may show what was
+lost. If they all exit in any other phase, nothing would restart them, and the run ends.
+
+If anything goes wrong, the nodes are ended, the folder is kept, and the verdict names the problem. A Ctrl-C or a
+SIGTERM ends the run the same way, with the history so far; a second one kills the nodes at once. While the report is
+written the verdict is already there: a Ctrl-C then costs the report alone.
+
+Here is what all runs have in common. What is started, what clients do and what is judged beside the history is up to
+the kind of run: ``harness.chat.run`` for Telegraft's chat, ``harness.systems.run`` for other systems.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import traceback
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Generic, Protocol, TypeVar
+
+import trio
+
+from harness.chat.demo.guests import MAX_ACCOUNTS
+from harness.cluster.node import CRASH_POLL_S, AnyCluster, NodeFailed
+from harness.faults.nemesis import Nemesis
+from harness.faults.plan import FaultPlan, Target
+from harness.faults.schedule import Schedule, draw_schedule
+from harness.recorder import Recorder
+from harness.run import log_timestamps
+from harness.run.checker_process import Judgement, judge
+from harness.run.display import CRASH_COLOUR, FAULT_COLOUR, HEALED_COLOUR, REFRESH_S, Display, View
+from harness.run.folder import RunFolder, create, replay_command
+from harness.run.machine_load import BUSY_FROM, Machine
+from harness.run.node_status import Watch
+from harness.run.params import RunParams
+from harness.run.recorded_calls import SetUpFailed
+from harness.run.summary import headline
+from harness.run.verdict import EXIT_CODES, Findings, verdict_record
+from impl.cli.startup import EXIT_INTERRUPTED
+from impl.runtime.output import leaves
+
+START_ATTEMPTS = 2
+"""A port that was free may be taken a moment later; twice in a row is another problem."""
+
+PORT_TAKEN = "is in use"
+"""Part of the error of a node whose port is taken. A node that does not start for another reason is a finding, and is
+not started again."""
+
+MAX_TIME_SCALE = 4.0
+"""On a machine that is busy when the run starts, these are up to this many times as long as on an idle one: heartbeats,
+election timeouts, clients' timeouts, and the schedule with its faults. So a fault lasts for as many election timeouts
+as on an idle machine."""
+
+MAX_WAITING = 2.0
+"""The total time that the schedule may wait for a cluster that recovers slowly, in units of the run's duration."""
+
+LAST_OPERATIONS_S = 1.0
+"""Clients that stop have this time beyond an operation's own timeout to end; then they are cancelled."""
+
+
+C = TypeVar("C", bound=AnyCluster[Any])
+
+
+@dataclass(frozen=True)
+class RunResult:
+    """How a run ended. ``record`` is the content of verdict.json."""
+
+    folder: RunFolder
+    record: dict[str, Any]
+    interrupted: bool
+
+    @property
+    def exit_code(self) -> int:
+        return EXIT_INTERRUPTED if self.interrupted else EXIT_CODES[self.record["verdict"]]
+
+
+async def run(
+    params: RunParams,
+    out: Path,
+    display: Display,
+    kind: type[Run[Any]],
+    *,
+    report: bool = True,
+    schedule: Schedule | None = None,
+) -> RunResult:
+    """Carry out one run below the folder ``out``; returns its verdict. Raises OSError if the folder cannot be made.
+
+    ``schedule`` is that of a replay; by default it is drawn from the seed."""
+    schedule = schedule or draw_schedule(params)
+    folder = create(out, params, schedule)
+    with folder.history.open("wb") as stream:
+        recorder = Recorder(stream, lanes=params.clients, first_index=MAX_ACCOUNTS)
+        running = kind(params, schedule, folder, recorder, display)
+        async with trio.open_nursery() as beside:
+            beside.start_soon(running.refresh_display)
+            beside.start_soon(running.heed_signals)
+            beside.start_soon(running.machine.watch)
+            await running.live()
+            recorder.end()
+            judgement = await running.judged()
+            beside.cancel_scope.cancel()
+    findings = running.findings(judgement)
+    record = verdict_record(
+        params,
+        findings,
+        run_dir=str(folder.path),
+        replay=replay_command(folder, params, schedule),
+        duration_s=running.duration_s,
+    )
+    record |= running.more_to_tell()
+    record["headline"] = headline(record)
+    folder.write_json(folder.verdict, record)
+    interrupted = findings.interrupted
+    if report:
+        interrupted |= not write_report(folder, record, running.enter)
+        folder.write_json(folder.verdict, record)
+    display.close()
+    return RunResult(folder, record, interrupted)
+
+
+class Workload(Protocol):
+    """The work of the clients while the nemesis is active."""
+
+    async def run(self) -> None:
+        """Work until ``stop``, and then to the end of the operations under way."""
+        ...
+
+    def stop(self) -> None: ...
+
+
+class Run(ABC, Generic[C]):
+    """The state of one run between its phases, with a cluster of type ``C``."""
+
+    activity = "working"
+
+    def __init__(
+        self, params: RunParams, schedule: Schedule, folder: RunFolder, recorder: Recorder, display: Display
+    ) -> None:
+        self.params = params
+        self.schedule = schedule
+        self.folder = folder
+        self.recorder = recorder
+        self.display = display
+        self.cluster: C | None = None
+        self.observer: Watch | None = None
+        self.nemesis: Nemesis | None = None
+        self.problems: list[str] = []
+        self.crashes: list[str] = []
+        self.liveness = ""
+        self.all_exited = ""  # the reason, if the run ended early because no node was left
+        self.succeeded_under_faults = 0
+        self.interrupted = False
+        self.duration_s = 0.0
+        self.machine = Machine(self.processes)
+        self.time_scale = min(self.machine.slowdown, MAX_TIME_SCALE)
+        planned_s = None if params.planned_s is None else params.planned_s * self.time_scale
+        self.view = View(params, planned_s=planned_s, recorder=recorder)
+        self._scope = trio.CancelScope()  # of the phase that a signal ends
+        self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
+
+    def enter(self, phase: str) -> None:
+        """Begin a phase, and show it."""
+        self.view.phase = phase
+        self.display.phase(self.view)
+
+    # --- what kinds of runs differ in ------------------------------------------------------------------------------
+
+    @abstractmethod
+    async def prepared(self) -> C:
+        """A cluster whose nodes are not started yet."""
+
+    @abstractmethod
+    def watched(self, cluster: C) -> Watch:
+        """The observer of this cluster, which is not polling yet."""
+
+    @abstractmethod
+    async def with_clients(self, cluster: C, params: RunParams) -> None:
+        """All work of the clients; the nodes are up. Times in ``params`` are scaled to the load of the machine."""
+
+    async def while_chatting(self, cluster: C, observer: Watch) -> None:
+        """Apply the faults while clients work; they stop when this returns."""
+        with self.machine.move_on_after(self.params.duration_s * (self.time_scale + MAX_WAITING)):
+            target = Target(cluster, observer.leader)
+            nemesis = Nemesis(self.schedule, target, self.recorder, self._announce, self.time_scale)
+            self.nemesis = self.view.nemesis = nemesis
+            await nemesis.run()
+
+    def more_to_tell(self) -> dict[str, Any]:
+        """Keys of verdict.json beside those of every run."""
+        return {}
+
+    # --- phases ------------------------------------------------------------------------------------------------
+
+    async def live(self) -> None:
+        """Everything that needs the cluster; ends with all nodes ended. Problems are noted, not raised."""
+        try:
+            with trio.CancelScope() as self._scope:
+                await self._with_cluster()
+        except BaseException as raised:  # also sys.exit() in an adapter, which must not set the exit code
+            if any(isinstance(error, trio.Cancelled | KeyboardInterrupt) for error in leaves(raised)):
+                raise
+            for error in leaves(raised):
+                self._note_failure(error)
+        finally:
+            if self.cluster is not None:
+                self.cluster.kill_now()  # the last resort, if an exception has skipped the orderly end
+                for disorder in self.cluster.take_disorders():  # found since the watch ended
+                    self._note_crash(disorder)
+
+    def _note_failure(self, error: BaseException) -> None:
+        if isinstance(error, NodeFailed | SetUpFailed):
+            self.problems.append(str(error))
+            return
+        # A bug in the harness or in the client: a doubt about the run, and no reason to lose its history.
+        said = f"{type(error).__name__}: {error}".splitlines()[0]
+        self.problems.append(f"the harness failed ({said}): see {self.folder.error.name} in the run folder")
+        with self.folder.error.open("a") as file:
+            file.writelines(traceback.format_exception(error))
+
+    async def judged(self) -> Judgement:
+        """Check the history."""
+        self.enter("checking the history")
+        with trio.CancelScope() as self._scope:
+            params = self.params
+            return await judge(
+                self.folder.history,
+                params.check_deadline_s,
+                self.machine.move_on_after,
+                params.checked_by,
+                params.partition_by,
+            )
+        return Judgement("unknown", "the check was interrupted")
+
+    async def _with_cluster(self) -> None:
+        if self.time_scale >= BUSY_FROM:
+            self._note(f"the machine is busy: the run and its faults take {self.time_scale:.1f} times as long", "")
+        self.enter("starting the nodes")
+        for attempt in range(1, START_ATTEMPTS + 1):
+            cluster = await self.prepared()
+            self.cluster = self.view.cluster = cluster
+            for node in cluster.nodes.values():
+                node.move_on_after = self.machine.move_on_after
+            async with trio.open_nursery() as links:
+                links.start_soon(cluster.links.serve)
+                links.start_soon(log_timestamps.note, cluster.nodes, self.folder.path / "nodes", self.recorder.now_ns)
+                try:
+                    await cluster.start()
+                except NodeFailed as failure:
+                    if attempt == START_ATTEMPTS or PORT_TAKEN not in str(failure):
+                        raise
+                    self._note("another program took a port of the nodes: they start again, on other ports", "")
+                else:
+                    await self._with_nodes(cluster)
+                    return
+                finally:
+                    await cluster.stop()
+                    links.cancel_scope.cancel()
+
+    async def _with_nodes(self, cluster: C) -> None:
+        self.observer = self.view.observer = self.watched(cluster)
+        async with trio.open_nursery() as watchers:
+            watchers.start_soon(self.observer.run)
+            watchers.start_soon(cluster.watch_for_crashes, self._note_crash)
+            watchers.start_soon(self._end_when_all_exited, cluster)
+            params = self.params.model_copy(
+                update={"operation_timeout_s": self.params.operation_timeout_s * self.time_scale}
+            )
+            await self.with_clients(cluster, params)
+            self.enter("stopping the nodes")
+            watchers.cancel_scope.cancel()
+
+    async def _end_when_all_exited(self, cluster: C) -> None:
+        """Stop the faults, or end the run with ``NodeFailed``, as soon as no node is left."""
+        while True:
+            await trio.sleep(CRASH_POLL_S)
+            if cluster.all_exited and self._faults_scope is not None:
+                self._faults_scope.cancel()
+            elif cluster.all_exited:
+                first = cluster.nodes[min(cluster.members)].crashed
+                self.all_exited = f"every node has exited, so the run was ended early: {first}"
+                raise NodeFailed(self.all_exited)
+
+    async def work(self, workload: Workload, cluster: C) -> None:
+        """Run workload and nemesis together; afterwards all faults are healed."""
+        assert self.observer is not None
+        began = self.view.workload_began = trio.current_time()
+        self.enter(f"{self.activity} under faults" if self.schedule.faults else self.activity)
+        try:
+            async with trio.open_nursery() as clients:
+                clients.start_soon(workload.run)
+                with trio.CancelScope() as self._faults_scope:
+                    await self.while_chatting(cluster, self.observer)
+                workload.stop()
+                # Operations under way may end; those that are still open then are cancelled and stay pending.
+                clients.cancel_scope.deadline = (
+                    trio.current_time() + self.params.operation_timeout_s * self.time_scale + LAST_OPERATIONS_S
+                )
+        finally:
+            self.duration_s = trio.current_time() - began
+            if self.nemesis is not None and self.nemesis.succeeded_before is not None:
+                self.succeeded_under_faults = self.recorder.operations_succeeded - self.nemesis.succeeded_before
+        if self.schedule.faults:
+            self.enter("healing")
+        for node in cluster.nodes.values():
+            node.resume()
+        try:
+            await cluster.start()
+        except NodeFailed as failure:  # the others may still show what became of the messages
+            self.problems.append(str(failure))
+        self._faults_scope = None
+
+    def findings(self, judgement: Judgement) -> Findings:
+        """Everything that was found."""
+        fired = dict.fromkeys(self.params.faults, 0) | (dict(self.nemesis.fired) if self.nemesis is not None else {})
+        effective = self.nemesis.effective if self.nemesis is not None else set()
+        return Findings(
+            judgement=judgement,
+            operations=self.recorder.tallies,
+            faults=fired,
+            faults_missed=[name for name in self.params.faults if name not in effective],
+            faults_required=self.params.required_faults,
+            leader_changes=self.observer.leader_changes if self.observer is not None else 0,
+            split_terms=self.observer.split_terms if self.observer is not None else [],
+            all_exited=self.all_exited,
+            crashes=self.crashes,
+            problems=self.problems + (self.nemesis.problems if self.nemesis is not None else []),
+            liveness=self.liveness,
+            interrupted=self.interrupted,
+            faults_struck=self.nemesis.struck if self.nemesis is not None else 0,
+            succeeded_under_faults=self.succeeded_under_faults,
+            machine=self.machine.record(),
+        )
+
+    def processes(self) -> list[int]:
+        """The processes of the run: the harness itself and the nodes that have been started."""
+        nodes = self.cluster.nodes.values() if self.cluster is not None else ()
+        return [os.getpid(), *(process.pid for node in nodes for process in node.processes)]
+
+    # --- beside the phases -------------------------------------------------------------------------------------
+
+    async def refresh_display(self) -> None:
+        while True:
+            self.view.sample()
+            self.display.refresh(self.view)
+            await trio.sleep(REFRESH_S)
+
+    async def heed_signals(self) -> None:
+        """End the phase under way at SIGINT or SIGTERM; at the second one, kill the nodes as well."""
+        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+            async for _ in signals:
+                if self.interrupted and self.cluster is not None:
+                    self.cluster.kill_now()
+                self.interrupted = True
+                self._note("interrupted: stopping", "")
+                self._scope.cancel()
+
+    def _announce(self, plan: FaultPlan, description: str, started: bool) -> None:
+        if started:
+            self._note(description, FAULT_COLOUR)
+        else:
+            self._note(f"healed: {description}", HEALED_COLOUR)
+
+    def _note_crash(self, crash: str) -> None:
+        self.crashes.append(crash)
+        self._note(crash.splitlines()[0].removesuffix("; its log ends:"), CRASH_COLOUR)
+
+    def _note(self, text: str, colour: str) -> None:
+        self.view.events.append((self.view.now_s, text, colour))
+        self.display.event(self.view, text, colour)
+
+
+def write_report(folder: RunFolder, record: dict[str, Any], enter: Callable[[str], None]) -> bool:
+    """Write report.html; returns False if that was interrupted. A report that could not be written is noted in the
+    record and does not change the verdict."""
+    try:
+        enter("writing the report")
+        from harness.report import ReportError, write_report
+
+        try:
+            record["report"] = str(write_report(folder.path))
+        except (ReportError, OSError) as error:
+            record["report_error"] = str(error)
+    except KeyboardInterrupt:
+        record["report_error"] = f"interrupted; to write it: telegraft harness report {folder.path}"
+        return False
+    return True

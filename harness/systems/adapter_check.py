@@ -1,0 +1,111 @@
+"""What a run without faults says to the author of an adapter: whether it works, what failed, and how to go on.
+
+Theory of operation
+-------------------
+Such a run proves little of a system, and is not made for that: it asks whether the harness can start the nodes, and
+whether clients of each node are served. One operation of each kind that succeeds is enough for *valid*, where other
+runs need many. So the verdict and the words beside it agree.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections import Counter, defaultdict
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from harness.recorder import Tally
+from harness.run.params import RunParams, SystemParams
+from harness.run.verdict import MIN_SUCCEEDED, Findings
+from harness.systems.system import System
+
+NUMBER = re.compile(r"\d+")
+
+
+class FirstLook(msgspec.Struct, frozen=True):
+    """``adapter`` in verdict.json. ``headline`` is a sentence without its verdict; ``hints`` are further ones."""
+
+    works: bool
+    headline: str
+    hints: list[str]
+    go_on: str  # the command of the next run
+
+
+def first_look(params: SystemParams, system: System, findings: Findings, leaderless: str, root: Path) -> FirstLook:
+    """``leaderless``: why no leader is known, or empty. ``root`` is the folder of all runs."""
+    tallies = findings.operations
+    works = not (findings.crashes or findings.problems or findings.liveness)
+    works &= all(kind in tallies and tallies[kind].ok for kind in params.kinds)
+    hints = [f"Clients of every node were served: {succeeded(tallies)}"] if works else []
+    if leaderless:
+        hints.append(f"{leaderless}. If no node of your service leads, write has_leader = False into the adapter")
+    command = next_command(params, system, root)
+    if findings.judgement.verdict == "invalid":
+        hints.append("No fault has struck, so look first whether `ask` returns what the service has answered")
+        return FirstLook(works, "", hints, "")
+    if not works:
+        return FirstLook(works, "the adapter does not work yet", hints, "")
+    if findings.judgement.verdict == "unknown":
+        return FirstLook(works, "the adapter works, but its replies could not be checked", hints, command)
+    if (few := sum(tally.ok for tally in tallies.values())) < MIN_SUCCEEDED:
+        hints.append(
+            f"For this first look {few} operations are enough. A run with faults needs {MIN_SUCCEEDED}: if it has "
+            "too few, give it a longer --duration"
+        )
+    return FirstLook(works, "the adapter works, and every reply was right. No fault has struck yet", hints, command)
+
+
+def succeeded(tallies: Mapping[str, Tally]) -> str:
+    """``read 120, write 80 of 82``."""
+    return ", ".join(
+        f"{kind} {tally.ok:,}" + (f" of {tally.completed + tally.pending:,}" if tally.ok < tally.completed else "")
+        for kind, tally in sorted(tallies.items())
+    )
+
+
+def next_command(params: SystemParams, system: System, root: Path) -> str:
+    """The same system under all faults, as somebody would type it."""
+    adapter = params.adapter
+    if adapter.endswith(".py") and Path(adapter).is_relative_to(Path.cwd()):
+        adapter = f".{os.sep}{Path(adapter).relative_to(Path.cwd())}"
+    parts = ["telegraft", "harness", "run", "--system", adapter]
+    if params.model != system.models[0]:
+        parts += ["--model", params.model]
+    for name, value in params.options.items():
+        parts += ["--option", f"{name}={value}"]
+    if params.nodes != RunParams.model_fields["nodes"].default:
+        parts += ["--nodes", str(params.nodes)]
+    if params.lose_unsynced:
+        parts += ["--lose-unsynced"]
+    if root != Path("runs"):
+        parts += ["--out", str(root)]
+    return shlex.join(parts)
+
+
+def never_succeeded(tallies: Mapping[str, Tally]) -> list[str]:
+    """The kinds of operations that were tried, all in vain."""
+    return [kind for kind, tally in tallies.items() if tally.completed and not tally.ok]
+
+
+def failures(history: Path, kinds: list[str]) -> list[str]:
+    """For each of these kinds, which never succeeded, how most of its operations ended, in words."""
+    errors: dict[str, Counter[str]] = defaultdict(Counter)
+    examples: dict[str, str] = {}
+    with history.open("rb") as lines:
+        for line in lines:
+            record: dict[str, Any] = msgspec.json.decode(line)
+            if record["f"] in kinds and record["type"] in ("fail", "info"):
+                detail = str(record["value"].get("detail", "no answer"))
+                alike = NUMBER.sub("0", detail)
+                examples.setdefault(alike, detail)
+                errors[record["f"]][alike] += 1
+    found = []
+    for kind in kinds:
+        alike, times = errors[kind].most_common(1)[0]
+        found.append(f"no {kind} succeeded: {times:,} of {errors[kind].total():,} ended with {examples[alike]}")
+    return found

@@ -1,0 +1,128 @@
+"""The clients of a system under test: connections that come and go, and what an exception says about an operation.
+
+Theory of operation
+-------------------
+A client has one connection at a time. It tries one node after the other until it has one. If its time is up by then,
+nothing was sent: the operation is *not done*. After an error or a timeout the connection is closed, because its late
+answers would be taken for those of the next operation, and the next operation goes to another node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from inspect import iscoroutinefunction
+from typing import Any
+
+import trio
+
+from harness.recorder import EndType, Value
+from harness.run.recorded_calls import Completion
+from harness.systems.adapter_errors import words
+from harness.systems.system import NotDone, Site, System
+from harness.systems.threads import CLOSE_TIMEOUT_S, answer_of
+
+READS = ("read", "get")
+
+CONNECT_TIMEOUT_S = 1.0
+"""Of an operation's 2.5 s: after a node that does not answer, there is time for the next one."""
+
+PAUSE_S = 0.1
+"""Between two attempts to connect: a node that is down refuses at once."""
+
+ERROR_CHARACTERS = 200
+
+
+class SystemClient:
+    """One client, which tries these nodes in turn."""
+
+    def __init__(self, system: System, sites: Sequence[Site]) -> None:
+        self._system = system
+        self._sites = list(sites)
+        self._connection: Any = None
+        self.node = self._sites[0].node
+        """The node that the last operation went to."""
+        self.has_sent = False
+        """Whether the last operation may have reached a node."""
+        self.problem = ""
+        """Why the last attempt to connect failed."""
+
+    async def call(self, f: str, key: str, value: Any) -> Any:
+        """Carry out one operation. Raises ``NotDone`` if it certainly had no effect, and any error otherwise."""
+        self.has_sent = False
+        while self._connection is None:
+            await self._connect()
+        self.has_sent = True
+        connection, ask = self._connection, self._system.ask
+        try:
+            try:
+                return await answer_of(
+                    ask, connection, f, key, value, if_late=lambda result: self._system.close(connection)
+                )
+            finally:
+                self.node = getattr(connection, "node", self.node)
+        except BaseException as error:
+            self._sites.append(self._sites.pop(0))
+            if isinstance(error, trio.Cancelled) and not iscoroutinefunction(ask):
+                self._connection = None  # a thread still uses it, and will close it
+            else:
+                await self.aclose()
+            raise
+
+    async def _connect(self) -> None:
+        """Try to connect to the next node."""
+        site = self._sites[0]
+        self.node = site.node
+        try:
+            with trio.fail_after(CONNECT_TIMEOUT_S):
+                self._connection = await answer_of(self._system.connect, site, if_late=self._close_late)
+        except Exception as error:
+            self.problem = words(error)
+            self._sites.append(self._sites.pop(0))
+            await trio.sleep(PAUSE_S)
+        else:
+            self.node = getattr(self._connection, "node", site.node)
+
+    def _close_late(self, connection: Any) -> object:
+        return None if connection is None else self._system.close(connection)
+
+    async def aclose(self) -> None:
+        """Close the connection; one that cannot be closed is left behind."""
+        connection, self._connection = self._connection, None
+        if connection is None:
+            return
+        with trio.CancelScope(shield=True), trio.move_on_after(CLOSE_TIMEOUT_S):
+            try:
+                await answer_of(self._system.close, connection)
+            except Exception:
+                return
+
+
+class SystemCaller:
+    """A client as ``harness.run.recorded_calls.Caller``, with one more for each node. The first client begins with the
+    first node, the second with the second, and so on."""
+
+    def __init__(self, system: System, sites: Mapping[int, Site], lane: int) -> None:
+        ids = sorted(sites)
+        first = lane % len(ids)
+        self._client = SystemClient(system, [sites[node] for node in ids[first:] + ids[:first]])
+        self._through = {node: SystemClient(system, [site]) for node, site in sites.items()}
+
+    async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+        client = self._client if node is None else self._through[node]
+        value: dict[str, Any] = {"request": request}
+        outcome: EndType = "ok"
+        try:
+            with trio.fail_after(timeout_s):
+                value["reply"] = await client.call(f, request["key"], request.get("value"))
+        except Exception as error:
+            is_certain = isinstance(error, NotDone) or not client.has_sent
+            outcome = "fail" if is_certain or f in READS else "info"  # a read has no effect, whatever became of it
+            value["error"] = "not done" if is_certain else "unknown"
+            told = words(error) if client.has_sent else f"no connection: {client.problem}"
+            value["detail"] = told[:ERROR_CHARACTERS]
+        return Completion(outcome, value | {"node": client.node})
+
+    async def aclose(self) -> None:
+        """Close all connections."""
+        for client in (self._client, *self._through.values()):
+            await client.aclose()

@@ -1,0 +1,161 @@
+"""Requests with tokens: finds the user of a token, and carries out commands in its session.
+
+Theory of operation
+-------------------
+A token (``impl.http.tokens``) names a session and holds a secret, of which the replicated state has a digest. The user
+of a session never changes. So a node looks it up when it first sees the token, by a linearizable read: a node that is
+behind accepts a token that was made a moment ago. It remembers the user for ``REMEMBERED_S``; then it looks the session
+up again, and records that it is in use.
+
+The state machine decides whether a session is still open. Each command with a token names its session
+(``WithinSession``), and is refused if the session has ended. A stale read would not notice the end in time, so it
+becomes a linearizable one.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from hmac import compare_digest
+from typing import Final, NamedTuple, cast
+
+import trio
+
+from impl.api.error_mapping import rejection
+from impl.chat.commands import (
+    Command,
+    FindSession,
+    FoundMessages,
+    MayOperate,
+    Query,
+    QueryInSession,
+    Rejected,
+    Reply,
+    Session,
+    Sessions,
+    UseSession,
+    Write,
+    WriteInSession,
+    in_session,
+)
+from impl.chat.rules.accounts import USE_STEP_MS
+from impl.chat.rules.chats import is_write
+from impl.chat.search_index import Question
+from impl.chat.secrets import digest_of
+from impl.chat.service import ChatService, Consistency, NodeStatus, Outcome, execute_many, search
+from impl.http.problems import Problem, unauthenticated
+from impl.http.tokens import read_token
+
+REMEMBERED_S: Final = 15 * 60.0
+
+MAX_REMEMBERED: Final = 10_000
+"""The number of remembered tokens; each takes a kilobyte, with its caller."""
+
+_BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
+
+
+class Caller(NamedTuple):
+    """The user of a token, and the service within its session."""
+
+    user_id: int
+    service: WithinSession
+
+
+class Callers:
+    """The callers whose tokens this node has seen."""
+
+    def __init__(self, service: ChatService, *, request_timeout_s: float) -> None:
+        self._service = service
+        self._request_timeout_s = request_timeout_s
+        self._known: dict[bytes, tuple[Caller, float]] = {}  # by the header's value; with its expiry in trio's time
+
+    async def find(self, authorization: Sequence[bytes]) -> Caller:
+        """The caller by the values of the header ``Authorization``. Raises ``Problem`` (401) and ``NotDone``."""
+        found = _BEARER.fullmatch(authorization[0]) if len(authorization) == 1 else None
+        if found is None:
+            raise unauthenticated("Send the header 'Authorization: Bearer <token>' once: POST /v1/sessions makes one.")
+        value = authorization[0]
+        caller = self.known(value)
+        if caller is None:
+            caller = await self._look_up(found[1].decode("ascii"))
+            self._known.pop(value, None)
+            self._known[value] = caller, trio.current_time() + REMEMBERED_S
+            if len(self._known) > MAX_REMEMBERED:
+                del self._known[next(iter(self._known))]
+        return caller
+
+    def known(self, authorization: bytes) -> Caller | None:
+        """The caller by the value of the header, if the node has looked it up within ``REMEMBERED_S``."""
+        caller, until = self._known.get(authorization, (None, 0.0))
+        return caller if until > trio.current_time() else None
+
+    async def check_operator(self, caller: Caller | None, *, changes: bool) -> None:
+        """Raises ``Problem`` (401 or 403) if the caller may not look at the group, or change it. Without an
+        administrator, everybody may. This node may not know of the first administrator yet, and the leader makes every
+        change that a member forwards. So before a change, a linearizable read asks for the present state. Without a
+        change it is a stale read, which the node answers as it answers all callers that it believes."""
+        status = self._service.status()
+        if caller is None and status.membership == "waiting":  # it has no state, and refuses changes itself
+            return
+        has_place = status.membership in ("voter", "learner")  # any other node refuses the change itself
+        is_believed = caller is None and not status.needs_sessions and not (changes and has_place)
+        service, user_id = (self._service, 0) if caller is None else (caller.service, caller.user_id)
+        consistency: Consistency = "stale" if is_believed else "linearizable"
+        reply = await service.execute(MayOperate(user_id), timeout_s=self._request_timeout_s, consistency=consistency)
+        if isinstance(reply, Rejected):
+            raise rejection(reply, None)
+
+    async def _look_up(self, token: str) -> Caller:
+        try:
+            session_id, secret = read_token(token)
+        except ValueError:
+            raise ended() from None
+        session = await self._session(session_id)
+        if session is None or not compare_digest(session.secret, digest_of(secret)):
+            raise ended()
+        return Caller(session.user_id, WithinSession(self._service, session.session_id))
+
+    async def _session(self, session_id: int) -> Session | None:
+        reply = await self._service.execute(FindSession(session_id), timeout_s=self._request_timeout_s)
+        assert isinstance(reply, Sessions)
+        for session in reply.items:
+            if reply.time_ms - session.used_ms > USE_STEP_MS:
+                await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
+            return session
+        return None
+
+
+def ended() -> Problem:
+    """401, the same for a token that was never valid and for one whose session has ended."""
+    return rejection(Rejected("session-ended", 0), None)
+
+
+class WithinSession:
+    """The chat service, for the commands of one session."""
+
+    def __init__(self, service: ChatService, session_id: int) -> None:
+        self.session_id = session_id
+        self._service = service
+
+    async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
+        recent: Consistency = "linearizable" if consistency == "stale" else consistency
+        return await self._service.execute(self._asked(command), timeout_s=timeout_s, consistency=recent)
+
+    async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
+        return await execute_many(self._service, [self._write(command) for command in commands], timeout_s=timeout_s)
+
+    async def search(self, question: Question, *, timeout_s: float) -> FoundMessages:
+        return await search(self._service, question, timeout_s=timeout_s)
+
+    def status(self) -> NodeStatus:
+        return self._service.status()
+
+    def _asked(self, command: Command) -> Command:
+        if is_write(command):
+            return self._write(command)
+        _, asked = in_session(cast("Query", command))
+        return QueryInSession(self.session_id, asked)
+
+    def _write(self, command: Write) -> WriteInSession:
+        _, asked = in_session(command)
+        return WriteInSession(self.session_id, asked)

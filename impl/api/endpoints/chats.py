@@ -1,0 +1,364 @@
+"""The operations of the chat: from a request to a command, from the reply to a body.
+
+Theory of operation
+-------------------
+An endpoint gets the parts of the request already read and checked (``impl.api.parameters``), has the chat service carry
+out a command, and turns the reply into a body. A rejection becomes a ``Problem`` here. An endpoint's caller, such as
+the application or the quick way, makes the answer of a ``Problem``, and of the ``NotDone`` or ``OutcomeUnknown`` that
+the service raises (``impl.api.error_mapping``).
+
+A reply of a type that does not answer the command is a bug of the service; ``expect`` makes it a 500.
+
+Each write counts for its user before anything is done. So the application, the quick way and WebSockets share one
+limit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated, TypeVar
+
+import msgspec
+
+from impl.api import error_mapping, schemas
+from impl.api.pagination import one_more
+from impl.api.parameters import (
+    Around,
+    Before,
+    Caller,
+    CallerForIds,
+    ChatId,
+    HeaderTxnId,
+    HowRecent,
+    MessageSeq,
+    Page,
+    PageOfList,
+    PathTxnId,
+    UserId,
+    UserIds,
+    Username,
+    Writer,
+)
+from impl.api.rate_limiter import Attempts
+from impl.api.routing import operation
+from impl.chat import commands
+from impl.chat.service import ChatService, Consistency, NotDone, Outcome, OutcomeUnknown, execute_many
+from impl.http import problems, wire
+from impl.http.limits import BATCH_MAX_BYTES
+from impl.http.problems import Problem
+
+Expected = TypeVar("Expected")
+
+
+class UnexpectedReply(Exception):
+    """The chat service answered a command with a reply of another command."""
+
+
+class Endpoints:
+    """The operations, bound to one chat service."""
+
+    def __init__(
+        self, service: ChatService, *, request_timeout_s: float, make_id: Callable[[], str], writes: Attempts
+    ) -> None:
+        """``writes`` are those of the node's users."""
+        self._service = service
+        self._writes = writes
+        self._request_timeout_s = request_timeout_s
+        self._make_id = make_id
+
+    def of(self, service: ChatService) -> Endpoints:
+        """The same operations of another service."""
+        return Endpoints(service, request_timeout_s=self._request_timeout_s, make_id=self._make_id, writes=self._writes)
+
+    @operation("GET", "/v1/users")
+    async def users(
+        self, caller: CallerForIds, consistency: HowRecent, ids: UserIds, username: Username
+    ) -> schemas.UserList:
+        """Look up users: several by their ids, for a caller that says who it is, or one by its name, for any.
+
+        The look-up by name is the only one that asks for no caller's id: a client that has lost its user's id has
+        nothing else to find it by.
+        """
+        query: commands.LookUpUsers | commands.FindUser
+        if caller is not None and ids is not None:
+            query = commands.LookUpUsers(caller, ids)
+        elif username is not None and ids is None:
+            query = commands.FindUser(username)
+        else:
+            raise problems.invalid([("ids", "send either ids or username")])
+        reply = await self._execute(query, commands.Users, consistency)
+        items = tuple(
+            schemas.UserItem(**msgspec.structs.asdict(user) | {"user_id": str(user.user_id)}) for user in reply.items
+        )
+        return schemas.UserList(items=items, as_of=reply.as_of)
+
+    @operation("GET", "/v1/users/me")
+    async def me(self, actor: Caller, consistency: HowRecent) -> schemas.User:
+        """Look up the caller."""
+        return await self.user(actor, actor, consistency)
+
+    @operation("GET", "/v1/users/{user}")
+    async def user(self, actor: Caller, user_id: UserId, consistency: HowRecent) -> schemas.User:
+        """Look up one user by its id."""
+        reply = await self._execute(commands.LookUpUsers(actor, (user_id,)), commands.Users, consistency)
+        if not reply.items:
+            raise problems.no_such_user(str(user_id))
+        found = msgspec.structs.asdict(reply.items[0]) | {"user_id": str(user_id)}
+        return schemas.User(**found, as_of=reply.as_of)
+
+    @operation("GET", "/v1/users/me/chats")
+    async def chats(
+        self, actor: Caller, page: PageOfList, consistency: HowRecent
+    ) -> schemas.ChatList | schemas.ChatPage:
+        """List the chats of which the caller is a member. A page of them tells what is new in each."""
+        if page is None:
+            listed = await self._execute(commands.ListChats(actor), commands.Chats, consistency)
+            chats = tuple(schemas.ListedChat(**schemas.listed(chat)) for chat in listed.items)
+            return schemas.ChatList(items=chats, as_of=listed.as_of)
+        more = commands.Page(page.after, page.limit + 1)
+        reply = await self._execute(commands.ListOwnChats(actor, more), commands.OwnChats, consistency)
+        items = tuple(map(schemas.own_chat, reply.items[: page.limit]))
+        following = items[-1].chat_id if len(reply.items) > page.limit else None
+        return schemas.ChatPage(items=items, as_of=reply.as_of, next=following)
+
+    @operation("POST", "/v1/chats", status=201)
+    async def create_chat(self, actor: Writer, txn_id: HeaderTxnId, body: schemas.NewChat) -> schemas.Chat:
+        """Create a chat; the caller becomes its first member."""
+        txn_id = txn_id or self._make_id()
+        created = await self._write(commands.CreateChat(actor, txn_id, body.name), commands.ChatCreated)
+        as_of = created.as_of
+        if body.is_private:  # nobody else knows its id yet
+            try:
+                as_of = (await self._change(commands.MakePrivate(actor, created.chat_id, txn_id))).as_of
+            except NotDone as error:
+                unclear = f"The chat {created.chat_id} was created and is not private yet: {error}"
+                raise OutcomeUnknown(unclear) from error
+        return schemas.Chat(chat_id=str(created.chat_id), name=body.name, as_of=as_of)
+
+    @operation("PUT", "/v1/users/{user}/chat")
+    async def open_direct(self, actor: Writer, user_id: UserId, txn_id: HeaderTxnId) -> schemas.DirectChat:
+        """Find the direct chat of the caller and a user; make it if there is none."""
+        self._writes.count(actor)
+        command = commands.OpenDirect(actor, txn_id or self._make_id(), user_id)
+        reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
+        created = isinstance(reply, commands.ChatCreated)
+        chat = reply if isinstance(reply, commands.ChatFound) else expect(command, reply, commands.ChatCreated)
+        return schemas.DirectChat(chat_id=str(chat.chat_id), created=created, as_of=chat.as_of)
+
+    @operation("PUT", "/v1/chats/{chat}/name", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    async def rename(
+        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewName
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        """Give a chat another name. For owner and moderators."""
+        command = commands.Describe(actor, chat, txn_id or self._make_id(), "name", body.name)
+        return await self._change_chat(command)
+
+    @operation("PUT", "/v1/chats/{chat}/topic", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    async def set_topic(
+        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewTopic
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        """Say what a chat is about. For owner and moderators."""
+        command = commands.Describe(actor, chat, txn_id or self._make_id(), "topic", body.topic)
+        return await self._change_chat(command)
+
+    @operation("PUT", "/v1/chats/{chat}/private", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    async def make_private(
+        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        """Let only invited users join from now on; present members may leave and rejoin. For owner and moderators."""
+        return await self._change_chat(commands.MakePrivate(actor, chat, txn_id or self._make_id()))
+
+    @operation(
+        "PUT",
+        "/v1/chats/{chat}/invitations/{user}",
+        problems=(problems.NOT_A_MEMBER,),
+    )
+    async def invite(
+        self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
+    ) -> Annotated[bytes, schemas.Sent]:
+        """Invite a user to a chat."""
+        command = commands.Invite(actor, chat, txn_id or self._make_id(), user_id)
+        return schemas.sent(await self._write(command, commands.Posted))
+
+    @operation("DELETE", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    async def uninvite(
+        self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        """Take back an invitation to a private chat that was not used. For owner and moderators."""
+        return await self._manage(actor, chat, txn_id, "uninvite", user_id)
+
+    @operation("GET", "/v1/chats/{chat}/members", problems=(problems.NOT_A_MEMBER,))
+    async def members(
+        self, actor: Caller, chat: ChatId, page: PageOfList, consistency: HowRecent
+    ) -> schemas.MemberList | schemas.MemberPage:
+        """List the members of a chat."""
+        reply = await self._execute(commands.ListMembers(actor, chat, one_more(page)), commands.Members, consistency)
+        items = tuple(str(user_id) for user_id in reply.user_ids)
+        if page is None:
+            return schemas.MemberList(items=items, as_of=reply.as_of)
+        following = items[page.limit - 1] if len(items) > page.limit else None
+        return schemas.MemberPage(items=items[: page.limit], as_of=reply.as_of, next=following)
+
+    @operation("PUT", "/v1/chats/{chat}/members/me", problems=(problems.NOT_INVITED,))
+    async def join(
+        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        """Join a chat."""
+        return await self._change_chat(commands.Join(actor, chat, txn_id or self._make_id()))
+
+    @operation("DELETE", "/v1/chats/{chat}/members/me")
+    async def leave(
+        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        """Leave a chat."""
+        return await self._change_chat(commands.Leave(actor, chat, txn_id or self._make_id()))
+
+    @operation("DELETE", "/v1/chats/{chat}/members/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    async def remove(
+        self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        """Remove a member. To come back into a private chat takes a new invitation. For owner and moderators."""
+        return await self._manage(actor, chat, txn_id, "remove", user_id)
+
+    @operation(
+        "PUT",
+        "/v1/chats/{chat}/members/{user}/role",
+        problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MEMBER),
+    )
+    async def give_role(
+        self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId, body: schemas.NewRole
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        """Give a member another role. For the owner, who is an ordinary member after handing the chat over."""
+        return await self._manage(actor, chat, txn_id, body.role, user_id)
+
+    async def _manage(
+        self, actor: int, chat: int, txn_id: str | None, kind: str, user_id: int
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        return await self._change_chat(commands.Manage(actor, chat, txn_id or self._make_id(), kind, user_id))
+
+    async def _change_chat(
+        self, command: commands.WriteOnChat
+    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+        self._writes.count(command.actor)
+        posted = await self._change(command)
+        if isinstance(posted, commands.Unchanged):
+            return schemas.MembershipUnchanged(as_of=posted.as_of)
+        message_id = str(posted.message_id)
+        return schemas.MembershipChanged(
+            chat_id=str(command.chat_id), seq=posted.seq, message_id=message_id, as_of=posted.as_of
+        )
+
+    @operation("GET", "/v1/chats/{chat}/messages", problems=(problems.NOT_A_MEMBER,))
+    async def read(
+        self,
+        actor: Caller,
+        chat: ChatId,
+        page: Page,
+        consistency: HowRecent,
+        before: Before = None,
+        around: Around = None,
+    ) -> Annotated[bytes, schemas.MessagePage]:
+        """Read the messages after a sequence number, the last ones before it, or those around it, the oldest first."""
+        if around is not None:
+            nearest = commands.ReadAround(actor, chat, around, page.limit)
+            return schemas.message_page(await self._execute(nearest, commands.Messages, consistency))
+        if before is not None:
+            return schemas.message_page(await self._read_before(actor, chat, before, page.limit, consistency))
+        query = commands.ReadMessages(actor, chat, page.after, page.limit)
+        reply = await self._execute(query, commands.Messages, consistency)
+        return schemas.message_page(reply)
+
+    async def _read_before(
+        self, actor: int, chat: int, before: int, limit: int, consistency: Consistency
+    ) -> commands.Messages:
+        """Sequence numbers are dense, so the beginning of the page is known. If the chat is shorter, the first reply
+        tells its length, and the page is read again from there."""
+        end = before - 1
+        while True:
+            begin = max(end - limit, 0)
+            query = commands.ReadMessages(actor, chat, begin, end - begin)
+            reply = await self._execute(query, commands.Messages, consistency)
+            if reply.as_of >= end or begin == 0:
+                return reply
+            end = reply.as_of
+
+    @operation(
+        "PUT",
+        "/v1/chats/{chat}/messages/{txn_id:path}",
+        status=201,
+        problems=(problems.NOT_A_MEMBER, problems.NOT_THE_AUTHOR, problems.NO_SUCH_MESSAGE),
+    )
+    async def send(
+        self, actor: Writer, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage
+    ) -> Annotated[bytes, schemas.Sent]:
+        """Send a message. Sending it again under the same transaction id has no effect and the same answer."""
+        if (body.kind == "text") != (body.about is None):
+            raise problems.invalid([("about", "goes with the kinds reply, edit and react, and with them alone")])
+        command: commands.Send | commands.SendAbout = commands.Send(actor, chat, txn_id, body.text)
+        if body.about is not None:
+            command = commands.SendAbout(actor, chat, txn_id, body.kind, body.about, body.text)
+        return schemas.sent(await self._write(command, commands.Posted))
+
+    @operation(
+        "DELETE",
+        "/v1/chats/{chat}/messages/{txn_id:path}",
+        problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MESSAGE),
+    )
+    async def delete(
+        self, actor: Writer, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
+    ) -> Annotated[bytes, schemas.Sent]:
+        """Take back a message, by its number `seq`. For its author, the owner and moderators.
+
+        It keeps its place in the chat, but its text is gone, and so are those of its edits."""
+        command = commands.SendAbout(actor, chat, txn_id or self._make_id(), "delete", seq, "")
+        return schemas.sent(await self._write(command, commands.Posted))
+
+    @operation("POST", "/v1/messages", body_max_bytes=BATCH_MAX_BYTES)
+    async def send_many(self, actor: Writer, body: schemas.NewMessages) -> Annotated[bytes, schemas.SentBatch]:
+        """Send many messages, each with its own transaction id and its own outcome; 503 if none of them was done."""
+        chats = [int(message.chat_id) for message in body.messages]
+        if max(chats) > wire.ID_MAX:
+            place = f"messages.{chats.index(max(chats))}.chat_id"
+            raise problems.invalid([(place, "this is longer than any id of a chat")])
+        sends = [
+            commands.Send(actor, chat, message.txn_id, message.text)
+            for chat, message in zip(chats, body.messages, strict=True)
+        ]
+        self._writes.count(actor, len(sends))
+        outcomes = await execute_many(self._service, sends, timeout_s=self._request_timeout_s)
+        if isinstance(outcomes[0], NotDone) and all(isinstance(outcome, NotDone) for outcome in outcomes):
+            raise outcomes[0]  # an overloaded node spends no time on a hundred refusals
+        return schemas.sent_batch(map(_outcome, sends, outcomes))
+
+    async def _change(self, command: commands.WriteOnChat) -> commands.Posted | commands.Unchanged:
+        reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
+        return reply if isinstance(reply, commands.Unchanged) else expect(command, reply, commands.Posted)
+
+    async def _write(self, command: commands.CreateChat | commands.WriteOnChat, expected: type[Expected]) -> Expected:
+        self._writes.count(command.actor)
+        reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
+        return expect(command, reply, expected)
+
+    async def _execute(
+        self, command: commands.Command, expected: type[Expected], consistency: Consistency = "linearizable"
+    ) -> Expected:
+        reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
+        return expect(command, reply, expected)
+
+
+def _outcome(send: commands.Send, outcome: Outcome) -> bytes:
+    """The outcome of one of many sends, as JSON."""
+    if isinstance(outcome, Exception):
+        return error_mapping.problem_of(outcome).body()
+    try:
+        return schemas.sent_of_batch(expect(send, outcome, commands.Posted))
+    except Problem as rejection:
+        return rejection.body()
+
+
+def expect(command: commands.Command, reply: commands.Reply, expected: type[Expected]) -> Expected:
+    """The reply, if it is of the expected type. Raises ``Problem`` for a rejection."""
+    if isinstance(reply, expected):
+        return reply
+    other = error_mapping.accepted(command, reply)
+    raise UnexpectedReply(f"the chat service answered with {type(other).__name__} instead of {expected.__name__}")

@@ -1,0 +1,106 @@
+"""The operations on the group: its members, changes of them, leadership transfer, snapshots."""
+
+from __future__ import annotations
+
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from impl.api import schemas
+from impl.api.parameters import Fresh
+from impl.api.routing import operation
+from impl.http import problems, wire
+from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_PIECE_BYTES, SNAPSHOT_TIMEOUT_S
+from impl.http.problems import Problem
+from impl.node.cluster_service import ClusterService
+from impl.raft.messages import Member
+
+
+class ClusterEndpoints:
+    """The operations, bound to one node."""
+
+    def __init__(self, service: ClusterService | None, *, request_timeout_s: float) -> None:
+        self._cluster = service
+        self._request_timeout_s = request_timeout_s
+
+    @property
+    def _service(self) -> ClusterService:
+        if self._cluster is None:
+            raise Problem(problems.NOT_FOUND, "This server serves a chat service that is no cluster.")
+        return self._cluster
+
+    @operation("GET", "/v1/cluster", problems=(problems.NOT_DONE, problems.NOT_FOUND), of_operators=True)
+    async def cluster(self) -> schemas.Cluster:
+        """Who belongs to the group, and how far each member is; answered by the leader, through any node."""
+        return schemas.cluster(await self._service.cluster(timeout_s=self._request_timeout_s))
+
+    @operation("POST", "/v1/cluster/changes", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), of_operators=True)
+    async def change_cluster(self, body: schemas.ClusterChange) -> schemas.ClusterChanged:
+        """Make the group these members and voters, if it is still the one that the change starts from."""
+        members = tuple(
+            Member(member.node_id, _incarnation(member.incarnation), member.peer, member.url)
+            for member in sorted(body.members, key=lambda member: member.node_id)
+        )
+        index = await self._service.reconfigure(
+            body.expected_index,
+            body.expected_term,
+            members,
+            tuple(sorted(body.voters)),
+            timeout_s=CHANGE_TIMEOUT_S,
+            force=body.force,
+        )
+        return schemas.ClusterChanged(configuration_index=index)
+
+    @operation(
+        "POST", "/v1/cluster/transfer", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), of_operators=True
+    )
+    async def transfer_leadership(self, body: schemas.LeadershipTransfer) -> schemas.LeadershipTransferred:
+        """Hand leadership over to another voter."""
+        await self._service.transfer(body.target, timeout_s=CHANGE_TIMEOUT_S)
+        return schemas.LeadershipTransferred(target=body.target)
+
+    @operation(
+        "GET",
+        "/v1/cluster/snapshot",
+        problems=(problems.NOT_DONE, problems.NOT_FOUND, problems.FOREIGN_PAGE),
+        media_type="application/octet-stream",
+        of_operators=True,
+    )
+    async def download_snapshot(self, fresh: Fresh) -> Response:
+        """This node's newest snapshot, as `telegraft restore` takes it; with `fresh` one that is taken now."""
+        return _Download(self._service, fresh=fresh)
+
+
+def _incarnation(text: str) -> int:
+    number = schemas.parse_id(text)
+    if number is None:
+        raise problems.invalid([("members.incarnation", f"{text[:64]!r} is no incarnation: take it from /v1/status")])
+    return number
+
+
+class _Download(Response):
+    """A snapshot, piece by piece, as on disk. Its length is sent first, so that the client notices a truncated one."""
+
+    def __init__(self, service: ClusterService, *, fresh: bool) -> None:
+        super().__init__(media_type="application/octet-stream")
+        self._service = service
+        self._fresh = fresh
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async with self._service.backup(fresh=self._fresh, timeout_s=SNAPSHOT_TIMEOUT_S) as snapshot:
+            headers = {
+                "Content-Type": "application/octet-stream",
+                "Content-Length": str(snapshot.view.size_bytes),
+                wire.SNAPSHOT_INDEX_HEADER: str(snapshot.view.index),
+                wire.CLUSTER_HEADER: snapshot.view.cluster,
+            }
+            raw = [(name.lower().encode("ascii"), value.encode("latin-1")) for name, value in headers.items()]
+            await send({"type": "http.response.start", "status": 200, "headers": raw})
+            if scope["method"] == "HEAD":
+                await send({"type": "http.response.body", "body": b"", "more_body": False})
+                return
+            offset = 0
+            while offset < snapshot.view.size_bytes:
+                piece = await snapshot.read(offset, SNAPSHOT_PIECE_BYTES)
+                offset += len(piece)
+                more = offset < snapshot.view.size_bytes
+                await send({"type": "http.response.body", "body": piece, "more_body": more})

@@ -1,0 +1,140 @@
+"""The operations that deliver new messages: server-sent events, a WebSocket, and one answer at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Annotated
+
+import trio
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from impl.api import error_mapping, schemas
+from impl.api.endpoints.chats import Endpoints
+from impl.api.event_stream import MEDIA_TYPE, EventStream
+from impl.api.parameters import Caller, ChatId, OnlyChat, Position, PositionOfEvents, SocketKey, Wait, WithPeople
+from impl.api.routing import operation
+from impl.api.websocket import WebSocket, accept_of
+from impl.chat import commands
+from impl.chat.commands import Rejected
+from impl.chat.service import NotDone
+from impl.chat.subscriptions.dispatcher import Feed
+from impl.chat.subscriptions.subscriber import Ended, Gap, Listener, Live
+from impl.http import problems
+from impl.http.asgi import HANDOVER, Run
+from impl.http.problems import Problem
+from impl.http.wire import ID_MAX
+
+
+class FeedEndpoints:
+    """The operations, for callers in one session or in none (0)."""
+
+    def __init__(self, feed: Feed | None, session_id: int, endpoints: Endpoints) -> None:
+        """``endpoints`` are the other operations, for the same callers."""
+        self._feed = feed
+        self._session_id = session_id
+        self._endpoints = endpoints
+
+    @operation("GET", "/v1/events", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND), media_type=MEDIA_TYPE)
+    async def events(
+        self, actor: Caller, position: PositionOfEvents, only_chat: OnlyChat, people: WithPeople
+    ) -> Response:
+        """New messages of the caller's chats, or of one, as server-sent events."""
+        listener = self._listen(actor, position, only_chat, skips=True, wants_presence=people)
+        try:
+            first = await self._read(listener)
+        except BaseException:
+            listener.close()
+            raise
+        # without the second header, nginx would wait for more data
+        headers = {"Content-Type": MEDIA_TYPE, "X-Accel-Buffering": "no"}
+        return _Stream(listener, EventStream(listener, first, position).run, 200, headers)
+
+    @operation("GET", "/v1/socket", status=101, problems=(problems.NOT_FOUND,))
+    async def socket(
+        self, actor: Caller, position: Position, only_chat: OnlyChat, people: WithPeople, key: SocketKey
+    ) -> Response:
+        """A WebSocket, on which the caller sends messages, and gets new ones."""
+        listener = self._listen(actor, position, only_chat, skips=False, wants_presence=people)
+        if position == ID_MAX:  # the stream begins now, not with the first frame
+            await self._read(listener)
+        socket = WebSocket(listener, partial(self._endpoints.send_many, actor))
+        return _Stream(listener, socket.run, 101, {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key)})
+
+    @operation("GET", "/v1/sync", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
+    async def sync(
+        self, actor: Caller, position: Position, wait_s: Wait, only_chat: OnlyChat
+    ) -> Annotated[bytes, schemas.News]:
+        """The messages after a position in the caller's chats, or in one. If there are none, it waits for some."""
+        listener = self._listen(actor, position, only_chat, skips=False)
+        try:
+            events = await self._read(listener)
+            with trio.move_on_after(wait_s):
+                while not events:
+                    await listener.wait()
+                    events = await self._read(listener)
+            assert not isinstance(events, Gap)
+            has_more = listener.has_news and not listener.is_out
+            return schemas.news([event.encoded(schemas.event) for event in events], listener.position, has_more)
+        finally:
+            listener.close()
+
+    @operation("PUT", "/v1/chats/{chat}/typing", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
+    async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
+        """Say that the caller is writing a message to the chat. It counts for some seconds, and is not stored."""
+        feed = self._get_feed()
+        await self._endpoints.members(actor, chat, commands.Page(0, 1), "linearizable")  # refuses non-members
+        feed.presence.types(chat, actor)
+        return schemas.Done()
+
+    def _get_feed(self) -> Feed:
+        if self._feed is None:
+            raise Problem(problems.NOT_FOUND, "This server serves a chat service without a feed.")
+        return self._feed
+
+    def _listen(
+        self, actor: int, position: int, only_chat: int, *, skips: bool, wants_presence: bool = False
+    ) -> Listener:
+        return self._get_feed().listen(
+            actor,
+            session_id=self._session_id,
+            position=position,
+            only_chat=only_chat,
+            skips=skips,
+            wants_presence=wants_presence,
+        )
+
+    async def _read(self, listener: Listener) -> Sequence[Live] | Gap:
+        try:
+            return await listener.read()
+        except Ended as end:
+            if end.reason in error_mapping.REJECTIONS:
+                raise error_mapping.rejection(Rejected(end.reason, 0), listener.only_chat) from None
+            raise NotDone(end.reason, "this node ends its streams: ask another one") from None
+
+
+class _Stream(Response):
+    """The head of an answer. The application hands the rest over to a function, which also closes the listener."""
+
+    def __init__(self, listener: Listener, run: Run, status: int, headers: Mapping[str, str]) -> None:
+        super().__init__(status_code=status, headers=headers)
+        del self.headers["content-length"]
+        self._listener = listener
+        self._run = run
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        handover = scope.get("extensions", {}).get(HANDOVER)
+        try:
+            if scope["method"] == "HEAD":
+                self._listener.close()
+                await super().__call__(scope, receive, send)
+                return
+            fault = "This server has no streams" if handover is None else handover.prepare()
+            if fault:
+                raise NotDone("overloaded", f"{fault}: use GET /v1/sync, or ask another node")
+            await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+        except BaseException:
+            self._listener.close()
+            raise
+        handover.run = self._run

@@ -1,0 +1,241 @@
+"""The quick way: sends and reads, answered without the application.
+
+Theory of operation
+-------------------
+Nearly all requests send messages or read them, in one plain form. The application, with Starlette's routing, requests
+and responses, takes ten times as long for these. So the server hands each request to ``QuickWay`` first. It knows the
+plain form of three operations. For a single message it makes the command itself; for the others it calls the same
+``Endpoints`` with the same models as the application does. Tests compare the answers and refusals of both ways.
+
+For an unusual request the quick way returns ``None`` before it has any effect, and the application answers. Unusual are
+a percent-encoded path, a repeated header, a field at fault, and a web page that writes or that another node has served
+(``impl.api.cross_site``).
+
+*Repeated names.* The models' parser takes the last of two values under one name, and the application refuses such a
+body. All values of these bodies are strings, so a body with exactly as many strings as its fields need has no repeated
+name. The strings are counted by their quotation marks; a mark after a backslash is inside a string. After two
+backslashes this is not certain, so such a body is left to the application.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Awaitable, Callable
+from functools import lru_cache
+from itertools import count
+from typing import Annotated, TypeAlias, TypeVar
+
+import msgspec
+from pydantic import BaseModel, ValidationError
+
+from impl.api import error_mapping, schemas
+from impl.api.auth.loopback_guard import is_forwarded
+from impl.api.auth.sessions import Callers
+from impl.api.common_headers import CommonHeaders, stated_request_id
+from impl.api.endpoints.chats import Endpoints, expect
+from impl.api.parameters import CONSISTENCIES
+from impl.api.rate_limiter import Attempts, writes_of_users
+from impl.api.routing import Operation, operations_of
+from impl.chat import commands
+from impl.chat.commands import Posted
+from impl.chat.service import ChatService, NotDone, OutcomeUnknown, overload, users_refused_by
+from impl.http import wire
+from impl.http.etags import IF_NONE_MATCH, etag_of, is_known
+from impl.http.exchange import Answer
+from impl.http.limits import MADE_ID_BYTES, PAGE_DEFAULT_ITEMS, PAGE_MAX_ITEMS, REQUEST_TIMEOUT_S, TEXT_MAX_CHARACTERS
+from impl.http.parser import Fields, Head
+from impl.http.problems import Problem
+from impl.http.responses import encoded, header_lines
+
+Model = TypeVar("Model", bound=BaseModel)
+
+Begin: TypeAlias = Callable[[ChatService, int, bytes, bytes], commands.Send | Awaitable[bytes] | None]
+"""Takes the caller's service and id, the target and the body. Returns the command of a single message, a call that has
+not begun for other requests, or None for any but the plain form."""
+
+IDS_KEPT = 1024
+"""Ids of users and chats that are cached once parsed. An invalid one takes up to 16 KiB, all of them 16 MiB."""
+
+_CONSISTENCIES = {text.encode("ascii"): text for text in CONSISTENCIES}
+_SEND_TARGET = re.compile(rb"/v1/chats/([0-9]{1,19})/messages/([\w.:~-]{1,128})")
+_READ_TARGET = re.compile(
+    rb"/v1/chats/([0-9]{1,19})/messages"
+    rb"(?:\?(?:after=([0-9]{1,18})(?:&|\Z))?(?:limit=([0-9]{1,3})(?:&|\Z))?(?:consistency=(%b))?)?"
+    % b"|".join(_CONSISTENCIES)
+)
+
+_AUTHORIZATION = b"authorization"
+_USER = wire.USER_HEADER.lower().encode("ascii")
+_JSON = header_lines(encoded([("Content-Type", "application/json")]))
+
+
+class _PlainMessage(msgspec.Struct, forbid_unknown_fields=True, gc=False):
+    """``bodies.NewMessage`` with nothing but a text: parsed in a fifth of the time."""
+
+    text: Annotated[str, msgspec.Meta(min_length=1, max_length=TEXT_MAX_CHARACTERS)]
+
+
+_decode_message = msgspec.json.Decoder(_PlainMessage).decode
+
+_ID_MASK = (1 << 8 * MADE_ID_BYTES) - 1
+_made_ids = count(int.from_bytes(os.urandom(MADE_ID_BYTES), "big"))
+
+
+def make_request_id() -> str:
+    """The next id after a random first one: a random id each time would take a system call. Not for transactions, whose
+    ids nobody may guess."""
+    return (next(_made_ids) & _ID_MASK).to_bytes(MADE_ID_BYTES).hex()
+
+
+class Stated:
+    """The headers of a request as the quick way needs them."""
+
+    __slots__ = ("is_unusual", "is_page", "is_forwarded", "authorization", "user", "request_id", "if_none_match")
+
+    def __init__(self, fields: Fields) -> None:
+        headers = dict(fields.headers)
+        self.is_unusual = len(headers) < len(fields.headers) or b"origin" in headers
+        self.is_page = b"sec-fetch-site" in headers
+        self.is_forwarded = is_forwarded(headers)
+        self.authorization = headers.get(_AUTHORIZATION)
+        self.user = _id(headers.get(_USER, b""))
+        self.request_id = stated_request_id(fields.headers)
+        self.if_none_match = headers.get(IF_NONE_MATCH, b"")
+
+
+class QuickWay:
+    """The plain form of ``send``, ``send_many`` and ``read``; called with each request. See ``impl.http.exchange``."""
+
+    def __init__(
+        self,
+        service: ChatService,
+        *,
+        request_timeout_s: float = REQUEST_TIMEOUT_S,
+        make_id: Callable[[], str] = make_request_id,
+        callers: Callers | None = None,
+        writes: Attempts | None = None,
+    ) -> None:
+        """The arguments are those of ``create_app``, but ``make_id`` makes ids of requests only."""
+        self._callers = callers or Callers(service, request_timeout_s=request_timeout_s)
+        self._writes = writes = writes or writes_of_users(0)
+        self._endpoints = Endpoints(service, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes)
+        self._timeout_s = request_timeout_s
+        self._common = CommonHeaders(service, make_id)
+        self._make_id = make_id
+        self._service = service
+        self._refuses_users = users_refused_by(service)
+        operations = {operation.endpoint: operation for operation in operations_of(Endpoints)}
+        self._ways: dict[str, tuple[Operation, Begin]] = {
+            "PUT": (operations["send"], self._send),
+            "POST": (operations["send_many"], self._send_many),
+            "GET": (operations["read"], self._read),
+        }
+
+    async def __call__(self, head: Head, body: bytes) -> Answer | None:
+        if head.method not in self._ways:
+            return None
+        operation, begin = self._ways[head.method]
+        stated = head.fields.noted
+        if type(stated) is not Stated:
+            stated = head.fields.noted = Stated(head.fields)
+        if stated.is_unusual or len(body) > operation.body_max_bytes or (stated.is_page and head.method != "GET"):
+            return None
+        if self._refuses_users(is_forwarded=stated.is_forwarded):
+            return None  # the application says why
+        actor, service = stated.user, self._service
+        if stated.authorization is not None:
+            caller = self._callers.known(stated.authorization)
+            if caller is None:
+                return None  # the application looks it up
+            actor, service = caller
+        call = None if actor is None else begin(service, actor, head.target, body)
+        if call is None:
+            return None
+
+        request_id = stated.request_id or self._make_id().encode("ascii")
+        try:
+            if isinstance(call, commands.Send):  # as ``Endpoints.send`` does it
+                self._writes.count(call.actor)
+                reply = await service.execute(call, timeout_s=self._timeout_s)
+                content = schemas.sent(reply if type(reply) is Posted else expect(call, reply, Posted))
+            else:
+                content = await call
+        except (Problem, NotDone, OutcomeUnknown) as refusal:
+            return self._problem(error_mapping.problem_of(refusal), request_id)
+        except Exception:
+            path = head.target.partition(b"?")[0].decode("ascii")
+            return self._problem(error_mapping.unexpected(request_id, head.method, path), request_id)
+        lines = self._common.lines(request_id)
+        if operation.has_etag:
+            etag = etag_of(content)
+            lines += b"etag: %b\r\n" % etag
+            if is_known(etag, stated.if_none_match):
+                return Answer(304, lines, b"")
+        return Answer(operation.status, _JSON + lines, content)
+
+    def _endpoints_of(self, service: ChatService) -> Endpoints:
+        return self._endpoints if service is self._service else self._endpoints.of(service)
+
+    def _problem(self, problem: Problem, request_id: bytes) -> Answer:
+        own = encoded([("Content-Type", wire.PROBLEM_MEDIA_TYPE), *problem.headers.items()])
+        return Answer(problem.kind.status, header_lines(own) + self._common.lines(request_id), problem.body())
+
+    # --- the three operations: see ``Begin`` -------------------------------------------------------------------------
+
+    def _send(self, _service: ChatService, actor: int, target: bytes, content: bytes) -> commands.Send | None:
+        found = _SEND_TARGET.fullmatch(target)
+        if found is None or (chat := _id(found[1])) is None or _strings(content) != 2:
+            return None
+        try:
+            text = _decode_message(content).text
+        except (msgspec.MsgspecError, UnicodeDecodeError):
+            return None
+        return commands.Send(actor, chat, found[2].decode("ascii"), text)
+
+    def _send_many(self, service: ChatService, actor: int, target: bytes, content: bytes) -> Awaitable[bytes] | None:
+        if target != b"/v1/messages":
+            return None
+        refusal = overload(self._service, content.count(b'"txn_id"'))
+        if refusal is not None:
+            return _refused(refusal)
+        body = _parsed(content, schemas.NewMessages)
+        if body is None or _strings(content) != 1 + 6 * len(body.messages):
+            return None
+        return self._endpoints_of(service).send_many(actor, body)
+
+    def _read(self, service: ChatService, actor: int, target: bytes, content: bytes) -> Awaitable[bytes] | None:
+        found = _READ_TARGET.fullmatch(target)
+        if found is None or content:
+            return None
+        chat = _id(found[1])
+        limit = int(found[3] or PAGE_DEFAULT_ITEMS)
+        if chat is None or not 1 <= limit <= PAGE_MAX_ITEMS:
+            return None
+        page = commands.Page(int(found[2] or 0), limit)
+        return self._endpoints_of(service).read(actor, chat, page, _CONSISTENCIES[found[4] or b"linearizable"])
+
+
+@lru_cache(IDS_KEPT)
+def _id(text: bytes) -> int | None:
+    return schemas.parse_id(text.decode("latin-1"))
+
+
+async def _refused(refusal: NotDone) -> bytes:
+    raise refusal
+
+
+def _parsed(body: bytes, model: type[Model]) -> Model | None:
+    """The body, parsed by the model; None if anything is wrong with it."""
+    try:
+        parsed: Model = model.__pydantic_validator__.validate_json(body)  # half the time of ``model_validate_json``
+    except ValidationError:
+        return None
+    return parsed
+
+
+def _strings(body: bytes) -> int:
+    """The number of strings in a JSON text, names included; -1 if this is not certain."""
+    if b"\\" not in body:
+        return body.count(b'"') // 2
+    return -1 if b"\\\\" in body else (body.count(b'"') - body.count(b'\\"')) // 2

@@ -1,0 +1,98 @@
+"""Middleware around the whole API: every request passes it first, and every answer last.
+
+Theory of operation
+-------------------
+``Edge`` is ASGI middleware. It adds the headers that every answer has (``impl.api.common_headers``), and answers an
+unexpected exception with a 500: the traceback goes to the log, not to the client.
+
+*Browsers.* A request that may change something and comes from a page of another site is refused here, whatever its
+path. Pages that members of the group serve may use every node: ``impl.api.cross_site``.
+
+*Absolute form.* A request may name its whole URL, as it does when it was meant for a proxy (RFC 9112, section 3.2.2).
+The application sees its path alone, and the URL's host as ``Host``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+from starlette.datastructures import Headers
+from starlette.responses import Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from impl.api.common_headers import CommonHeaders
+from impl.api.cross_site import PREFLIGHT, headers_for_page, page_of_group, refuse_other_sites
+from impl.api.error_mapping import unexpected
+from impl.api.request_body import Disconnected
+from impl.chat.service import ChatService
+from impl.http.problems import Problem
+from impl.http.responses import encoded
+
+
+class Edge:
+    """ASGI middleware around the router."""
+
+    def __init__(
+        self,
+        app: ASGIApp,
+        *,
+        service: ChatService,
+        make_id: Callable[[], str],
+        allowed_origins: Collection[str] = (),
+    ) -> None:
+        self._app = app
+        self._service = service
+        self._common = CommonHeaders(service, make_id)
+        self._allowed_origins = allowed_origins
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        scope = _in_origin_form(scope)
+        request_id = self._common.request_id(scope["headers"])
+        started = False
+
+        headers = Headers(scope=scope)
+        page = page_of_group(headers, self._urls()) if "Origin" in headers else ""
+
+        async def send_with_headers(message: Message) -> None:
+            nonlocal started
+            if message["type"] == "http.response.start":
+                message["headers"] = self._common.beside(list(message.get("headers", ())), request_id)
+                if page:
+                    message["headers"] += encoded(headers_for_page(page))
+                started = True
+            await send(message)
+
+        if page and scope["method"] == "OPTIONS" and "Access-Control-Request-Method" in headers:
+            await Response(status_code=204, headers=dict(PREFLIGHT))(scope, receive, send_with_headers)
+            return
+        try:
+            refuse_other_sites(scope["method"], headers, self._urls, self._allowed_origins, path=scope["path"])
+            await self._app(scope, receive, send_with_headers)
+        except Problem as problem:
+            await problem.response()(scope, receive, send_with_headers)
+        except Disconnected:
+            return
+        except Exception:
+            bug = unexpected(request_id, scope["method"], scope["path"])
+            if started:
+                return  # half a response is out: the server closes the connection, and the client sees it cut
+            await bug.response()(scope, receive, send_with_headers)
+
+    def _urls(self) -> list[str]:
+        return urls_of(self._service)
+
+
+def urls_of(service: ChatService) -> list[str]:
+    """The URLs at which clients reach the nodes of the group, as far as this node knows them."""
+    status = service.status()
+    return [status.url, status.leader_url, *status.peers.values()]
+
+
+def _in_origin_form(scope: Scope) -> Scope:
+    if not scope["path"].lower().startswith(("http://", "https://")):
+        return scope
+    host, _, path = scope["path"].partition("://")[2].partition("/")
+    raw_path = scope.get("raw_path", b"").partition(b"://")[2].partition(b"/")[2]
+    others = [(name, value) for name, value in scope["headers"] if name != b"host"]
+    headers = [(b"host", host.encode("ascii", "replace")), *others]
+    return {**scope, "path": f"/{path}", "raw_path": b"/" + raw_path, "headers": headers}

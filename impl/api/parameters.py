@@ -1,0 +1,452 @@
+"""The parts of a request besides its body: how each is read, checked and described.
+
+A function of the API names these types in its signature (``impl.api.routing``).
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any, get_args
+
+from impl.api.auth.identity import CALLER, identify
+from impl.api.request_body import FORMS
+from impl.api.routing import Part
+from impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
+from impl.chat import commands
+from impl.chat.search_index import MAX_WORDS, words_in
+from impl.chat.service import Consistency
+from impl.http import problems, wire
+from impl.http.limits import (
+    ADDRESS_MAX_CHARACTERS,
+    PAGE_DEFAULT_ITEMS,
+    PAGE_MAX_ITEMS,
+    SEARCH_MAX_CHARACTERS,
+    SYNC_WAIT_MAX_S,
+    USERNAME_MAX_CHARACTERS,
+    USERNAME_PATTERN,
+)
+from impl.http.problems import INVALID_REQUEST, Problem, invalid
+
+if TYPE_CHECKING:
+    from starlette.requests import Request
+
+CONSISTENCIES: tuple[Consistency, ...] = get_args(Consistency)
+
+_INTEGER = re.compile(r"-?[0-9]{1,400}")
+_TXN_ID = re.compile(wire.TXN_ID_PATTERN)
+_NOT_VISIBLE = re.compile(r"[^\x21-\x7e]")
+
+
+def _parameter(where: str, name: str, schema: dict[str, Any], *, required: bool = False) -> dict[str, Any]:
+    return {"in": where, "name": name, "required": required, "schema": schema}
+
+
+_ID_SCHEMA = {"type": "string", "pattern": ID_PATTERN}
+_USER = _parameter(
+    "header",
+    wire.USER_HEADER,
+    {"type": "string", "description": "The id of the calling user. Not read beside a token."},
+)
+
+# --- the caller --------------------------------------------------------------------------------------------------
+
+_OF_THE_CALLER = (problems.UNAUTHENTICATED, problems.UNKNOWN_USER)
+
+Caller = Annotated[int, Part(identify, (_USER,), _OF_THE_CALLER)]
+"""The id of the calling user."""
+
+Writer = Annotated[int, Part(identify, (_USER,), (*_OF_THE_CALLER, problems.TOO_MANY_WRITES))]
+"""The same, for an operation that counts as a write of this user (``impl.api.rate_limiter``)."""
+
+
+def _identify_if_said(request: Request) -> int:
+    is_said = CALLER in request.scope or wire.USER_HEADER in request.headers
+    return identify(request) if is_said else 0
+
+
+AnyCaller = Annotated[int, Part(_identify_if_said, (_USER,), _OF_THE_CALLER)]
+"""The id of the calling user; 0 if the request does not identify the caller, and need not."""
+
+
+def _client_address(request: Request) -> str:
+    address: str = request.client.host if request.client else ""
+    forwarded = ",".join(request.headers.getlist("X-Forwarded-For")).split(",")
+    while address in request.app.state.proxies and forwarded:  # each proxy has added the address that it saw at the end
+        address = forwarded.pop().strip()[:ADDRESS_MAX_CHARACTERS] or address
+    return address
+
+
+ClientAddress = Annotated[str, Part(_client_address, (), ())]
+"""The IP address from which the request came, or which a trusted proxy names."""
+
+
+def _identify_for_ids(request: Request) -> int | None:
+    return identify(request) if "ids" in request.query_params and "username" not in request.query_params else None
+
+
+CallerForIds = Annotated[int | None, Part(_identify_for_ids, (_USER,), _OF_THE_CALLER)]
+"""The calling user of a look-up by ids; None for one by name, which any client may make."""
+
+# --- ids in the path ---------------------------------------------------------------------------------------------
+
+
+def _path_id(name: str, unknown: Callable[[str], Problem], kind: problems.Kind) -> Part:
+    """An id in the path; ``unknown`` makes the 404 for a text that is not an id."""
+
+    def read(request: Request) -> int:
+        text: str = request.path_params[name]
+        parsed = parse_id(text)
+        if parsed is None:
+            raise unknown(text)
+        return parsed
+
+    return Part(read, (_parameter("path", name, _ID_SCHEMA, required=True),), (kind,))
+
+
+ChatId = Annotated[int, _path_id("chat", problems.unknown_chat, problems.UNKNOWN_CHAT)]
+UserId = Annotated[int, _path_id("user", problems.no_such_user, problems.NO_SUCH_USER)]
+MessageSeq = Annotated[int, _path_id("txn_id", problems.no_such_message, problems.NO_SUCH_MESSAGE)]
+"""The sequence number of a message. The path parameter is named like the transaction id of other methods, because
+OpenAPI considers paths that differ only in such a name to be the same."""
+SessionId = Annotated[int, _path_id("session", problems.no_such_session, problems.NO_SUCH_SESSION)]
+
+# --- transaction ids ---------------------------------------------------------------------------------------------
+
+_TXN_SCHEMA = {"type": "string", "pattern": TXN_PATTERN}
+_OF_A_TRANSACTION = (problems.TRANSACTION_REUSED, INVALID_REQUEST)
+
+
+def _path_txn_id(request: Request) -> str:
+    return _checked_txn_id(request.path_params["txn_id"], "txn_id")
+
+
+def _header_txn_id(request: Request) -> str | None:
+    texts = request.headers.getlist(wire.TXN_HEADER)
+    if len(texts) > 1:
+        raise invalid([(wire.TXN_HEADER, f"the header is there {len(texts)} times: send it once")])
+    return _checked_txn_id(texts[0], wire.TXN_HEADER) if texts else None
+
+
+def _checked_txn_id(text: str, field: str) -> str:
+    if _TXN_ID.fullmatch(text) is None:
+        other = _NOT_VISIBLE.search(text)
+        found = (
+            "this one is empty"
+            if not text
+            else f"this one has U+{ord(other.group()):04X} ({_name(other.group())}) as character {other.start() + 1}"
+            if other
+            else f"this one has {len(text)}"
+        )
+        raise invalid([(field, f"a transaction id has 1 to 128 visible ASCII characters, {found}")])
+    return text
+
+
+def _name(character: str) -> str:
+    return unicodedata.name(character, "a control character")  # these have no names of their own in Unicode
+
+
+PathTxnId = Annotated[
+    str, Part(_path_txn_id, (_parameter("path", "txn_id", _TXN_SCHEMA, required=True),), _OF_A_TRANSACTION)
+]
+HeaderTxnId = Annotated[
+    str | None, Part(_header_txn_id, (_parameter("header", wire.TXN_HEADER, _TXN_SCHEMA),), _OF_A_TRANSACTION)
+]
+"""None if the client sent no id: then it cannot repeat the request, and the server makes an id."""
+
+# --- the query ---------------------------------------------------------------------------------------------------
+
+
+def _page(request: Request) -> commands.Page:
+    errors: list[tuple[str, str]] = []
+    after = _integer(request, "after", 0, 0, wire.ID_MAX, errors)
+    limit = _integer(request, "limit", PAGE_DEFAULT_ITEMS, 1, PAGE_MAX_ITEMS, errors)
+    if errors:
+        raise invalid(errors)
+    return commands.Page(after, limit)
+
+
+def _before(request: Request) -> int | None:
+    if "before" not in request.query_params:
+        return None
+    errors: list[tuple[str, str]] = []
+    before = _integer(request, "before", 1, 1, wire.ID_MAX, errors)
+    if "after" in request.query_params:
+        errors.append(("before", "send either before or after"))
+    if errors:
+        raise invalid(errors)
+    return before
+
+
+def _around(request: Request) -> int | None:
+    if "around" not in request.query_params:
+        return None
+    errors: list[tuple[str, str]] = []
+    around = _integer(request, "around", 1, 1, wire.ID_MAX, errors)
+    if request.query_params.keys() & {"after", "before"}:
+        errors.append(("around", "send only one of around, before and after"))
+    if errors:
+        raise invalid(errors)
+    return around
+
+
+def _newest_first(request: Request) -> tuple[int, int]:
+    errors: list[tuple[str, str]] = []
+    before = _integer(request, "before", wire.ID_MAX, 1, wire.ID_MAX, errors)
+    limit = _integer(request, "limit", PAGE_DEFAULT_ITEMS, 1, PAGE_MAX_ITEMS, errors)
+    if errors:
+        raise invalid(errors)
+    return before, limit
+
+
+def _words(request: Request) -> frozenset[str]:
+    text = request.query_params.get("text", "")
+    words = words_in(text[:SEARCH_MAX_CHARACTERS])
+    if len(text) > SEARCH_MAX_CHARACTERS or not 1 <= len(words) <= MAX_WORDS:
+        wanted = f"send 1 to {MAX_WORDS} words of letters or digits, in {SEARCH_MAX_CHARACTERS} characters at most"
+        raise invalid([("text", f"{wanted}; this has {len(words)} words, in {len(text):,} characters")])
+    return words
+
+
+def _page_of_list(request: Request) -> commands.Page | None:
+    return _page(request) if request.query_params.keys() & {"after", "limit"} else None
+
+
+def _integer(request: Request, name: str, default: int, low: int, high: int, errors: list[tuple[str, str]]) -> int:
+    text = request.query_params.get(name)
+    if text is None:
+        return default
+    if _INTEGER.fullmatch(text) is None:
+        errors.append((name, f"{text[:64]!r} is not an integer: send a decimal number from {low} to {high}"))
+        return default
+    value = int(text)
+    if not low <= value <= high:
+        errors.append((name, f"{text[:64]} is out of bounds: send a number from {low} to {high}"))
+    return value
+
+
+def _consistency(request: Request) -> Consistency:
+    text = request.query_params.get("consistency", "linearizable")
+    for known in CONSISTENCIES:
+        if text == known:
+            return known
+    raise invalid([("consistency", f"{text[:64]!r} is none of {', '.join(CONSISTENCIES)}")])
+
+
+def _position(request: Request) -> int:
+    return _parsed_position("since", request.query_params.get("since"))
+
+
+def _position_of_events(request: Request) -> int:
+    last = request.headers.get("Last-Event-ID")
+    return _parsed_position("Last-Event-ID", last) if last else _position(request)
+
+
+def _parsed_position(field: str, text: str | None) -> int:
+    if text is None:
+        return wire.ID_MAX  # no message has it yet
+    if not text.isascii() or not text.isdecimal() or int(text[:20]) > wire.ID_MAX:
+        raise invalid([(field, f"{text[:64]!r} is no position: send the id of the last event, or 0 for the beginning")])
+    return int(text)
+
+
+def _socket_key(request: Request) -> str:
+    """The key of a handshake (RFC 6455, section 4.2.1)."""
+    wanted = {"Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
+    key = request.headers.get("Sec-WebSocket-Key", "")
+    if any(request.headers.get(name, "").lower() != value for name, value in wanted.items()) or not key.isascii():
+        raise Problem(problems.UPGRADE_REQUIRED, "Open a WebSocket, of version 13.")
+    return key
+
+
+def _only_chat(request: Request) -> int:
+    text = request.query_params.get("chat")
+    if text is None:
+        return 0
+    parsed = parse_id(text)
+    if parsed is None:
+        raise invalid([("chat", f"{text[:64]!r} is no chat id")])
+    return parsed
+
+
+def _wait(request: Request) -> int:
+    errors: list[tuple[str, str]] = []
+    wait_s = _integer(request, "wait", 0, 0, SYNC_WAIT_MAX_S, errors)
+    if errors:
+        raise invalid(errors)
+    return wait_s
+
+
+def _is_true(name: str, request: Request) -> bool:
+    text = request.query_params.get(name, "false")
+    if text not in ("true", "false"):
+        raise invalid([(name, f"{text[:64]!r} is neither true nor false")])
+    return text == "true"
+
+
+def _user_ids(request: Request) -> tuple[int, ...] | None:
+    text = request.query_params.get("ids")
+    if text is None:
+        return None
+    parts = text.split(",")
+    if len(parts) > PAGE_MAX_ITEMS:
+        raise invalid([("ids", f"at most {PAGE_MAX_ITEMS} ids are allowed, these are {len(parts):,}")])
+    ids = []
+    for part in parts:
+        parsed = parse_id(part)
+        if parsed is None:
+            raise invalid([("ids", f"{part[:64]!r} is no user id: send decimal numbers with commas between them")])
+        ids.append(parsed)
+    return tuple(ids)
+
+
+def _username(request: Request) -> str | None:
+    text = request.query_params.get("username")
+    if text is not None and (len(text) > USERNAME_MAX_CHARACTERS or re.fullmatch(USERNAME_PATTERN, text) is None):
+        wanted = f"1 to {USERNAME_MAX_CHARACTERS} characters; {FORMS[USERNAME_PATTERN]}"
+        raise invalid([("username", f"{text[:64]!r} is no username: {wanted}")])
+    return text
+
+
+def _query(read: Callable[[Request], Any], *more: problems.Kind, **schemas: dict[str, Any]) -> Part:
+    parameters = tuple(_parameter("query", name, schema) for name, schema in schemas.items())
+    return Part(read, parameters, (INVALID_REQUEST, *more))
+
+
+_ID = ID_PATTERN.strip("^$")
+_LIMIT = {"type": "integer", "minimum": 1, "maximum": PAGE_MAX_ITEMS}
+
+Page = Annotated[
+    commands.Page,
+    _query(
+        _page,
+        after={"type": "integer", "minimum": 0, "maximum": wire.ID_MAX, "default": 0},
+        limit={**_LIMIT, "default": PAGE_DEFAULT_ITEMS},
+    ),
+]
+"""A page of messages: those above the sequence number ``after``."""
+
+Before = Annotated[int | None, _query(_before, before={"type": "integer", "minimum": 1, "maximum": wire.ID_MAX})]
+"""The sequence number before which a page of messages ends; None: the page begins after ``after``."""
+
+Around = Annotated[int | None, _query(_around, around={"type": "integer", "minimum": 1, "maximum": wire.ID_MAX})]
+"""The sequence number of the message in the middle of a page; None: the page is where ``Page`` and ``Before`` say."""
+
+NewestFirst = Annotated[
+    tuple[int, int],
+    _query(
+        _newest_first,
+        before={
+            "type": "string",
+            "pattern": ID_PATTERN,
+            "description": "The id of a message: the page goes on with those that are older.",
+        },
+        limit={**_LIMIT, "default": PAGE_DEFAULT_ITEMS},
+    ),
+]
+"""A page of messages from several chats, the newest first: the id below which it begins, and its greatest length."""
+
+Words = Annotated[
+    frozenset[str],
+    Part(
+        _words,
+        (
+            _parameter(
+                "query",
+                "text",
+                {
+                    "type": "string",
+                    "minLength": 1,
+                    "maxLength": SEARCH_MAX_CHARACTERS,
+                    "description": f"1 to {MAX_WORDS} words: letters and digits, with anything else between them.",
+                },
+                required=True,
+            ),
+        ),
+        (INVALID_REQUEST,),
+    ),
+]
+"""The words of a search."""
+
+PageOfList = Annotated[
+    commands.Page | None,
+    _query(
+        _page_of_list,
+        after={"type": "string", "pattern": "^[0-9]{1,19}$", "description": "An id: the page begins above it."},
+        limit=_LIMIT,
+    ),
+]
+"""A page of a list that is in the order of its ids; None: the whole list."""
+
+HowRecent = Annotated[
+    Consistency,
+    _query(
+        _consistency,
+        problems.NOT_DONE,
+        consistency={"type": "string", "enum": list(CONSISTENCIES), "default": "linearizable"},
+    ),
+]
+"""The consistency of a query: how recent its answer must be."""
+
+_POSITION = {"type": "string", "pattern": "^[0-9]{1,19}$", "description": "The id of the last message seen."}
+
+Position = Annotated[int, _query(_position, since=_POSITION)]
+"""The id of the last message that a listener has seen; without one, it begins now."""
+
+PositionOfEvents = Annotated[
+    int,
+    Part(
+        _position_of_events,
+        (_parameter("header", "Last-Event-ID", _POSITION), _parameter("query", "since", _POSITION)),
+        (INVALID_REQUEST,),
+    ),
+]
+"""The same for server-sent events: a client that connects again sends the id of the last one in a header."""
+
+SocketKey = Annotated[
+    str,
+    Part(_socket_key, (_parameter("header", "Sec-WebSocket-Key", {"type": "string"}),), (problems.UPGRADE_REQUIRED,)),
+]
+"""The key that a client sends to open a WebSocket."""
+
+OnlyChat = Annotated[int, _query(_only_chat, chat={"type": "string", "pattern": ID_PATTERN})]
+"""The only chat that a client listens to; 0: all of its chats."""
+
+Wait = Annotated[int, _query(_wait, wait={"type": "integer", "minimum": 0, "maximum": SYNC_WAIT_MAX_S, "default": 0})]
+"""The time to wait for something new, in seconds."""
+
+Fresh = Annotated[bool, _query(partial(_is_true, "fresh"), fresh={"type": "boolean", "default": False})]
+
+WithPeople = Annotated[bool, _query(partial(_is_true, "people"), people={"type": "boolean", "default": False})]
+"""Whether a listener also wants to know which users are present or typing."""
+
+UserIds = Annotated[
+    tuple[int, ...] | None,
+    _query(
+        _user_ids,
+        ids={
+            "type": "string",
+            "pattern": f"^{_ID}(,{_ID}){{0,{PAGE_MAX_ITEMS - 1}}}$",
+            "description": f"1 to {PAGE_MAX_ITEMS} user ids with commas between them.",
+        },
+    ),
+]
+Username = Annotated[
+    str | None,
+    _query(_username, username={"type": "string", "maxLength": USERNAME_MAX_CHARACTERS, "pattern": USERNAME_PATTERN}),
+]
+
+
+def only_parameters(request: Request, known: tuple[str, ...]) -> None:
+    """Refuse a query with an unknown or a repeated parameter: a misspelt one is an error and not a silent default.
+    Raises ``Problem`` (400)."""
+    seen = set()
+    for name, _ in request.query_params.multi_items():
+        if name not in known:
+            knows = f"it knows {', '.join(known)}" if known else "it knows none"
+            raise Problem(problems.UNKNOWN_PARAMETER, f"There is no parameter {name[:64]!r} here: {knows}.")
+        if name in seen:
+            raise Problem(problems.UNKNOWN_PARAMETER, f"The parameter {name!r} is there twice: send it once.")
+        seen.add(name)

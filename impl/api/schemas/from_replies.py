@@ -1,0 +1,148 @@
+"""Makes the bodies of answers from the replies of the chat and from the state of the node.
+
+Theory of operation
+-------------------
+Frequent answers are written as bytes: all other requests wait while one is built, and models take several times as
+long.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from functools import lru_cache
+from typing import Any
+
+import msgspec
+
+from impl.api.schemas.responses import Cluster, MemberState, OwnChat, Status
+from impl.chat import commands
+from impl.chat.service import NodeStatus
+from impl.chat.snowflake import unix_ms
+from impl.node.cluster_service import ClusterView
+
+MESSAGES_KEPT = 1024
+"""Messages whose JSON is cached: all members of a chat read the same newest messages. With 4,000 characters each, these
+take 32 MiB."""
+
+PAGES_KEPT = 256
+"""Pages whose JSON is cached. The state machine answers all who read a page with the same tuple of messages, so its
+identity is enough to find the JSON."""
+
+PAGE_KEPT_BYTES = 64 * 1024
+"""The size up to which a page is cached: all of them take 16 MiB at most."""
+
+SECONDS_KEPT = 1024
+"""Seconds whose text is cached: the messages of one page fall into a few seconds."""
+
+_json = msgspec.json.Encoder().encode
+
+_pages: dict[int, tuple[commands.Messages, bytes]] = {}
+"""By the identity of the messages, which are kept beside their JSON: no other tuple can have it meanwhile."""
+
+
+def listed(chat: commands.ChatSummary | commands.OwnChat) -> dict[str, Any]:
+    """The fields of ``ListedChat``."""
+    other = str(chat.user_id) if chat.user_id else None
+    return {
+        "chat_id": str(chat.chat_id),
+        "name": chat.name,
+        "as_of": chat.as_of,
+        "topic": chat.topic,
+        "user_id": other,
+    }
+
+
+def own_chat(chat: commands.OwnChat) -> OwnChat:
+    return OwnChat(**listed(chat), read=chat.read, unread=chat.unread, mentions=chat.mentions)
+
+
+def sent(reply: commands.Posted) -> bytes:
+    """``Sent`` as JSON."""
+    return b'{"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
+
+
+def sent_batch(outcomes: Iterable[bytes]) -> bytes:
+    """``SentBatch`` as JSON, out of its outcomes as ``sent_of_batch`` and problems write them."""
+    return b'{"outcomes":[%b]}' % b",".join(outcomes)
+
+
+def sent_of_batch(reply: commands.Posted) -> bytes:
+    """``SentOfBatch`` as JSON."""
+    return b'{"status":201,"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
+
+
+def message_page(reply: commands.Messages) -> bytes:
+    """``MessagePage`` as JSON."""
+    known = _pages.get(id(reply.items))
+    if known is not None and known[0].items is reply.items and known[0].as_of == reply.as_of:
+        return known[1]
+    last_seq = reply.items[-1].seq if reply.items else 0
+    following = b"%d" % last_seq if 0 < last_seq < reply.as_of else b"null"
+    items = b",".join([_message_item(message) for message in reply.items])
+    page = b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, following)
+    if len(page) <= PAGE_KEPT_BYTES:
+        if len(_pages) >= PAGES_KEPT:
+            _pages.clear()
+        _pages[id(reply.items)] = reply, page
+    return page
+
+
+def event(chat_id: int, message: commands.Message) -> bytes:
+    """``Event`` as JSON."""
+    return b'{"chat_id":"%d",%b' % (chat_id, _message_item(message)[1:])
+
+
+def news(events: Iterable[bytes], position: int, more: bool) -> bytes:
+    """``News`` as JSON, out of its events."""
+    return b'{"items":[%b],"position":"%d","more":%b}' % (b",".join(events), position, _json(more))
+
+
+def found_page(reply: commands.FoundMessages) -> bytes:
+    """``FoundPage`` as JSON."""
+    items = b",".join([event(found.chat_id, found.message) for found in reply.items])
+    following = b'"%d"' % reply.next if reply.next else b"null"
+    return b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, following)
+
+
+@lru_cache(MESSAGES_KEPT)
+def _message_item(message: commands.Message) -> bytes:
+    """``MessageItem`` as JSON."""
+    text, about = message.text, b""
+    if message.kind in commands.ABOUT:
+        number, _, text = text.partition(" ")
+        about = b'"about":%b,' % number.encode("ascii")
+    return b'{"seq":%d,"message_id":"%d","kind":%b,%b"author":"%d","txn_id":%b,"text":%b,"sent_at":"%b"}' % (
+        message.seq,
+        message.message_id,
+        _json(message.kind),
+        about,
+        message.author,
+        _json(message.txn_id),
+        _json(text),
+        sent_at(message.message_id).encode("ascii"),
+    )
+
+
+def sent_at(message_id: int) -> str:
+    """The time inside a Snowflake id as RFC 3339, UTC, in milliseconds."""
+    second, millisecond = divmod(unix_ms(message_id), 1000)
+    return f"{_second(second)}.{millisecond:03}Z"
+
+
+@lru_cache(SECONDS_KEPT)
+def _second(unix_s: int) -> str:
+    return datetime.fromtimestamp(unix_s, UTC).strftime("%Y-%m-%dT%H:%M:%S")
+
+
+def status(node: NodeStatus) -> Status:
+    values = {field: getattr(node, field) for field in node.__struct_fields__}
+    return Status(**values | {"incarnation": str(node.incarnation)})
+
+
+def cluster(view: ClusterView) -> Cluster:
+    members = tuple(
+        MemberState(**msgspec.structs.asdict(member) | {"incarnation": str(member.incarnation)})
+        for member in view.members
+    )
+    return Cluster(**msgspec.structs.asdict(view) | {"members": members})

@@ -1,0 +1,38 @@
+"""A chat service that is one state machine in memory: what it answers is what a cluster answers."""
+
+from contextlib import closing
+
+import msgspec
+
+from impl.api.tests.fake_service import STATUS
+from impl.chat.commands import Write, encode_command, stamped
+from impl.chat.search_index import SearchIndex
+from impl.chat.snowflake import TIME_SHIFT
+from impl.chat.state_machine import ChatStateMachine
+from impl.raft.messages import Entry
+from impl.tests.cleanup import closed_after_test
+
+
+class OneMachine:
+    """Implements ``ChatService``."""
+
+    def __init__(self):
+        self.machine = closed_after_test(ChatStateMachine.open(":memory:"))
+        self.index = closed_after_test(SearchIndex(None))
+        self.now_ms = 1_000_000
+        self.consistencies = []
+
+    async def execute(self, command, *, timeout_s, consistency="linearizable"):
+        if not isinstance(command, Write):
+            self.consistencies.append(consistency)
+            return self.machine.query(command)
+        payload = encode_command(stamped(command, self.now_ms << TIME_SHIFT))
+        (reply,) = self.machine.apply([Entry(self.machine.applied_index + 1, 1, payload)])
+        return reply
+
+    async def search(self, question, *, timeout_s):
+        with closing(self.machine.read_beside()) as state:
+            return self.index.answer(state, question)
+
+    def status(self):
+        return msgspec.structs.replace(STATUS, needs_sessions=self.machine.needs_sessions)

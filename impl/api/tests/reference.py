@@ -1,0 +1,100 @@
+"""``docs/api_reference.md``, made from the API's description: ``python -m impl.api.tests.reference`` writes it."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from impl.api import openapi
+from impl.api.openapi import OPERATIONS
+from impl.api.routing import ALWAYS, OF_A_BODY, OF_A_WRITE, Operation
+from impl.http import problems, wire
+from impl.http.problems import KINDS, Kind
+
+DOCUMENT = Path(__file__).parents[3] / "docs" / "api_reference.md"
+
+BEGINNING = """\
+# All requests of the API
+
+Made from the code by `python -m impl.api.tests.reference`. [What they mean](api.md). What has a `?` behind it may be
+left out, and so may all of a query. Statuses without a name are those that many requests share: see the second table.
+
+"""
+
+OF_ALL = {wire.USER_HEADER, "If-None-Match"}
+"""Parameters that the text tells about, and not each row."""
+
+OF_CALLERS = {problems.UNAUTHENTICATED, problems.UNKNOWN_USER, problems.REACHABLE}
+
+USUAL = {*ALWAYS, *OF_A_BODY, *OF_A_WRITE, problems.UNEXPECTED_BODY, *OF_CALLERS}
+"""Problems that a row names by their status alone."""
+
+
+def reference() -> str:
+    """The document: one row for each operation, and one for each kind of problem."""
+    description = json.loads(openapi.document())
+    lines = ["| request | takes | answers | refuses with |", "|---|---|---|---|"]
+    lines += [_row(operation, description) for operation in OPERATIONS]
+    lines += ["", "| status | problem | title |", "|---|---|---|"]
+    lines += [f"| {kind.status} | {_short(kind)} | {kind.title} |" for kind in KINDS]
+    return BEGINNING + "\n".join(lines) + "\n"
+
+
+def _row(operation: Operation, description: dict[str, Any]) -> str:
+    path = openapi.template(operation.path)
+    told = description["paths"][path][operation.method.lower()]
+    named: dict[str, list[str]] = {"path": [], "query": [], "header": []}
+    for parameter in told["parameters"]:
+        named[parameter["in"]] += [parameter["name"]] if parameter["name"] not in OF_ALL else []
+    query = "?" + "&".join(named["query"]) if named["query"] else ""
+    body = [_content(told["requestBody"], description)] if "requestBody" in told else []
+    takes = ", ".join([*body, *(f"`{name}`?" for name in named["header"])])
+    answers = _content(told["responses"][str(operation.status)], description)
+    refusals = {status: "" for status in told["responses"] if int(status) >= 400}
+    for kind in operation.problems:
+        refusals[str(kind.status)] += f" {_short(kind)}" if kind not in USUAL else ""
+    refuses = ", ".join(status + names for status, names in refusals.items())
+    request = f"`{operation.method} {path}{query}`<br>{operation.summary}"
+    return f"| {request} | {takes} | {operation.status} {answers} | {refuses} |"
+
+
+def _short(kind: Kind) -> str:
+    return f"`{kind.type.removeprefix(wire.PROBLEM_PREFIX)}`"
+
+
+def _content(part: dict[str, Any], description: dict[str, Any]) -> str:
+    if "content" not in part:
+        return ""
+    ((media_type, content),) = part["content"].items()
+    shapes = list(dict.fromkeys(_shapes(content["schema"], description)))
+    return " or ".join(f"`{shape}`" for shape in shapes) if shapes else f"`{media_type}`"
+
+
+def _shapes(schema: dict[str, Any], description: dict[str, Any]) -> Iterator[str]:
+    """The forms that a value may have, by the names of their fields; nothing for plain values."""
+    if "$ref" in schema:
+        schema = description["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
+    for one in schema.get("anyOf", ()):
+        yield from _shapes(one, description)
+    if "items" in schema:
+        shapes = " or ".join(_shapes(schema["items"], description))
+        yield from [f"[{shapes}, ...]"] if shapes else []
+    if "properties" in schema:
+        needed = schema.get("required", ())
+        fields = (
+            f'"{name}"{"" if name in needed else "?"}' + "".join(f": {shape}" for shape in _shapes(value, description))
+            for name, value in schema["properties"].items()
+        )
+        yield f"{{{', '.join(fields)}}}"
+
+
+def main() -> int:
+    DOCUMENT.write_text(reference(), encoding="utf-8")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,455 @@
+"""Accounts and sessions over HTTP: who gets in, what ends a session, and what is told to those who try."""
+
+import pytest
+
+from impl.api import rate_limiter
+from impl.api.app import create_app
+from impl.api.auth import passwords
+from impl.api.auth.common_passwords import pieces_of
+from impl.api.auth.sessions import REMEMBERED_S, Callers
+from impl.api.fast_path import QuickWay
+from impl.api.tests.asgi import call, head_of
+from impl.api.tests.one_machine import OneMachine
+from impl.chat.rules import erasure
+from impl.http import limits
+
+ANN = b'{"username":"ann","password":"correct horse"}'
+PHRASES = "correct horse", "battery staple"
+
+
+@pytest.fixture
+def service():
+    return OneMachine()
+
+
+@pytest.fixture
+def app(service, monkeypatch):
+    monkeypatch.setattr(passwords, "MEMORY_KIB", 8)  # hashes in no time
+    monkeypatch.setattr(passwords, "TIME_COST", 1)
+    passwords._hasher.cache_clear()
+    yield create_app(service)
+    passwords._hasher.cache_clear()
+
+
+async def ask(app, token, method, path, body=b""):
+    """With a token, and without the header that names a user."""
+    headers = {"Authorization": f"Bearer {token}"} if token else {}
+    return await call(app, method, path, body, user=None, headers=headers)
+
+
+async def log_in(app, body=ANN):
+    answer = await ask(app, "", "POST", "/v1/sessions", body)
+    assert answer.status == 201, answer
+    return answer.json["token"]
+
+
+def kept_by(service):
+    """All that is in a snapshot, and so in backups."""
+    with service.machine.open_snapshot() as snapshot:
+        return b"".join(snapshot.blocks())
+
+
+@pytest.fixture
+async def ann(app):
+    """The id of a user with a password."""
+    answer = await ask(app, "", "POST", "/v1/users", ANN)
+    assert answer.status == 201
+    return answer.json["user_id"]
+
+
+async def test_a_token_stands_for_its_user(app, ann):
+    token = await log_in(app)
+    assert (await ask(app, token, "GET", "/v1/users/me")).json["user_id"] == ann
+    chat = (await ask(app, token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]
+    assert (await ask(app, token, "PUT", f"/v1/chats/{chat}/messages/t", b'{"text":"x"}')).status == 201
+    other = {"Authorization": f"Bearer {token}"}
+    assert (await call(app, "GET", "/v1/users/me", user="8", headers=other)).json["user_id"] == ann
+    batch = b'{"messages":[{"chat_id":"%b","txn_id":"u","text":"y"}]}' % chat.encode()
+    assert (await ask(app, token, "POST", "/v1/messages", batch)).json["outcomes"][0]["status"] == 201
+
+
+@pytest.mark.parametrize("name", ["ann", "nobody"])
+async def test_a_wrong_name_and_a_wrong_password_are_told_the_same(app, ann, name):
+    body = b'{"username":"%b","password":"wrong"}' % name.encode()
+    answer = await ask(app, "", "POST", "/v1/sessions", body)
+    assert (answer.status, answer.json["detail"]) == (401, "The name or the password is wrong.")
+    assert answer.headers["www-authenticate"].startswith("Bearer")
+
+
+async def test_a_user_without_a_password_cannot_log_in(app):
+    await ask(app, "", "POST", "/v1/users", b'{"username":"bob"}')
+    answer = await ask(app, "", "POST", "/v1/sessions", b'{"username":"bob","password":""}')
+    assert answer.status == 401
+
+
+@pytest.mark.parametrize(
+    "token", ["", "x", "tgs_1_x", "tgs_99999999999999999999_" + "a" * 43, "tgs_1_" + "a" * 43, "tgs_1_" + "\N{BULLET}"]
+)
+async def test_what_is_no_token_is_refused(app, ann, token):
+    await log_in(app)
+    headers = {"Authorization": f"Bearer {token}".encode().decode("latin-1")}
+    answer = await call(app, "GET", "/v1/users/me", user=ann, headers=headers)
+    assert answer.status == 401
+
+
+async def test_the_secret_of_another_session_is_refused(app, ann):
+    one, two = await log_in(app), await log_in(app)
+    mixed = "_".join([*one.split("_", 2)[:2], two.split("_", 2)[2]])
+    assert (await ask(app, mixed, "GET", "/v1/users/me")).status == 401
+
+
+async def test_a_session_that_was_ended_elsewhere_is_refused_at_once(app, service, ann):
+    """Also by a node that knows the token from before."""
+    elsewhere = create_app(service)
+    one, two = await log_in(app), await log_in(app)
+    for consistency in ("linearizable", "lease", "stale"):
+        assert (await ask(elsewhere, one, "GET", f"/v1/users/me?consistency={consistency}")).status == 200
+    assert "stale" not in service.consistencies
+    assert (await ask(app, two, "DELETE", f"/v1/sessions/{one.split('_')[1]}")).status == 200
+    for path in ("/v1/users/me", "/v1/users/me?consistency=stale", "/v1/sessions"):
+        assert (await ask(elsewhere, one, "GET", path)).status == 401
+    assert (await ask(elsewhere, one, "POST", "/v1/chats", b'{"name":"a"}')).status == 401
+    batch = b'{"messages":[{"chat_id":"1","txn_id":"t","text":"x"}]}'
+    assert (await ask(elsewhere, one, "POST", "/v1/messages", batch)).json["outcomes"][0]["status"] == 401
+    assert (await ask(elsewhere, two, "GET", "/v1/users/me")).status == 200
+
+
+async def test_the_quick_way_knows_the_tokens_that_the_application_has_met(service, ann, app):
+    callers = Callers(service, request_timeout_s=1.0)
+    app, quick = create_app(service, callers=callers), QuickWay(service, callers=callers)
+    token = await log_in(app)
+    chat = (await ask(create_app(service), token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]
+
+    def send(txn_id, *more):
+        headers = (b"authorization", f"Bearer {token}".encode()), *more
+        return quick(head_of("PUT", f"/v1/chats/{chat}/messages/{txn_id}".encode(), headers), b'{"text":"x"}')
+
+    assert await send("t") is None
+    assert (await ask(app, token, "PUT", f"/v1/chats/{chat}/messages/t", b'{"text":"x"}')).status == 201
+    assert (await send("u")).status == 201
+    assert (await send("v", (b"telegraft-user", b"99"))).status == 201  # the token counts
+    await ask(create_app(service), token, "DELETE", f"/v1/sessions/{token.split('_')[1]}")
+    answer = await send("w")
+    assert (answer.status, b"session has ended" in answer.body) == (401, True)
+
+
+async def test_who_sends_the_token_of_an_ended_session_can_log_in_anew(app, ann):
+    token = await log_in(app)
+    assert (await ask(app, token, "DELETE", f"/v1/sessions/{token.split('_')[1]}")).status == 200
+    assert (await ask(app, token, "POST", "/v1/sessions", ANN)).status == 201
+
+
+async def test_sessions_are_listed_and_ended(app, ann):
+    body = ANN[:-1] + b',"label":"phone"}'
+    phone, desk = await log_in(app, body), await log_in(app)
+    listed = (await ask(app, desk, "GET", "/v1/sessions")).json["items"]
+    assert [(item["label"], item["is_this"], item["idle_s"]) for item in listed] == [("phone", False, 0), ("", True, 0)]
+    assert (await ask(app, desk, "DELETE", "/v1/sessions")).status == 200
+    assert (await ask(app, phone, "GET", "/v1/sessions")).status == 401
+    assert len((await ask(app, desk, "GET", "/v1/sessions")).json["items"]) == 1
+
+
+async def test_the_token_of_a_program_serves_for_what_it_was_made_for(app, ann):
+    token = await log_in(app)
+    chats = [(await ask(app, token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"] for _ in range(2)]
+
+    async def made(body):
+        answer = await ask(app, token, "POST", "/v1/tokens", body)
+        assert answer.status == 201
+        return answer.json["token"]
+
+    nowhere = b'{"label":"bot","chat_id":"%d"}' % (10**19 - 1)
+    assert (await ask(app, token, "POST", "/v1/tokens", nowhere)).status == 404
+    reader = await made(b'{"label":"reader"}')
+    writer = await made(b'{"label":"writer","scope":"write","chat_id":"%b"}' % chats[0].encode())
+    for bot, chat, statuses in [(reader, 0, (200, 403)), (writer, 0, (200, 201)), (writer, 1, (403, 403))]:
+        path = f"/v1/chats/{chats[chat]}/messages"
+        read, sent = await ask(app, bot, "GET", path), await ask(app, bot, "PUT", f"{path}/t", b'{"text":"x"}')
+        assert (read.status, sent.status) == statuses
+        assert 403 not in statuses or sent.json["reason"] == "out-of-scope"
+    for method, path, body in [
+        ("PUT", "/v1/users/me/password", b'{"old":"correct horse","new":"battery staple"}'),
+        ("PUT", f"/v1/users/{ann}/password", b'{"new":"battery staple"}'),
+        ("POST", "/v1/tokens", b'{"label":"more"}'),
+        ("GET", "/v1/sessions", b""),
+        ("DELETE", "/v1/sessions", b""),
+        ("DELETE", f"/v1/sessions/{token.split('_')[1]}", b""),
+        ("PUT", f"/v1/administrators/{ann}", b""),
+        ("POST", "/v1/administrators", b'{"claim":"x"}'),
+        ("GET", "/v1/cluster", b""),
+        ("GET", "/v1/cluster/snapshot", b""),
+        ("POST", "/v1/cluster/transfer", b'{"target":0}'),
+    ]:
+        answer = await ask(app, writer, method, path, body)
+        assert (answer.status, answer.json["reason"]) == (403, "out-of-scope"), path
+    listed = (await ask(app, token, "GET", "/v1/sessions")).json["items"]
+    assert [(item["label"], item["scope"], item["chat_id"], item["ends_in_s"]) for item in listed] == [
+        ("", "all", None, None),
+        ("reader", "read", None, None),
+        ("writer", "write", chats[0], None),
+    ]
+    assert (await ask(app, token, "DELETE", f"/v1/sessions/{reader.split('_')[1]}")).status == 200
+    assert (await ask(app, reader, "GET", "/v1/users/me")).status == 401
+
+
+async def test_a_token_ends_when_its_time_is_over(app, service, ann):
+    token = await log_in(app)
+    made = await ask(app, token, "POST", "/v1/tokens", b'{"label":"bot","lasts_s":3600}')
+    for status in (200, 401):
+        assert (await ask(app, made.json["token"], "GET", "/v1/users/me")).status == status
+        service.now_ms += 3600 * 1000
+        await ask(app, "", "POST", "/v1/users", b'{"username":"bob"}')  # log time goes on with writes
+
+
+async def test_a_new_password_ends_all_other_sessions(app, ann):
+    one, two = await log_in(app), await log_in(app)
+    wrong = b'{"old":"%b","new":"%b"}' % (b"wrong", PHRASES[1].encode())
+    assert (await ask(app, one, "PUT", "/v1/users/me/password", wrong)).status == 401
+    right = b'{"old":"%b","new":"%b"}' % tuple(phrase.encode() for phrase in PHRASES)
+    assert (await ask(app, one, "PUT", "/v1/users/me/password", right)).status == 200
+    assert (await ask(app, one, "GET", "/v1/users/me")).status == 200
+    assert (await ask(app, two, "GET", "/v1/users/me")).status == 401
+    assert (await ask(app, "", "POST", "/v1/sessions", ANN)).status == 401
+    await log_in(app, ANN.replace(PHRASES[0].encode(), PHRASES[1].encode()))
+
+
+async def test_from_the_first_administrator_on_everybody_has_to_log_in(app, ann):
+    await ask(app, "", "POST", "/v1/users", b'{"username":"bob","password":"correct horse"}')
+    assert (await call(app, "GET", "/v1/users/me", user=ann)).status == 200
+    assert (await call(app, "PUT", f"/v1/administrators/{ann}", user=ann)).status == 200
+    assert (await call(app, "GET", "/v1/status")).json["needs_sessions"] is True
+    for method, path, body in [
+        ("GET", "/v1/users/me", b""),
+        ("GET", "/v1/users?username=ann", b""),
+        ("POST", "/v1/chats", b'{"name":"a"}'),
+        ("POST", "/v1/users", b'{"username":"cid"}'),
+        ("PUT", f"/v1/administrators/{ann}", b""),
+        ("GET", "/v1/cluster", b""),
+        ("GET", "/v1/cluster/snapshot", b""),
+        ("POST", "/v1/cluster/transfer", b'{"target":0}'),
+        ("POST", "/v1/cluster/changes", b"{}"),
+    ]:
+        answer = await call(app, method, path, body, user=ann)
+        assert (answer.status, "Log in" in answer.json["detail"]) == (401, True), path
+    bob = await log_in(app, b'{"username":"bob","password":"correct horse"}')
+    assert (await ask(app, bob, "GET", "/v1/cluster")).status == 403
+    assert (await ask(app, bob, "PUT", f"/v1/administrators/{ann}")).status == 403
+    # The service of this test is no cluster: 404 is what an administrator gets.
+    assert (await ask(app, await log_in(app), "GET", "/v1/cluster")).status == 404
+
+
+async def test_an_administrator_gives_a_user_another_password(app, ann):
+    await ask(app, "", "POST", "/v1/users", b'{"username":"bob","password":"correct horse"}')
+    assert (await call(app, "PUT", f"/v1/administrators/{ann}", user=ann)).status == 200
+    bob, path = await log_in(app, ANN.replace(b"ann", b"bob")), f"/v1/users/{ann}/password"
+    assert (await ask(app, bob, "PUT", path, b'{"new":"battery staple"}')).status == 403
+    bobs_id = (await ask(app, bob, "GET", "/v1/users/me")).json["user_id"]
+    token = await log_in(app)
+    assert (await ask(app, token, "PUT", f"/v1/users/{bobs_id}/password", b'{"new":"battery staple"}')).status == 200
+    assert (await ask(app, bob, "GET", "/v1/users/me")).status == 401
+    await log_in(app, b'{"username":"bob","password":"battery staple"}')
+
+
+async def test_of_a_closed_account_only_its_messages_stay(app, service, ann):
+    bob = (await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))).json["user_id"]
+    token, bobs = await log_in(app), await log_in(app, ANN.replace(b"ann", b"bob"))
+    chat = (await ask(app, bobs, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]
+    await ask(app, token, "PUT", f"/v1/chats/{chat}/members/me")
+    await ask(app, token, "PUT", f"/v1/chats/{chat}/messages/t", b'{"text":"x"}')
+    bot = (await ask(app, token, "POST", "/v1/tokens", b'{"label":"bot"}')).json["token"]
+
+    async def close(password):
+        return (await ask(app, token, "PUT", "/v1/users/me/closed", b'{"password":"%b"}' % password)).status
+
+    assert [await close(b"wrong"), await close(b"correct horse")] == [401, 200]
+    kept = kept_by(service)
+    assert b"\xa3bob" in kept  # a text of three characters
+    assert b"\xa3ann" not in kept
+    for ended in (token, bot):
+        assert (await ask(app, ended, "GET", "/v1/users/me")).status == 401
+    assert (await ask(app, "", "POST", "/v1/sessions", ANN)).status == 401
+    assert (await ask(app, "", "POST", "/v1/users", ANN)).json["reason"] == "username-taken"
+    assert (await ask(app, bobs, "GET", f"/v1/users/{ann}")).status == 404
+    said = (await ask(app, bobs, "GET", f"/v1/chats/{chat}/messages?after=2")).json["items"]
+    assert [(item["author"], item["kind"], item["text"]) for item in said] == [(ann, "text", "x"), (ann, "leave", "")]
+
+    assert (await ask(app, bobs, "PUT", f"/v1/administrators/{bob}")).status == 200
+    assert (await ask(app, bobs, "PUT", "/v1/users/me/closed", b'{"password":"correct horse"}')).status == 409
+
+
+async def test_a_chat_is_deleted_with_all_that_was_said_there(app, service, ann, monkeypatch):
+    monkeypatch.setattr(erasure, "DELETED_AT_ONCE", 2)
+    await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))
+    token, bobs = await log_in(app), await log_in(app, ANN.replace(b"ann", b"bob"))
+    chat = (await ask(app, token, "POST", "/v1/chats", b'{"name":"our plans"}')).json["chat_id"]
+    await ask(app, bobs, "PUT", f"/v1/chats/{chat}/members/me")
+    for number in range(5):
+        said = await ask(app, bobs, "PUT", f"/v1/chats/{chat}/messages/t{number}", b'{"text":"for @ann alone"}')
+        assert said.status == 201
+    assert b"our plans" in kept_by(service)
+    assert b"for @ann alone" in kept_by(service)
+    assert (await ask(app, bobs, "DELETE", f"/v1/chats/{chat}")).json["reason"] == "not-allowed"
+    for _ in range(2):
+        assert (await ask(app, token, "DELETE", f"/v1/chats/{chat}")).status == 200
+    assert b"our plans" not in kept_by(service)
+    assert b"alone" not in kept_by(service)
+    assert (await ask(app, bobs, "GET", f"/v1/chats/{chat}/messages")).json["reason"] == "unknown-chat"
+    assert (await ask(app, token, "GET", "/v1/users/me/chats")).json["items"] == []
+
+
+async def test_all_that_a_user_has_written_is_deleted(app, service, ann, monkeypatch):
+    monkeypatch.setattr(erasure, "LOOKED_THROUGH", 3)
+    bob = (await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))).json["user_id"]
+    token, bobs = await log_in(app), await log_in(app, ANN.replace(b"ann", b"bob"))
+    chat = (await ask(app, token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]
+    await ask(app, bobs, "PUT", f"/v1/chats/{chat}/members/me")
+    for number in range(4):
+        for who in (token, bobs):
+            await ask(app, who, "PUT", f"/v1/chats/{chat}/messages/t{number}", b'{"text":"secret %d"}' % number)
+
+    async def texts():
+        said = (await ask(app, token, "GET", f"/v1/chats/{chat}/messages")).json["items"]
+        return [[item["text"] for item in said if item["author"] == of and item["kind"] == "text"] for of in (ann, bob)]
+
+    secrets = [f"secret {number}" for number in range(4)]
+    assert (await ask(app, bobs, "DELETE", f"/v1/users/{ann}/messages")).json["reason"] == "not-an-administrator"
+    assert await texts() == [secrets, secrets]
+    assert (await ask(app, bobs, "DELETE", "/v1/users/me/messages")).status == 200
+    assert await texts() == [secrets, [""] * 4]
+
+    assert (await ask(app, bobs, "PUT", f"/v1/administrators/{bob}")).status == 200
+    assert (await ask(app, bobs, "PUT", f"/v1/users/{ann}/closed")).status == 200
+    assert b"secret" in kept_by(service)
+    assert (await ask(app, bobs, "DELETE", f"/v1/users/{ann}/messages")).status == 200
+    assert b"secret" not in kept_by(service)
+
+
+async def test_an_administrator_closes_the_account_of_another(app, ann):
+    bob = (await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))).json["user_id"]
+    token, bobs = await log_in(app), await log_in(app, ANN.replace(b"ann", b"bob"))
+    assert (await ask(app, token, "PUT", f"/v1/administrators/{ann}")).status == 200
+    assert (await ask(app, bobs, "PUT", f"/v1/users/{ann}/closed")).status == 403
+    assert (await ask(app, token, "PUT", f"/v1/users/{bob}/closed")).status == 200
+    assert (await ask(app, bobs, "GET", "/v1/users/me")).status == 401
+
+
+async def test_attempts_are_counted_for_each_account_and_each_address(app, ann, autojump_clock):
+    at_once, pause_s = limits.ATTEMPTS_OF_ACCOUNT
+    wrong = ANN.replace(b"correct", b"another")
+    for _ in range(at_once):
+        assert (await ask(app, "", "POST", "/v1/sessions", wrong)).status == 401
+    answer = await ask(app, "", "POST", "/v1/sessions", ANN)
+    assert (answer.status, answer.headers["retry-after"]) == (429, str(int(pause_s)))
+    assert (await ask(app, "", "POST", "/v1/sessions", wrong.replace(b"ann", b"bob"))).status == 401
+    autojump_clock.jump(pause_s)
+    await log_in(app)
+    await log_in(app)  # it has succeeded: what was before does not count any more
+
+
+async def test_only_a_known_proxy_may_name_the_client(service, ann, autojump_clock):
+    """``call`` comes from 127.0.0.1."""
+    at_once, _ = limits.ATTEMPTS_OF_ADDRESS
+
+    async def status_of_last(proxies, forwarded):
+        app = create_app(service, proxies=proxies)
+        for number in range(at_once + 1):
+            body = b'{"username":"u%d","password":"x"}' % number
+            headers = {"X-Forwarded-For": forwarded.format(number)}
+            answer = await call(app, "POST", "/v1/sessions", body, user=None, headers=headers)
+        return answer.status
+
+    assert await status_of_last((), "10.0.0.{}") == 429
+    assert await status_of_last(("127.0.0.1",), "10.0.0.{}") == 401
+    assert await status_of_last(("127.0.0.1",), "10.0.0.{}, 10.0.1.1") == 429
+    assert await status_of_last(("127.0.0.1", "10.0.1.1"), "10.0.0.{}, 10.0.1.1") == 401
+    assert await status_of_last(("127.0.0.1",), "") == 429
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body", "limit"),
+    [
+        ("POST", "/v1/users", ANN, limits.ATTEMPTS_OF_ADDRESS),
+        ("POST", "/v1/sessions", b'{"username":"%d","password":"x"}', limits.ATTEMPTS_OF_ADDRESS),
+        ("PUT", "/v1/users/me/password", b'{"old":"wrong","new":"battery staple"}', limits.ATTEMPTS_OF_ACCOUNT),
+        ("PUT", "/v1/users/me/closed", b'{"password":"wrong"}', limits.ATTEMPTS_OF_ACCOUNT),
+        ("POST", "/v1/administrators", b'{"claim":"guessed"}', limits.ATTEMPTS_OF_ACCOUNT),
+    ],
+)
+async def test_no_secret_can_be_guessed_at_will(app, ann, method, path, body, limit, autojump_clock):
+    token = await log_in(app)
+    autojump_clock.jump(60.0)
+    for number in range(limit[0]):
+        each = body.replace(b"%d", b"%d" % number)
+        assert (await ask(app, token, method, path, each)).status not in (200, 429)
+    assert (await ask(app, token, method, path, body.replace(b"%d", b"x"))).status == 429
+
+
+async def test_a_password_is_checked_for_names_that_nobody_has(app, ann, monkeypatch):
+    """The answer would come sooner otherwise."""
+    hasher, checked = passwords._hasher(), []
+    verify = type(hasher).verify
+    monkeypatch.setattr(type(hasher), "verify", lambda *of: checked.append(of[1]) or verify(*of))
+    for name in (b"ann", b"nobody"):
+        await ask(app, "", "POST", "/v1/sessions", b'{"username":"%b","password":"wrong"}' % name)
+    assert [one.split("$")[1:4] for one in checked] == [checked[0].split("$")[1:4]] * 2
+
+
+async def test_a_session_in_which_is_only_read_stays_alive(app, service, ann, autojump_clock):
+    token = await log_in(app)
+
+    async def idle_s():
+        return (await ask(app, token, "GET", "/v1/sessions")).json["items"][0]["idle_s"]
+
+    assert await idle_s() == 0
+    for number in range(3):  # log time goes on with writes, by an hour at most
+        service.now_ms += 3600 * 1000
+        await ask(app, "", "POST", "/v1/users", b'{"username":"user-%d"}' % number)
+    assert await idle_s() >= 2 * 3600
+    autojump_clock.jump(REMEMBERED_S + 1)
+    assert await idle_s() == 0
+
+
+async def test_keys_that_were_not_used_for_longest_are_forgotten(monkeypatch, autojump_clock):
+    monkeypatch.setattr(rate_limiter, "MAX_KEYS", 2)
+    counted = rate_limiter.Attempts(1, 1.0)
+    for key in "abc":
+        counted.count(key)
+    counted.count("a")
+    with pytest.raises(rate_limiter.Problem):
+        counted.count("c")
+
+
+@pytest.mark.parametrize(
+    ("password", "named"),
+    [
+        ("password123", "'password' and '123'"),
+        ("P@ssw0rd!!", "'p@ssw0rd' and '!!'"),
+        ("Summer2024!", "'summer' and '2024'"),
+        ("1qaz2wsx3edc", "'1qaz2wsx3edc'"),
+        ("telegraft1", "'telegraft'"),
+        ("annika-annika", "'annika'"),
+    ],
+)
+async def test_a_common_password_is_refused_with_the_reason(app, ann, password, named):
+    body = b'{"username":"annika","password":"%b"}' % password.encode()
+    answer = await ask(app, "", "POST", "/v1/users", body)
+    assert (answer.status, answer.json["errors"][0]["field"]) == (422, "password")
+    assert f"easy to guess: it is made of {named}" in answer.json["detail"]
+    if "annika" not in password:
+        for whose, old in (("me", b'"old":"correct horse",'), (ann, b"")):
+            body = b'{%b"new":"%b"}' % (old, password.encode())
+            answer = await call(app, "PUT", f"/v1/users/{whose}/password", body, user=ann)
+            assert (answer.status, answer.json["errors"][0]["field"]) == (422, "new")
+
+
+@pytest.mark.parametrize(
+    "password", ["correct horse", "correcthorsebatterystaple", "a password for a run", "x7Kp0vQ2m4", "+491711234567"]
+)
+def test_other_passwords_are_not(password):
+    assert pieces_of(password) == ()
+
+
+@pytest.mark.parametrize("password", ["short", "x" * 257])
+async def test_a_password_out_of_bounds_is_refused(app, password):
+    body = b'{"username":"ann","password":"%b"}' % password.encode()
+    assert (await ask(app, "", "POST", "/v1/users", body)).status == 422

@@ -1,0 +1,168 @@
+"""A page of another site may change nothing; everything else that sends requests may."""
+
+import msgspec
+import pytest
+
+from impl.api.app import create_app
+from impl.api.openapi import OPERATIONS
+from impl.api.tests.asgi import call
+from impl.api.tests.fake_service import STATUS, FakeCluster, FakeService
+
+HERE = "127.0.0.1:8102"
+BY_NAME = "chat.example.org"
+
+
+async def transfer(headers, cluster, allowed_origins=()):
+    """A change that a simple request could carry out."""
+    service = FakeService()
+    service.current = msgspec.structs.replace(STATUS, peers={3: "http://node.example.org:8102"})
+    headers = {"Host": HERE, "Content-Type": "text/plain"} | headers
+    return await call(
+        create_app(service, cluster=cluster, allowed_origins=allowed_origins),
+        "POST",
+        "/v1/cluster/transfer",
+        b'{"target": 0}',
+        user=None,
+        headers=headers,
+    )
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {"Origin": "http://elsewhere.example"},
+        {"Origin": "https://elsewhere.example"},
+        {"Origin": "http://127.0.0.1:3000"},  # another server on this machine
+        {"Origin": "http://127.0.0.1"},
+        {"Origin": "null"},  # a sandboxed frame, a file
+        {"Origin": ""},
+        {"Origin": "http://[", "Host": "["},
+        {"Origin": "http://127.0.0.1:x", "Host": "127.0.0.1:x"},
+        {"Sec-Fetch-Site": "cross-site"},
+        {"Sec-Fetch-Site": "same-site", "Origin": "http://localhost:3000", "Host": "localhost:8102"},
+        {"Sec-Fetch-Site": "cross-site", "Origin": "http://localhost:3000", "Host": "localhost:3000"},
+        {"Origin": "http://rebound.example:8102", "Host": "rebound.example:8102"},
+        {"Origin": "http://rebound.example:8102", "Host": "rebound.example:8102", "Sec-Fetch-Site": "same-origin"},
+    ],
+)
+async def test_a_page_of_another_site_changes_nothing(headers):
+    cluster = FakeCluster()
+    answer = await transfer(headers, cluster)
+    assert (answer.status, answer.json["type"]) == (403, "urn:telegraft:problem:foreign-page")
+    assert headers.get("Origin", "another site") in answer.json["detail"]
+    assert answer.headers["x-request-id"]
+    assert cluster.asked == []
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {},  # curl, a program
+        {"Content-Type": "application/x-www-form-urlencoded"},  # curl -d
+        {"Host": BY_NAME},
+        {"Origin": f"http://{HERE}"},
+        {"Origin": "http://localhost:8102", "Host": "LOCALHOST:8102"},
+        {"Origin": "http://[::1]:8102", "Host": "[::1]:8102"},
+        {"Origin": "http://node-2", "Host": "node-2:80"},
+        {"Origin": "http://server.local:8101", "Host": "server.local:8101"},
+        {"Origin": "http://node.example.org:8102", "Host": "node.example.org:8102"},  # the URL of a member
+        {"Origin": "http://node.example.org:8102", "Sec-Fetch-Site": "cross-site"},  # a page that a member serves
+        {"Origin": f"https://{BY_NAME}", "Host": BY_NAME},
+        {"Origin": f"https://{BY_NAME}", "Host": HERE, "Sec-Fetch-Site": "same-origin"},  # behind a proxy
+        {"Origin": "null", "Sec-Fetch-Site": "same-origin"},  # a page that tells nobody where it is
+        {"Sec-Fetch-Site": "none"},
+        {"Sec-Fetch-Mode": "cors"},  # Node.js
+    ],
+)
+async def test_programs_and_pages_of_ones_own_are_served(headers):
+    cluster = FakeCluster()
+    answer = await transfer(headers, cluster)
+    assert (answer.status, cluster.asked) == (200, [0])
+
+
+BEHIND_A_PROXY = [
+    ({"Origin": "http://chat.corp"}, False),  # the proxy sends the address of the node as Host
+    ({"Origin": "http://chat.corp", "Host": "chat.corp"}, False),  # a name that a stranger could point to the node
+    ({"Origin": "http://chat:8080", "Host": "chat"}, True),  # the proxy drops the port
+    ({"Origin": "https://chat.corp"}, True),  # a browser without Sec-Fetch-Site
+    ({"Origin": "https://app.corp", "Sec-Fetch-Site": "same-site"}, False),  # the proxy answers with CORS headers
+]
+"""Headers, and whether it is enough that the proxy passes ``Host`` on."""
+
+
+@pytest.mark.parametrize(("headers", "is_host_enough"), BEHIND_A_PROXY)
+async def test_a_refusal_names_the_remedy(headers, is_host_enough):
+    answer = await transfer(headers, FakeCluster())
+    assert answer.status == 403
+    assert headers["Origin"] in answer.json["detail"]
+    assert "name its origin in the node's option allowed_origins" in answer.json["detail"]
+    assert ("pass the browser's Host on" in answer.json["detail"]) is is_host_enough
+    if is_host_enough:
+        passed_on = headers | {"Host": headers["Origin"].partition("://")[2]}
+        assert (await transfer(passed_on, FakeCluster())).status == 200
+
+
+@pytest.mark.parametrize("headers", [headers for headers, _ in BEHIND_A_PROXY])
+async def test_an_allowed_origin_may_write_and_no_other(headers):
+    origin = headers["Origin"]
+    assert (await transfer(headers, FakeCluster(), (origin, "http://more.corp"))).status == 200
+    scheme, _, host = origin.partition("://")
+    for other in (f"{scheme}://elsewhere.{host}", f"{origin}.example", f"{origin}1", f"x{origin}", "null", ""):
+        assert (await transfer(headers | {"Origin": other}, FakeCluster(), (origin,))).status == 403
+    assert (await transfer({"Sec-Fetch-Site": "cross-site"}, FakeCluster(), (origin,))).status == 403
+
+
+ELSEWHERE = ("http://node.example.org", "https://node.example.org:8102", "http://elsewhere.example:8102", "null", "")
+
+
+async def ask_before(origin):
+    """What a browser asks before it lets a page of one address write at another."""
+    service = FakeService()
+    service.current = msgspec.structs.replace(STATUS, peers={3: "http://node.example.org:8102"})
+    headers = {"Host": HERE, "Origin": origin, "Access-Control-Request-Method": "PUT"}
+    return await call(create_app(service), "OPTIONS", "/v1/chats/9/messages/t", user=None, headers=headers)
+
+
+@pytest.mark.parametrize("origin", ["http://node.example.org:8102", "http://127.0.0.1:8103", "http://localhost:8103"])
+async def test_a_page_of_a_member_may_use_every_node(origin):
+    answer = await ask_before(origin)
+    assert (answer.status, answer.headers["access-control-allow-origin"]) == (204, origin)
+    assert "PUT" in answer.headers["access-control-allow-methods"]
+    assert "Authorization" in answer.headers["access-control-allow-headers"]
+
+
+@pytest.mark.parametrize("origin", ELSEWHERE)
+async def test_no_other_page_is_told_anything(origin):
+    answer = await ask_before(origin)
+    assert answer.status == 405
+    assert not [name for name in answer.headers if name.startswith("access-control")]
+
+
+async def test_every_write_is_guarded_and_every_read_can_be_linked_to():
+    service = FakeService()
+    elsewhere = {"Host": HERE, "Origin": "http://elsewhere.example", "Sec-Fetch-Site": "cross-site"}
+    for operation in OPERATIONS:
+        if operation.method != "GET":
+            path = operation.path.replace("{chat}", "9").replace("{txn_id:path}", "t")
+            assert (await call(create_app(service), operation.method, path, b"{}", headers=elsewhere)).status == 403
+    assert service.commands == []
+    assert (await call(create_app(service), "GET", "/v1/status", headers=elsewhere)).status == 200
+    cluster = FakeCluster()
+    taken = await call(
+        create_app(service, cluster=cluster), "GET", "/v1/cluster/snapshot?fresh=true", headers=elsewhere
+    )
+    assert (taken.status, cluster.asked) == (403, []), "a snapshot costs the disk of the node"
+
+
+async def test_the_host_of_a_whole_url_counts_and_not_the_header():
+    headers = {"Host": "127.0.0.1:3000", "Origin": "http://127.0.0.1:3000"}
+    app = create_app(FakeService())
+    assert (await call(app, "PUT", f"http://{HERE}/v1/chats/9/members/me", headers=headers)).status == 403
+
+
+async def test_no_page_of_another_site_is_allowed_to_ask_or_to_read():
+    wanted = {"Host": HERE, "Origin": "http://elsewhere.example", "Access-Control-Request-Method": "PUT"}
+    for method in ("OPTIONS", "GET"):
+        answer = await call(create_app(FakeService()), method, "/v1/users/me/chats", headers=wanted)
+        assert answer.status == (405 if method == "OPTIONS" else 200)
+        assert not any(name.startswith("access-control") for name in answer.headers)

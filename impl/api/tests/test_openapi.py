@@ -1,0 +1,102 @@
+"""The description of the API: complete, and consistent in itself."""
+
+import json
+import re
+from typing import get_origin
+
+from impl.api import openapi
+from impl.api.app import create_app
+from impl.api.openapi import OPERATIONS
+from impl.api.tests.asgi import call
+from impl.api.tests.fake_service import STATUS, FakeService
+from impl.api.tests.reference import DOCUMENT as REFERENCE
+from impl.api.tests.reference import reference
+from impl.chat.commands import ABOUT, DESCRIBE, MANAGE
+from impl.http import problems, wire
+
+DOCUMENT = json.loads(openapi.document())
+
+
+async def test_the_document_is_served():
+    answer = await call(create_app(FakeService()), "GET", openapi.PATH, user=None)
+    assert answer.json == DOCUMENT
+    assert answer.json["openapi"] == "3.1.0"
+
+
+def test_it_knows_every_kind_of_message():
+    kinds = json.dumps(DOCUMENT["components"]["schemas"]["MessageItem"]["properties"]["kind"])
+    assert [kind for kind in (*ABOUT, *MANAGE, *DESCRIBE) if f'"{kind}"' not in kinds] == []
+
+
+def test_every_reference_leads_somewhere():
+    references = []
+
+    def collect(value):
+        if isinstance(value, dict):
+            references.extend([value["$ref"]] if "$ref" in value else [])
+            value = list(value.values())
+        if isinstance(value, list):
+            for item in value:
+                collect(item)
+
+    collect(DOCUMENT)
+    schemas = {f"#/components/schemas/{name}" for name in DOCUMENT["components"]["schemas"]}
+    assert references
+    assert set(references) <= schemas
+
+
+def test_every_problem_is_described_or_sent_before_there_is_an_operation():
+    described = {kind for operation in OPERATIONS for kind in operation.problems}
+    elsewhere = {
+        problems.MALFORMED_REQUEST,
+        problems.HEADERS_TOO_LARGE,
+        problems.NOT_FOUND,
+        problems.METHOD_NOT_ALLOWED,
+    }
+    assert described | elsewhere == set(problems.KINDS)
+    assert len({kind.type for kind in problems.KINDS}) == len(problems.KINDS)
+
+
+def test_every_parameter_of_a_path_is_described():
+    for path, methods in DOCUMENT["paths"].items():
+        for method, operation in methods.items():
+            described = {named["name"] for named in operation["parameters"] if named["in"] == "path"}
+            assert described == {part[1:-1] for part in path.split("/") if part.startswith("{")}, (method, path)
+            required = {
+                named["name"] for named in operation["parameters"] if named["required"] and named["in"] != "query"
+            }
+            assert required - {wire.USER_HEADER} == described, (method, path)
+
+
+def test_no_two_paths_differ_in_names_alone():
+    """OpenAPI takes them for one."""
+    assert len({re.sub(r"\{\w+\}", "{}", path) for path in DOCUMENT["paths"]}) == len(DOCUMENT["paths"])
+
+
+def test_bounds_are_in_the_schemas():
+    schemas = DOCUMENT["components"]["schemas"]
+    assert schemas["NewMessage"]["properties"]["text"]["maxLength"] == 4_000
+    assert schemas["NewMessage"]["additionalProperties"] is False
+    assert set(schemas["Status"]["properties"]) == set(STATUS.__struct_fields__)
+
+
+def test_the_reference_is_that_of_the_code():
+    assert REFERENCE.read_text(encoding="utf-8") == reference(), "run: python -m impl.api.tests.reference"
+
+
+SHORT = {"users", "cluster", "send_many"}
+"""Lists without pages: a look-up of 250 users at most, the members of the group, and one outcome for each message that
+was sent."""
+
+
+def fields_of(model):
+    return model.model_fields.values()
+
+
+def test_every_list_that_can_grow_has_pages():
+    lists = {
+        operation.endpoint: not {"limit", "since"}.isdisjoint(operation.query_names)
+        for operation in OPERATIONS
+        if any(get_origin(field.annotation) is tuple for model in operation.responses for field in fields_of(model))
+    }
+    assert {name for name, has_pages in lists.items() if not has_pages} == SHORT

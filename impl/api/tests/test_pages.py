@@ -1,0 +1,38 @@
+"""The JSON of a page of messages, cached because all members of a chat read the same page."""
+
+import json
+
+import pytest
+
+from impl.api.schemas import from_replies
+from impl.chat.commands import Message, Messages
+
+
+@pytest.fixture(autouse=True)
+def no_pages(monkeypatch):
+    monkeypatch.setattr(from_replies, "_pages", {})
+
+
+def page_of(text="hello"):
+    return (Message(1, 2**40, "text", 7, "a", text),)
+
+
+def test_a_page_is_written_once_for_each_length_of_its_chat():
+    messages = page_of()
+    one, longer, again = (from_replies.message_page(Messages(messages, as_of)) for as_of in (1, 2, 2))
+    assert [(json.loads(page)["as_of"], json.loads(page)["next"]) for page in (one, longer)] == [(1, None), (2, 1)]
+    assert again is longer
+
+
+def test_messages_that_replace_others_are_written_anew():
+    pages = [from_replies.message_page(Messages(page_of(text), 1)) for text in ("hello", "hallo")]
+    assert [json.loads(page)["items"][0]["text"] for page in pages] == ["hello", "hallo"]
+
+
+def test_few_pages_are_kept_and_no_large_ones():
+    kept = [page_of(str(number)) for number in range(from_replies.PAGES_KEPT + 5)]
+    for messages in kept:
+        from_replies.message_page(Messages(messages, 1))
+    assert len(from_replies._pages) == 5
+    large = Messages(page_of("x" * from_replies.PAGE_KEPT_BYTES), 1)
+    assert from_replies.message_page(large) is not from_replies.message_page(large)

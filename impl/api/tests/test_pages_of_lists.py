@@ -1,0 +1,36 @@
+"""The pages of a list, one after the other, are the list."""
+
+import pytest
+
+from impl.api.app import create_app
+from impl.api.tests.asgi import call
+from impl.api.tests.fake_service import FakeService
+from impl.chat import commands
+
+IDS = (3, 5, 2**63 - 2)
+
+LISTS = {
+    "/v1/sessions": ("items", commands.Sessions(tuple(commands.Session(n, 7, "", "", 0, 0) for n in IDS), 0)),
+    "/v1/chats/9/roles": ("moderators", commands.Roles(2, IDS, 5)),
+    "/v1/state-machine/digests": (
+        "items",
+        commands.CustomDigests(tuple(commands.CustomDigest(n, "", "") for n in IDS)),
+    ),
+}
+
+
+@pytest.mark.parametrize("limit", [1, 2, 3, 4])
+@pytest.mark.parametrize("path", LISTS)
+async def test_pages_one_after_the_other_are_the_whole_list(path, limit):
+    name, reply = LISTS[path]
+    app = create_app(FakeService(lambda command: reply))
+    whole = (await call(app, "GET", path)).json
+    assert len(whole[name]) == len(IDS)
+    assert "next" not in whole  # without the new arguments the answer is that of earlier releases
+    found, after = [], 0
+    while after is not None:
+        page = (await call(app, "GET", f"{path}?after={after}&limit={limit}")).json
+        assert len(page[name]) <= limit
+        found += page[name]
+        after = page["next"]
+    assert found == whole[name]

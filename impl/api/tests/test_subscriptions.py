@@ -1,0 +1,307 @@
+"""Clients that listen: server-sent events and the long poll, on real sockets, and in memory for what takes time."""
+
+import json
+from functools import partial
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+from wsproto.events import CloseConnection, Ping, TextMessage
+
+from harness.chat.workloads.websocket_client import Socket
+from impl.api.app import create_app
+from impl.chat import commands
+from impl.chat.subscriptions import subscriber
+from impl.http.https import Https
+from impl.http.limits import BATCH_MAX_BYTES
+from impl.http.server import ServerLimits, parse_bind, serve
+from impl.http.tests.memory_net import PlainClient, request_bytes
+from impl.http.tests.talking import Events, Talking, message, talking
+from impl.http.tests.test_https import encrypted
+from impl.transport.tls.tests.authority import files
+
+
+@pytest.mark.parametrize("secure", [False, True])
+async def test_a_client_gets_each_message_once_wherever_it_breaks_off(secure, tmp_path):
+    service = Talking()
+    await service.begin()
+    https = Https(files(tmp_path, "localhost"), allow_plain=False) if secure else None
+
+    async def connect():
+        stream = await trio.open_tcp_stream(*parse_bind(address))
+        return encrypted(stream) if secure else stream
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(service.feed.run)
+        address = await nursery.start(partial(serve, create_app(service), "127.0.0.1:0", https=https))
+        async with await connect() as stream:
+            events = Events(stream)
+            assert await events.listen("/v1/events", service.bob) == 200
+            name, position, data = await events.next()
+            assert (name, data) == ("position", {})
+        await service.say("one")  # to nobody
+        async with await connect() as stream:
+            events = Events(stream)
+            await events.listen("/v1/events", service.bob, Last_Event_ID=str(position))
+            assert (await events.next())[0] == "position"
+            (name, position, data) = await events.next()
+            assert (name, data["chat_id"], data["seq"], data["text"]) == ("message", str(service.chat), 3, "one")
+            assert data["message_id"] == str(position)
+            ids = await service.say("two", "three")
+            assert [await events.next() for _ in range(2)] == [
+                (
+                    "message",
+                    message_id,
+                    {**data, "message_id": str(message_id), "seq": seq, "txn_id": text, "text": text},
+                )
+                for seq, message_id, text in zip((4, 5), ids, ("two", "three"), strict=True)
+            ]
+            assert service.feed.statistics().listeners == 1
+        while service.feed.statistics().listeners:
+            await trio.sleep(0.001)
+        nursery.cancel_scope.cancel()
+
+
+async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_clock):
+    async with talking() as (service, connect):
+        events = Events(connect())
+        await events.listen("/v1/events", service.bob)
+        assert (await events.next())[0] == "position"
+        async with trio.open_nursery() as nursery:
+
+            @nursery.start_soon
+            async def later():
+                await trio.sleep(3.5 * subscriber.QUIET_S)
+                await service.say("hello")
+
+            assert await events.texts(1) == ["hello"]
+        assert events.comments == 3
+        service.feed.close("stopping")
+        assert (await events.next())[::2] == ("end", {"reason": "stopping"})
+        assert await events.next() is None
+        assert await Events(connect()).listen("/v1/events", service.bob) == 503
+
+
+async def test_a_client_that_stops_reading_holds_up_nobody(autojump_clock):
+    async with talking(ServerLimits(send_timeout_s=7.0)) as (service, connect):
+        slow, quick = Events(connect()), Events(connect())
+        for events in (slow, quick):
+            await events.listen("/v1/events", service.bob)
+        texts = [f"{number} {'x' * 4000}" for number in range(30)]
+        await service.say(*texts)
+        assert (await quick.next())[0] == "position"
+        assert await quick.texts(30) == texts
+
+
+async def test_who_is_far_behind_is_told_of_a_gap(monkeypatch, autojump_clock):
+    monkeypatch.setattr(subscriber, "READ_EVENTS", 2)
+    monkeypatch.setattr(subscriber, "SKIP_EVENTS", 4)
+    async with talking() as (service, connect):
+        ids = await service.say(*"abcdefgh")
+        events = Events(connect())
+        await events.listen(f"/v1/events?since={ids[0]}", service.bob)
+        assert (await events.next())[0] == "position"
+        assert await events.texts(4) == list("bcde")
+        assert await events.next() == ("gap", ids[7], {"after": str(ids[4]), "position": str(ids[7])})
+        await service.say("i")
+        assert await events.texts(1) == ["i"]
+
+
+async def test_what_a_session_or_a_membership_may_see_ends_with_it(autojump_clock):
+    async with talking() as (service, connect):
+        await service.do(commands.SetPassword(service.bob, "", "hash"))
+        session = (await service.do(commands.LogIn(service.bob, "hash", "secret", ""))).session_id
+        of_session = service.feed.listen(service.bob, session_id=session, position=0)
+        await of_session.read()
+        events = Events(connect())
+        await events.listen(f"/v1/events?chat={service.chat}", service.bob)
+        assert (await events.next())[0] == "position"
+        await service.do(commands.EndSession(service.bob, session))
+        await service.say("after the session")
+        await wait_all_tasks_blocked()
+        with pytest.raises(subscriber.Ended, match="session-ended"):
+            await of_session.read()
+        await service.do(commands.Leave(service.bob, service.chat, "t2"))
+        await service.say("after the membership")
+        assert (await events.next())[2]["text"] == "after the session"
+        assert (await events.next())[2]["kind"] == "leave"
+        assert (await events.next())[::2] == ("end", {"reason": "not-a-member"})
+        assert await Events(connect()).listen(f"/v1/events?chat={service.chat}", service.bob) == 403
+
+
+async def test_a_long_poll_waits_for_the_next_message(autojump_clock):
+    async with talking() as (service, connect):
+        client = PlainClient(connect())
+
+        async def sync(query):
+            answer = await client.ask(request_bytes("GET", f"/v1/sync{query}", Telegraft_User=str(service.bob)))
+            assert answer.status == 200
+            return answer.json
+
+        begun = await sync("")
+        assert begun == {"items": [], "position": begun["position"], "more": False}
+        began_at = trio.current_time()
+        assert await sync(f"?since={begun['position']}&wait=20") == begun
+        assert trio.current_time() - began_at == 20
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(service.say, "one")
+            found = await sync(f"?since={begun['position']}&wait=20")
+        assert [item["text"] for item in found["items"]] == ["one"]
+        assert trio.current_time() - began_at == 20
+        everything = await sync("?since=0")
+        assert [item["seq"] for item in everything["items"]] == [2, 3]  # bob joined with the second
+        assert everything["position"] == found["position"]
+        await service.do(commands.Leave(service.bob, service.chat, "t2"))
+        last = await sync(f"?since={found['position']}&chat={service.chat}")
+        assert ([item["kind"] for item in last["items"]], last["more"]) == (["leave"], False)
+
+
+async def test_streams_have_places_of_their_own(autojump_clock):
+    limits = ServerLimits(connections_max=1, address_connections_max=1, streams_max=1, address_streams_max=1)
+    async with talking(limits) as (service, connect):
+        events = Events(connect())
+        assert await events.listen("/v1/events", service.bob) == 200
+        client = PlainClient(connect())
+        answer = await client.ask(request_bytes("GET", "/v1/events", Telegraft_User=str(service.bob)))
+        assert (answer.status, answer.json["reason"]) == (503, "overloaded")
+        assert service.feed.statistics().listeners == 1
+        assert (await client.ask(request_bytes("GET", "/livez"))).status == 200
+
+
+@pytest.mark.parametrize("query", ["since=x", "since=-1", f"since={2**63}", "chat=x", "chat=0"])
+async def test_what_is_no_position_and_no_chat_is_refused(query, autojump_clock):
+    async with talking() as (service, connect):
+        for path in ("/v1/events", "/v1/sync"):
+            assert await Events(connect()).listen(f"{path}?{query}", service.bob) == 422
+
+
+# --- who is there ----------------------------------------------------------------------------------------------------
+
+
+async def test_members_are_told_who_is_there_and_who_is_typing(autojump_clock):
+    async with talking() as (service, connect):
+        ann, bob, client = Events(connect()), Events(connect()), PlainClient(connect())
+        cid = (await service.do(commands.CreateUser("t", "cid"))).user_id
+
+        async def types(user):
+            path = f"/v1/chats/{service.chat}/typing"
+            return (await client.ask(request_bytes("PUT", path, Telegraft_User=str(user)))).status
+
+        def told(here, typing=()):
+            users = {"here": [str(user) for user in here], "typing": [str(user) for user in typing]}
+            return "people", 0, {"chat_id": str(service.chat), **users}
+
+        await ann.listen("/v1/events?people=true", service.ann)
+        assert (await ann.next())[0] == "position"
+        assert await ann.next() == told([service.ann])
+        await bob.listen("/v1/events", service.bob)
+        assert await ann.next() == told([service.ann, service.bob])
+        assert (await types(service.bob), await types(cid)) == (200, 403)
+        assert await ann.next() == told([service.ann, service.bob], [service.bob])
+        await service.do(commands.Send(service.bob, service.chat, "t2", "what he was typing"))
+        assert await ann.texts(1) == ["what he was typing"]
+        assert await ann.next() == told([service.ann, service.bob])
+        await service.do(commands.DeleteChat(service.ann, service.chat))
+        assert await ann.next() == told([])
+        assert (await bob.next())[0] == "position"
+        assert await bob.texts(1) == ["what he was typing"]
+        service.feed.close("stopping")
+        assert (await bob.next())[0] == "end", "he did not ask for it"
+
+
+# --- the WebSocket ---------------------------------------------------------------------------------------------------
+
+
+async def heard(socket):
+    return json.loads(await socket.hear())
+
+
+async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_for(autojump_clock):
+    async with talking() as (service, connect):
+        socket = Socket(connect())
+        await socket.open(service.ann)
+        await socket.say({"messages": [message(service.chat, text) for text in "abcd"]})
+        assert [one["seq"] for one in (await heard(socket))["outcomes"]] == [3, 4, 5, 6]
+        await socket.say({"credits": 3})
+        told = [await heard(socket)]
+        while sum(len(news["items"]) for news in told) < 3:
+            told.append(await heard(socket))
+        assert [item["text"] for news in told for item in news["items"]] == ["a", "b", "c"]
+        with trio.move_on_after(subscriber.QUIET_S - 1) as scope:
+            await socket.next()
+        assert scope.cancelled_caught
+        assert isinstance(await socket.next(), Ping)
+        await socket.say({"messages": [message(service.chat, "e")]})
+        assert (await heard(socket))["outcomes"][0]["status"] == 201
+        await socket.say({"credits": 9})
+        news = await heard(socket)
+        assert [item["text"] for item in news["items"]] == ["d", "e"]
+        service.feed.close("stopping")
+        assert (await socket.next()).reason == "stopping"
+
+
+async def test_a_web_socket_tells_who_is_there_if_it_was_asked_to(autojump_clock):
+    async with talking() as (service, connect):
+        socket = Socket(connect())
+        await socket.open(service.ann, "/v1/socket?people=true")
+        people = {"chat_id": str(service.chat), "here": [str(service.ann)], "typing": []}
+        assert json.loads(await socket.hear()) == {"people": [people]}
+
+
+@pytest.mark.parametrize(
+    ("frame", "detail"),
+    [
+        ({"credits": 0}, "credits: input should be greater than or equal to 1"),
+        ({"credits": 1, "since": 2}, "since: there is no such field; leave it out"),
+        ({"else": 1}, "messages: missing; else: there is no such field; leave it out"),
+    ],
+)
+async def test_a_frame_that_is_refused_is_told_what_is_wrong_with_it(frame, detail, autojump_clock):
+    async with talking() as (service, connect):
+        socket = Socket(connect())
+        await socket.open(service.ann)
+        await socket.say(frame)
+        assert (await heard(socket))["detail"] == detail
+
+
+@pytest.mark.parametrize(
+    ("frame", "status"),
+    [
+        ({"credits": 0}, 422),
+        ({"messages": []}, 422),
+        ({"else": 1}, 422),
+        ({"messages": [message(404, "x")]}, None),
+    ],
+)
+async def test_a_frame_that_is_refused_leaves_the_web_socket_open(frame, status, autojump_clock):
+    async with talking() as (service, connect):
+        socket = Socket(connect())
+        await socket.open(service.ann)
+        await socket.say(frame)
+        answer = await heard(socket)
+        assert answer.get("status") == status
+        assert status or answer["outcomes"][0]["status"] == 404
+        await socket.say({"credits": 1})
+        await service.say("still here")
+        assert (await heard(socket))["items"][0]["text"] == "still here"
+
+
+async def test_a_frame_without_an_end_and_bytes_that_are_no_frame_end_the_web_socket(autojump_clock):
+    async with talking() as (service, connect):
+        for data in (TextMessage("x" * (BATCH_MAX_BYTES + 1), message_finished=False), b"GET / HTTP/1.1\r\n\r\n"):
+            stream = connect()
+            socket = Socket(stream)
+            await socket.open(service.ann)
+            await (stream.send_all(data) if isinstance(data, bytes) else socket.send(data))
+            assert isinstance(await socket.next(), CloseConnection)
+        while service.feed.statistics().listeners:
+            await trio.sleep(0.1)
+
+
+async def test_other_requests_and_pages_of_other_sites_open_no_web_socket(autojump_clock):
+    async with talking() as (service, connect):
+        ask = {"Telegraft_User": str(service.ann)}
+        answer = await PlainClient(connect()).ask(request_bytes("GET", "/v1/socket", **ask))
+        assert (answer.status, answer.headers["upgrade"]) == (426, "websocket")
+        foreign = {"Origin": "https://elsewhere.example", "Sec_Fetch_Site": "cross-site"}
+        assert (await PlainClient(connect()).ask(request_bytes("GET", "/v1/socket", **ask, **foreign))).status == 403

@@ -1,0 +1,79 @@
+"""Who may open a WebSocket, how it is encrypted, and what ends it."""
+
+import json
+from functools import partial
+
+import pytest
+import trio
+
+from harness.chat.workloads.websocket_client import Socket, SocketClosed
+from impl.api.app import create_app
+from impl.chat import commands
+from impl.chat.secrets import digest_of
+from impl.http.https import Https
+from impl.http.server import parse_bind, serve
+from impl.http.tests.memory_net import request_bytes
+from impl.http.tests.talking import Talking, message, talking
+from impl.http.tests.test_https import encrypted
+from impl.http.tokens import token_of
+from impl.transport.tls.tests.authority import files
+
+HANDSHAKE = {
+    "Connection": "Upgrade",
+    "Upgrade": "websocket",
+    "Sec_WebSocket_Version": "13",
+    "Sec_WebSocket_Key": "dGhlIHNhbXBsZSBub25jZQ==",
+}
+
+
+async def test_a_web_socket_is_encrypted_where_requests_are(tmp_path):
+    service = Talking()
+    await service.begin()
+    https = Https(files(tmp_path, "localhost"), allow_plain=False)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(service.feed.run)
+        address = parse_bind(await nursery.start(partial(serve, create_app(service), "127.0.0.1:0", https=https)))
+        async with await trio.open_tcp_stream(*address) as plain:
+            with pytest.raises(SocketClosed, match="400"):
+                await Socket(plain).open(service.ann)
+        async with encrypted(await trio.open_tcp_stream(*address)) as stream:
+            socket = Socket(stream)
+            await socket.open(service.ann)
+            await socket.say({"messages": [message(service.chat, "a")]})
+            assert json.loads(await socket.hear())["outcomes"][0]["status"] == 201
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("headers", "status"),
+    [
+        ({}, 101),  # a program
+        ({"Origin": "http://127.0.0.1:8102"}, 101),  # the page that the node serves
+        ({"Origin": "http://127.0.0.1:3000"}, 403),
+        ({"Origin": "https://elsewhere.example"}, 403),
+        ({"Origin": "null"}, 403),
+        ({"Sec_Fetch_Site": "cross-site"}, 403),
+    ],
+)
+async def test_only_programs_and_pages_of_the_group_open_a_web_socket(headers, status, autojump_clock):
+    async with talking() as (service, connect):
+        stream = connect()
+        asked = request_bytes("GET", "/v1/socket", Telegraft_User=str(service.ann), **HANDSHAKE, **headers)
+        await stream.send_all(asked)
+        assert (await stream.receive_some()).startswith(b"HTTP/1.1 %d " % status)
+
+
+async def test_a_web_socket_needs_a_session_and_ends_with_it(autojump_clock):
+    secret = "s" * 43
+    async with talking() as (service, connect):
+        await service.do(commands.Register("t", "cid", "hash"))
+        cid = (await service.do(commands.FindAccount("cid"))).user_id
+        session = (await service.do(commands.LogIn(cid, "hash", digest_of(secret), ""))).session_id
+        await service.do(commands.SetAdministrator(cid, cid, True))
+        with pytest.raises(SocketClosed, match="401"):
+            await Socket(connect()).open(cid)
+        socket = Socket(connect())
+        await socket.open(cid, token=token_of(session, secret))
+        await service.do(commands.WriteInSession(session, commands.EndSession(cid, session)))
+        with pytest.raises(SocketClosed, match="session-ended"), trio.fail_after(60):
+            await socket.hear()

@@ -1,0 +1,280 @@
+"""The replies of the chat service. ``impl.chat.commands`` has all these names, too."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Literal, TypeAlias
+
+import msgspec
+
+from impl.chat.commands.chats import ABOUT
+from impl.chat.commands.plugin import CustomDigests, CustomError, CustomReply
+from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
+
+
+class Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """One entry of a chat's log; ``seq`` is dense from 1."""
+
+    seq: int
+    message_id: int
+    kind: str  # "create", "direct", "join", "leave", "private", "invite", "text", or one of ABOUT, MANAGE and DESCRIBE
+    author: int
+    txn_id: str
+    text: str
+
+    @property
+    def sent_at(self) -> datetime:
+        """The time of the leader's stamp, in UTC."""
+        return datetime.fromtimestamp((EPOCH_MS + (self.message_id >> TIME_SHIFT)) / 1000, UTC)
+
+    @property
+    def about(self) -> int:
+        """The message that this one is about; 0: none."""
+        return int(self.text.partition(" ")[0]) if self.kind in ABOUT else 0
+
+    @property
+    def remark(self) -> str:
+        """The text without the number of the message that it is about."""
+        return self.text.partition(" ")[2] if self.kind in ABOUT else self.text
+
+
+class ChatSummary(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    chat_id: int
+    name: str
+    as_of: int
+    topic: str = ""
+    user_id: int = 0  # of a direct chat: the other user
+
+
+class User(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    user_id: int
+    username: str
+    name: str = ""  # the display name
+    about: str = ""  # the user's text about itself
+
+
+class UserCreated(msgspec.Struct, frozen=True, array_like=True, tag=1):
+    user_id: int
+    as_of: int
+
+
+class ChatCreated(msgspec.Struct, frozen=True, array_like=True, tag=2):
+    chat_id: int
+    as_of: int
+
+
+class ChatFound(msgspec.Struct, frozen=True, array_like=True, tag=60):
+    """The direct chat was there already."""
+
+    chat_id: int
+    as_of: int  # of the directory
+
+
+class Posted(msgspec.Struct, frozen=True, array_like=True, tag=3):
+    """A message was appended: the reply to a send, and to a join or leave that changed something."""
+
+    seq: int
+    message_id: int
+    as_of: int
+
+
+class Unchanged(msgspec.Struct, frozen=True, array_like=True, tag=4):
+    """The reply to a command that had nothing to change: to a join by a member, for example."""
+
+    as_of: int
+
+
+class Messages(msgspec.Struct, frozen=True, array_like=True, tag=5):
+    items: tuple[Message, ...]
+    as_of: int
+
+
+class Members(msgspec.Struct, frozen=True, array_like=True, tag=6):
+    user_ids: tuple[int, ...]
+    as_of: int
+
+
+class Chats(msgspec.Struct, frozen=True, array_like=True, tag=7):
+    items: tuple[ChatSummary, ...]
+    as_of: int
+
+
+class Rejected(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    """The command had no effect and never will. ``reason`` is one of ``REASONS``."""
+
+    reason: str
+    as_of: int
+
+
+def hides_first_answer(reply: object) -> bool:
+    """Whether a reply, or one of several, refuses the caller whatever was answered before: the session has ended, or
+    one is needed since. If an attempt before this one may have been carried out, the outcome is unknown."""
+    if isinstance(reply, tuple):
+        return any(map(hides_first_answer, reply))
+    return isinstance(reply, Rejected) and reply.reason in ("session-ended", "session-needed")
+
+
+class Users(msgspec.Struct, frozen=True, array_like=True, tag=9):
+    """The users that were looked up; an id or a name that no user has is left out."""
+
+    items: tuple[User, ...]
+    as_of: int
+
+
+class SessionOpened(msgspec.Struct, frozen=True, array_like=True, tag=10):
+    session_id: int
+
+
+class Done(msgspec.Struct, frozen=True, array_like=True, tag=11):
+    """The state is as requested, whether or not the command had to change it."""
+
+
+class DoneInPart(msgspec.Struct, frozen=True, array_like=True, tag=14):
+    """Repeat the command for the rest. ``next`` is the ``after`` of the next ``ForgetTexts``."""
+
+    next: int
+
+
+class Account(msgspec.Struct, frozen=True, array_like=True, tag=12):
+    user_id: int
+    password: str  # a hash; empty: the user has none, and cannot log in
+
+
+class Session(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    session_id: int
+    user_id: int
+    secret: str  # a digest
+    label: str  # by which the user recognises it: a device, a program
+    opened_ms: int  # log time
+    used_ms: int  # log time of the last recorded use
+    scope: Literal["", "read", "write"] = ""  # of a program's token; "write" reads, too
+    only_chat: int = 0  # the only chat in which a program's token is valid; 0: all chats of the user
+    ends_ms: int = 0  # log time at which a program's token ends; 0: never
+
+
+class Sessions(msgspec.Struct, frozen=True, array_like=True, tag=13):
+    """The sessions that have not expired."""
+
+    items: tuple[Session, ...]  # ascending by session id
+    time_ms: int  # log time
+
+
+class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
+    """The marker is at this message, or was beyond it already."""
+
+    read: int  # the number of the message at which it is now
+    as_of: int  # of the chat
+
+
+class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    chat_id: int
+    name: str
+    as_of: int  # of that chat
+    read: int  # the marker; 0: the user has read nothing
+    unread: int  # texts and replies of others after the marker, among the newest messages of the chat
+    mentions: int = 0  # messages after the marker that mention the user
+    topic: str = ""
+    user_id: int = 0  # of a direct chat: the other user
+
+
+class Roles(msgspec.Struct, frozen=True, array_like=True, tag=57):
+    owner: int  # 0: nobody
+    moderators: tuple[int, ...]  # ascending
+    as_of: int  # of the chat
+
+
+class Found(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A message out of one of the user's chats."""
+
+    chat_id: int
+    message: Message
+
+
+class FoundMessages(msgspec.Struct, frozen=True, array_like=True, tag=52):
+    items: tuple[Found, ...]  # the newest first
+    next: int  # the ``before`` of the next page; 0: there is none
+    as_of: int  # of the directory
+
+
+class OwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):
+    items: tuple[OwnChat, ...]
+    as_of: int
+
+
+class Event(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A message for the listeners of its chat."""
+
+    chat_id: int
+    message: Message
+
+
+class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
+    """The messages that a listener has not seen yet."""
+
+    events: tuple[Event, ...]
+    position: int  # of a listener that has seen these events
+    is_all: bool
+    last_id: int  # the position of a listener that has seen everything
+    index: int = 0  # of the last log entry that was applied when this was read; 0 for clients
+    chats: tuple[int, ...] = ()  # the chats of which the user is a member; empty for clients
+
+
+class Granted(msgspec.Struct, frozen=True, array_like=True, tag=53):
+    """The change is made, or the request is permitted."""
+
+    as_of: int
+
+
+REASONS = (
+    "unknown-user",
+    "unknown-chat",
+    "username-taken",
+    "not-a-member",
+    "transaction-reused",
+    "no-such-message",
+    "not-the-author",
+    "not-invited",
+    "not-allowed",
+    "no-such-member",
+    "no-such-user",
+)
+
+ACCOUNT_REASONS = (
+    "session-needed",
+    "session-ended",
+    "out-of-scope",
+    "too-many-tokens",
+    "password-changed",
+    "no-password",
+    "not-an-administrator",
+    "last-administrator",
+    "wrong-claim",
+    "registration-closed",
+)
+
+Reply: TypeAlias = (
+    UserCreated
+    | ChatCreated
+    | ChatFound
+    | Posted
+    | Unchanged
+    | Messages
+    | Members
+    | Chats
+    | Users
+    | Rejected
+    | SessionOpened
+    | Done
+    | DoneInPart
+    | Account
+    | Sessions
+    | MarkerMoved
+    | OwnChats
+    | Roles
+    | Missed
+    | FoundMessages
+    | Granted
+    | CustomReply
+    | CustomError
+    | CustomDigests
+)

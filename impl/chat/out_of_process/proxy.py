@@ -1,0 +1,424 @@
+"""A state machine that works in a process of its own, as the node uses it.
+
+Theory of operation
+-------------------
+``MachineApart`` stands in the place of a ``ChatStateMachine``, and has the same methods. They wait for the process.
+
+*Restarts.* The process may end at any moment. The next one opens the file, which has everything up to the last commit,
+and says how far that is. So the entries since then are kept here, and are sent again, without giving their replies a
+second time; whatever was asked meanwhile is asked again. If the node ends, its log has the entries.
+
+*The file* belongs to the process while that has it open. The node itself opens it at its start, to compare it with the
+log and rebuild it if necessary, and replaces it by the state of a received snapshot. For this the process closes it.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final, Protocol, TypeAlias, TypeVar
+
+import structlog
+
+from impl.chat.commands import FoundMessages, Query, Reply
+from impl.chat.commands.batch_entry import is_together
+from impl.chat.out_of_process.protocol import (
+    VERSION,
+    Answer,
+    Applied,
+    Apply,
+    Ask,
+    Channel,
+    Commit,
+    Condemn,
+    Ended,
+    Failed,
+    Fix,
+    HasSessions,
+    Look,
+    Open,
+    Opened,
+    Release,
+    Search,
+    Standing,
+    answers,
+    raised,
+)
+from impl.chat.search_index import Question
+from impl.chat.state_machine import ChatStateMachine, OutOfOrder, Replied, StateMachineStatistics
+from impl.chat.store.database import Origin, StateUnusable
+from impl.chat.store.snapshot_export import SnapshotAbandoned
+from impl.chat.store.snapshot_format import decode_footer, read_blocks
+from impl.chat.store.snapshot_import import PreparedState, place_database
+from impl.chat.subscriptions.change_log import News
+from impl.raft.messages import Entry
+from impl.storage.disk import RealDisk
+
+PIECE_BYTES: Final = 16 * 1024
+"""Payload in one frame of entries, which has one entry at least. The process works on one while the next is on its
+way."""
+
+POLL_S: Final = 0.05
+"""Time between two attempts to reach a process that is being started."""
+
+END_S: Final = 5.0
+"""How long an orderly end waits for the process: as for a write of the log."""
+
+T = TypeVar("T")
+log = structlog.get_logger()
+
+
+class Reached(Protocol):
+    """The process, as ``impl.chat.out_of_process.connection.Process`` reaches it."""
+
+    def dial(self) -> Any: ...
+
+    def end(self) -> None: ...
+
+
+class MachineApart:
+    """The state machine of one node. Made in two steps, ``take`` and ``open``."""
+
+    def __init__(self, path: Path, process: Reached, program: Path | None = None) -> None:
+        self.path: Final = path
+        self.origin = Origin()
+        self.news = News()
+        self.custom: Final = self
+        """Says that commands may take long (``impl.node.applier``)."""
+        self.checkpoints_itself = True
+        self.needs_checkpoint: Final = False
+        """The process makes the checkpoints."""
+        self._process = process
+        self._program = program
+        self._channel: Channel[Answer] | None = None
+        self._is_open = False  # the database, by the process
+        self._credit_bytes = 0
+        self._standing = Standing(StateMachineStatistics(0, 0, 0, 0, 0, 0), 0, needs_sessions=False, claim="")
+        self._committed_index: int | None = None  # None: wherever the file is
+        self._entries: list[Entry] = []  # since then
+        self._applied = 0  # of these, by the process since it opened the file
+        self._replied = 0  # of these, ever
+        self._replies: list[Replied] = []  # to the present call of ``apply``
+        self._end: threading.Timer | None = None  # the node ends
+
+    # --- the connection ------------------------------------------------------------------------------------------
+
+    def take(self) -> None:
+        """Wait for the process, and have it leave the file alone until ``open``. Raises ``StateUnusable``."""
+        while self._channel is None:
+            if self._end is not None:
+                raise Ended
+            try:
+                self._channel = Channel(self._process.dial(), answers)
+                self._channel.ask(Release())
+            except (OSError, Ended):
+                self._lose()
+                time.sleep(POLL_S)
+
+    def open(self, origin: Origin) -> None:
+        """Have the process open the file, in which everything that is applied is committed. Raises as
+        ``ChatStateMachine.open`` does."""
+        self.origin = origin
+        self._until_done(lambda channel: None)
+
+    def _lose(self) -> None:
+        channel, self._channel, self._is_open = self._channel, None, False
+        if channel is not None:
+            channel.close()
+
+    def _until_done(self, work: Callable[[Channel[Answer]], T]) -> T:
+        """Work with a process that has applied all that was ever applied. Once more if the process ends meanwhile."""
+        while True:
+            self.take()
+            channel = self._channel
+            assert channel is not None
+            try:
+                if not self._is_open:
+                    self._begin(channel.ask(Open(VERSION, self.origin, str(self._program or ""))))
+                self._send(channel, self._replied)
+                return work(channel)
+            except Ended:
+                self._lose()
+                if self._end is not None:
+                    raise
+                log.warning("the process of the state machine has ended: the next one continues")
+
+    def _begin(self, opened: Opened) -> None:
+        """Continue from where the file is."""
+        reached = opened.standing.statistics.applied_index
+        begin = reached if self._committed_index is None else self._committed_index
+        if not begin <= reached <= begin + self._replied:
+            raise StateUnusable(
+                f"{self.path} has entries applied up to {reached}, and the node was at {begin + self._replied}: it was "
+                "replaced meanwhile. Start the node again, which continues from its log or makes the file anew"
+            )
+        self._credit_bytes = opened.credit_bytes
+        self._committed_index, self._applied = begin, reached - begin
+        self._is_open = True
+        self._note(opened.standing)
+
+    def _note(self, standing: Standing) -> None:
+        """A process that has just begun may say less than the last one did."""
+        if standing.statistics.applied_index >= self.applied_index:
+            self._standing = standing
+
+    def give_up(self) -> None:
+        """The node ends: wait no longer than ``END_S`` for a process that hangs, and for no other. For any thread."""
+        if self._end is None:
+            self._end = threading.Timer(END_S, self._break_off)
+            self._end.daemon = True
+            self._end.start()
+
+    def _break_off(self) -> None:
+        if self._channel is not None:
+            self._channel.break_off()
+
+    def close(self) -> None:
+        """Commit what is applied, and end the process if it is a child. Closing twice is harmless."""
+        self.give_up()
+        with suppress(Ended, OSError, sqlite3.Error, StateUnusable):
+            if self._channel is not None:
+                if self._is_open:
+                    self._channel.ask(Commit())
+                self._channel.ask(Release())
+        self._lose()
+        self._process.end()
+        assert self._end is not None
+        self._end.cancel()
+
+    # --- entries and queries -------------------------------------------------------------------------------------
+
+    def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[Replied]:
+        """As ``ChatStateMachine.apply``. After an error, the next call has to begin with the same entries: some of them
+        may have been applied."""
+        self._entries += entries[len(self._replies) :]
+        try:
+            self._until_done(lambda channel: self._send(channel, len(self._entries)))
+        except BaseException:
+            del self._entries[self._replied :]
+            raise
+        replies, self._replies = self._replies, []
+        if commit:
+            self.commit()
+        return replies
+
+    def _send(self, channel: Channel[Answer], end: int) -> None:
+        """Have the process apply the first ``end`` entries, as far as it has not done so."""
+        sent, credit_bytes, failed = self._applied, self._credit_bytes, None
+        on_their_way: deque[int] = deque()  # bytes of each piece without an answer
+        while on_their_way or (sent < end and failed is None):
+            if sent < end and failed is None:
+                piece, piece_bytes = self._piece(sent, end)
+                if piece_bytes <= credit_bytes or not on_their_way:
+                    channel.send(Apply(piece, self.news.is_wanted))
+                    on_their_way.append(piece_bytes)
+                    credit_bytes -= piece_bytes
+                    sent += len(piece)
+                    continue
+            answer = channel.receive()
+            credit_bytes += on_their_way.popleft()
+            if isinstance(answer, Applied):
+                self._take(answer)
+            elif failed is None:
+                assert isinstance(answer, Failed)
+                failed = answer
+        if failed is not None:
+            raise raised(failed)
+
+    def _piece(self, begin: int, end: int) -> tuple[list[Entry], int]:
+        """The next entries for one frame, and the size of their payload."""
+        piece: list[Entry] = []
+        piece_bytes = 0
+        for entry in islice(self._entries, begin, end):
+            if piece and piece_bytes + len(entry.payload) > PIECE_BYTES:
+                break
+            piece.append(entry)
+            piece_bytes += len(entry.payload)
+        return piece, piece_bytes
+
+    def _take(self, applied: Applied) -> None:
+        for replies in applied.replies:
+            if self._applied == self._replied:  # otherwise the reply was given before
+                payload = self._entries[self._applied].payload
+                one = replies[0] if replies else None
+                self._replies.append(tuple(replies) if payload and is_together(payload) else one)
+                self._replied += 1
+            self._applied += 1
+        self.news.add(applied.news)
+        self._note(applied.standing)
+
+    def query(self, query: Query) -> Reply:
+        """As ``ChatStateMachine.query``."""
+        reply: Reply = self._until_done(lambda channel: channel.ask(Ask(query))).reply
+        return reply
+
+    def has_sessions(self) -> bool:
+        """As ``ChatStateMachine.has_sessions``."""
+        told: bool = self._until_done(lambda channel: channel.ask(HasSessions())).is_so
+        return told
+
+    def commit(self) -> None:
+        """As ``ChatStateMachine.commit``."""
+        standing: Standing = self._until_done(lambda channel: channel.ask(Commit()))
+        self._note(standing)
+        self._committed_index = standing.statistics.applied_index
+        del self._entries[: self._applied]
+        self._replied -= self._applied
+        self._applied = 0
+
+    def checkpoint(self) -> None:
+        """The process makes its own."""
+
+    # --- the state as a whole ------------------------------------------------------------------------------------
+
+    def install(self, prepared: PreparedState) -> None:
+        """As ``ChatStateMachine.install``. Raises ``OutOfOrder`` and ``OSError``."""
+        if prepared.applied_index <= self.applied_index:
+            raise OutOfOrder(f"the snapshot of entry {prepared.applied_index} is not ahead of {self.applied_index}")
+        assert prepared.path is not None
+        if self._channel is not None:
+            try:
+                self._channel.ask(Release())
+                self._is_open = False
+            except Ended:
+                self._lose()
+        self.take()
+        place_database(RealDisk(), prepared.path, self.path)
+        self._entries, self._replies = [], []
+        self._applied = self._replied = 0
+        self._committed_index = prepared.applied_index
+        self.open(self.origin)
+
+    def open_snapshot(self) -> SnapshotApart:
+        """As ``ChatStateMachine.open_snapshot``."""
+        fixed = self._until_done(lambda channel: channel.ask(Fix(is_snapshot=True)))
+        return SnapshotApart(self._look(fixed.number), fixed.applied_index)
+
+    def read_beside(self) -> StateBeside:
+        """The present state, to be searched. Close it soon."""
+        fixed = self._until_done(lambda channel: channel.ask(Fix(is_snapshot=False)))
+        return StateBeside(self._look(fixed.number))
+
+    def _look(self, number: int) -> Channel[Answer] | None:
+        """A connection that sees a fixed state; None if the process cannot be reached."""
+        with suppress(OSError):
+            channel = Channel(self._process.dial(), answers)
+            with suppress(Ended):  # the next call meets it again
+                channel.send(Look(number))
+            return channel
+        self._lose()  # a process that still runs keeps the state's read transaction until the node disconnects
+        return None
+
+    def condemn(self) -> None:
+        """As ``ChatStateMachine.condemn``."""
+        with suppress(Ended, OSError, sqlite3.Error, StateUnusable):
+            if self._channel is not None and self._is_open:
+                self._channel.ask(Condemn())
+
+    def digest(self) -> str:
+        """As ``ChatStateMachine.digest``."""
+        blocks: list[bytes] = []
+        self.open_snapshot().write_to(blocks.append)
+        *_, footer = read_blocks(blocks)
+        return decode_footer(footer).digest
+
+    # --- what the process has said last --------------------------------------------------------------------------
+
+    @property
+    def applied_index(self) -> int:
+        return self._standing.statistics.applied_index
+
+    @property
+    def applied_term(self) -> int:
+        return self._standing.statistics.applied_term
+
+    @property
+    def last_id(self) -> int:
+        return self._standing.statistics.last_id
+
+    @property
+    def stamp_ms(self) -> int:
+        return self._standing.statistics.stamp_ms
+
+    @property
+    def uncommitted(self) -> int:
+        return self._standing.uncommitted
+
+    @property
+    def needs_sessions(self) -> bool:
+        return self._standing.needs_sessions
+
+    @property
+    def claim(self) -> str:
+        return self._standing.claim
+
+    def statistics(self) -> StateMachineStatistics:
+        """As ``ChatStateMachine.statistics``; the counters are those since the process opened the database."""
+        return self._standing.statistics
+
+
+class SnapshotApart:
+    """As ``StateSnapshot``: read it once, and close it. For any one thread."""
+
+    def __init__(self, channel: Channel[Answer] | None, applied_index: int) -> None:
+        self._channel = channel
+        self.applied_index: Final = applied_index
+
+    def write_to(self, write: Callable[[bytes], object]) -> int:
+        """As ``StateSnapshot.write_to``."""
+        total = 0
+        try:
+            while data := _next(self._channel).data:
+                write(data)
+                total += len(data)
+        except Ended as error:
+            raise SnapshotAbandoned(
+                f"the snapshot of entry {self.applied_index} cannot be read any further: the process has ended"
+            ) from error
+        finally:
+            self.close()
+        return total
+
+    def close(self) -> None:
+        if self._channel is not None:
+            self._channel.close()
+
+
+class StateBeside:
+    """The state of one moment, to be searched."""
+
+    def __init__(self, channel: Channel[Answer] | None) -> None:
+        self._channel = channel
+
+    def answer(self, question: Question) -> FoundMessages | None:
+        """As ``SearchIndex.answer``."""
+        try:
+            found: FoundMessages | None = _next(self._channel, Search(question)).found
+        except Ended as error:
+            raise sqlite3.OperationalError("the process of the state machine has ended") from error
+        return found
+
+    def close(self) -> None:
+        if self._channel is not None:
+            self._channel.close()
+
+
+def _next(channel: Channel[Answer] | None, request: Search | None = None) -> Any:
+    """The next answer. Raises ``Ended``, and what the state machine has raised."""
+    if channel is None:
+        raise Ended
+    if request is not None:
+        channel.send(request)
+    answer = channel.receive()
+    if isinstance(answer, Failed):
+        raise raised(answer)
+    return answer
+
+
+AnyMachine: TypeAlias = ChatStateMachine | MachineApart

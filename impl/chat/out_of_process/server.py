@@ -1,0 +1,235 @@
+"""The process of a state machine: ``telegraft statemachine``, or a child of the node.
+
+Theory of operation
+-------------------
+The process has ``chat.db`` open for as long as a node is connected that has asked for it. What a node sends is carried
+out by ``ChatStateMachine``, as it would be in the node.
+
+*Nothing is lost or applied twice.* The file knows how far it is (``impl.chat.state_machine``), and the process says so
+whenever it has opened it: the node continues from there. It has kept the entries since the last commit. When the
+connection ends, the open transaction is *rolled back*: the node may not have got the last replies, and gets them when
+it sends their entries again. So the file never holds an entry whose reply the node lacks.
+
+*Beside the stream of entries*, the state of one moment can be read through another connection, to export or to search
+it: no other process can read the file while this one has it open (``impl.chat.store.database``).
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import socket
+import sqlite3
+import threading
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from impl.chat.out_of_process.protocol import (
+    CREDIT_BYTES,
+    VERSION,
+    Answer,
+    Answered,
+    Applied,
+    Apply,
+    Ask,
+    Channel,
+    Commit,
+    Condemn,
+    Done,
+    Ended,
+    Fix,
+    Fixed,
+    Found,
+    HasSessions,
+    Look,
+    Open,
+    Opened,
+    Part,
+    Release,
+    Request,
+    Search,
+    Standing,
+    Told,
+    failure,
+    requests,
+)
+from impl.chat.search_index import SearchIndex
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.database import StateUnusable
+from impl.chat.store.snapshot_export import StateSnapshot
+from impl.runtime.log_config import configure_logging
+from impl.runtime.output import explain
+from impl.storage.initialization import STATE_FILE
+
+SOCKET_SUFFIX: Final = ".socket"
+"""``chat.db.socket`` is where the process listens."""
+
+FOR_THIS_ACCOUNT: Final = 0o177
+"""The umask of the process. Only its own account may connect, since a connection can read and change everything."""
+
+NUMBER_BITS: Final = 62
+
+log = structlog.get_logger()
+
+
+def address_of(database: Path) -> str:
+    return str(database.with_name(database.name + SOCKET_SUFFIX))
+
+
+class Serving:
+    """The state machine of one database, for one node at a time."""
+
+    def __init__(self, database: Path, machine_class: type[ChatStateMachine] = ChatStateMachine) -> None:
+        self._database = database
+        self._machine_class = machine_class
+        self._turn = threading.Lock()  # of the connection that may open the database
+        self.machine: ChatStateMachine | None = None
+        self._index = SearchIndex(database)
+        self._fixed: dict[int, StateSnapshot | sqlite3.Connection] = {}  # nobody has looked at them yet
+        self._beside = ThreadPoolExecutor(1)
+        self._checkpoint: Future[None] | None = None
+
+    def serve(self, connection: socket.socket) -> None:
+        """Serve one connection, to its end."""
+        channel = Channel(connection, requests)
+        with closing(channel), suppress(Ended):
+            request = channel.receive()
+            if isinstance(request, Look):
+                self._show(channel, request.number)
+                return
+            with self._turn:
+                try:
+                    while True:
+                        channel.send(self._answer(request))
+                        request = channel.receive()
+                finally:
+                    self._close()
+
+    def _answer(self, request: Request) -> Answer:
+        try:
+            return self._carry_out(request)
+        except Exception as error:  # the node raises it
+            return failure(error)
+
+    def _carry_out(self, request: Request) -> Answer:
+        if isinstance(request, Release):
+            self._close()
+            return Done()
+        if isinstance(request, Open):
+            return self._open(request)
+        machine = self.machine
+        if machine is None:
+            raise StateUnusable(f"{self._database} is not open")
+        match request:
+            case Apply(entries, wants_news):
+                if machine.news.is_wanted != wants_news:
+                    machine.news.drop()
+                    machine.news.is_wanted = wants_news
+                replies = [
+                    [] if reply is None else [*reply] if isinstance(reply, tuple) else [reply]
+                    for reply in machine.apply(entries, commit=False)
+                ]
+                return Applied(self._standing(machine), replies, machine.news.take())
+            case Ask(query):
+                return Answered(machine.query(query))
+            case Commit():
+                machine.commit()
+                self._make_checkpoint(machine)
+                return self._standing(machine)
+            case HasSessions():
+                return Told(machine.has_sessions())
+            case Condemn():
+                machine.condemn()
+                return Done()
+            case Fix(is_snapshot):
+                number = secrets.randbits(NUMBER_BITS)  # another process may have been asked before this one
+                self._fixed[number] = machine.open_snapshot() if is_snapshot else machine.read_beside()
+                return Fixed(number, machine.applied_index)
+        raise ValueError(f"{type(request).__name__} is out of place")
+
+    def _open(self, request: Open) -> Opened:
+        if request.version != VERSION:
+            raise StateUnusable(
+                f"the node and the process of its state machine are of different releases (their frames have versions "
+                f"{request.version} and {VERSION}): end the process, and start that of the node's release"
+            )
+        self.machine = self._machine_class.open(self._database, request.origin)
+        self.machine.checkpoints_itself = False
+        if request.program:
+            from impl.plugin.process import CustomProcess, ProcessFailed  # few nodes have one
+
+            self.machine.custom = CustomProcess(Path(request.program))
+            with suppress(ProcessFailed):  # the first command tries again, and says what is wrong
+                self.machine.custom.start()
+        log.info("state opened for the node", applied=self.machine.applied_index)
+        return Opened(self._standing(self.machine), CREDIT_BYTES)
+
+    def _standing(self, machine: ChatStateMachine) -> Standing:
+        return Standing(machine.statistics(), machine.uncommitted, machine.needs_sessions, machine.claim)
+
+    def _make_checkpoint(self, machine: ChatStateMachine) -> None:
+        """Have a checkpoint made, if one is needed and none under way. Raises what the last one has raised."""
+        if self._checkpoint is None or self._checkpoint.done():
+            if self._checkpoint is not None:
+                self._checkpoint.result()
+            self._checkpoint = self._beside.submit(machine.checkpoint) if machine.needs_checkpoint else None
+
+    def _close(self) -> None:
+        machine, self.machine, self._checkpoint = self.machine, None, None
+        if machine is not None:
+            with suppress(sqlite3.Error):
+                machine.database.conn.rollback()  # otherwise ``close`` would commit
+            machine.close()
+        fixed, self._fixed = self._fixed, {}
+        for state in fixed.values():
+            state.close()
+        self._index.close()
+
+    def _show(self, channel: Channel[Request], number: int) -> None:
+        state = self._fixed.pop(number, None)
+        if state is None:
+            return  # the process that had it has ended
+        with closing(state):
+            try:
+                if isinstance(state, StateSnapshot):
+                    state.write_to(lambda block: channel.send(Part(block)))
+                    channel.send(Part(b""))
+                else:
+                    while isinstance(request := channel.receive(), Search):
+                        channel.send(Found(self._index.answer(state, request.question)))
+            except Ended:
+                raise
+            except Exception as error:  # as above
+                channel.send(failure(error))
+
+
+def listen(database: Path) -> None:
+    """Serve the nodes that connect, for ever. Raises ``StateUnusable`` if another process does so already, and
+    ``OSError``."""
+    address = address_of(database)
+    os.umask(FOR_THIS_ACCOUNT)
+    with socket.socket(socket.AF_UNIX) as other:
+        if other.connect_ex(address) == 0:
+            raise StateUnusable(f"{address} is served by another process: stop that one first")
+    Path(address).unlink(missing_ok=True)
+    serving = Serving(database)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(address)
+        listener.listen()
+        while True:
+            connection, _ = listener.accept()
+            threading.Thread(target=serving.serve, args=[connection], daemon=True).start()
+
+
+def main(data_dir: Path) -> int:
+    """Serve the node with this data directory until a signal ends the process. Returns the exit status."""
+    configure_logging()
+    try:
+        listen(data_dir / STATE_FILE)
+    except BaseException as raised:
+        return explain(raised, (StateUnusable, OSError), ())
+    return 0

@@ -1,0 +1,49 @@
+"""The process of a state machine, as a thread of the test: everything but the process is real."""
+
+import socket
+import threading
+from contextlib import suppress
+
+from impl.chat.out_of_process.proxy import MachineApart
+from impl.chat.out_of_process.server import Serving
+from impl.chat.state_machine import ChatStateMachine
+
+
+class InThread:
+    """Stands for ``impl.chat.out_of_process.connection.Process``."""
+
+    def __init__(self, database, *, is_child=True, machine_class=ChatStateMachine):
+        self.serving = Serving(database, machine_class)
+        self._connections = []
+        self._threads = []
+
+    def dial(self):
+        ours, theirs = socket.socketpair()
+        self._connections.append(theirs)
+        self._threads.append(threading.Thread(target=self.serving.serve, args=[theirs], daemon=True))
+        self._threads[-1].start()
+        return ours
+
+    def end(self):
+        """As SIGKILL does it: what is not committed is lost, and a custom state machine ends, too."""
+        if self.serving.machine is not None and self.serving.machine.custom is not None:
+            self.serving.machine.custom.give_up()
+        for connection in self._connections:
+            with suppress(OSError):  # its thread may be closing it
+                connection.shutdown(socket.SHUT_RDWR)
+        for thread in self._threads:
+            thread.join()
+        self._connections, self._threads = [], []
+
+
+def served(machine):
+    """The state machine that carries out what this one is asked, wherever it is."""
+    return machine if isinstance(machine, ChatStateMachine) else machine._process.serving.machine
+
+
+def opened(process, path, origin=None):
+    """The node's side, ready for entries."""
+    machine = MachineApart(path, process)
+    machine.take()
+    machine.open(origin or machine.origin)
+    return machine

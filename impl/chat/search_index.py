@@ -1,0 +1,310 @@
+"""Search in the texts of all chats: an index beside the state, which each node keeps for itself.
+
+Theory of operation
+-------------------
+The index is not part of the replicated state, and a message costs nothing until somebody searches. Then ``answer``
+indexes the new messages, a piece at a time, and searches when none are left. It reads the state through a separate
+connection, as of one moment: an answer shows the messages that the user could read at that moment, edited texts in
+their last version, and no deleted ones. Some 27,000 messages a second are indexed, and sending takes as long as before
+meanwhile.
+
+*Words* are found by the rules of the specification (``words_in``). SQLite's FTS5 gets them with spaces between them,
+and splits at spaces alone. The words of a question are found in the same way, and each is quoted, so that none acts as
+syntax.
+
+*Bounded time.* If many messages have the words, only one page is read. If hardly any have them, the whole index would
+be read. So the index is searched in *windows* of messages, the newest first, and after ``FIND_S`` the answer says where
+to continue.
+
+*Deletions.* A message tells of most deletions, and the index processes it like the others. When a chat was deleted, or
+all texts of a user, the index is compared with the state (``_forget``).
+
+*The file* may be deleted at any time while no node uses it. A file that is damaged, or belongs to another state, is
+rebuilt.
+"""
+
+from __future__ import annotations
+
+import re
+import sqlite3
+import threading
+import time
+import unicodedata
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from impl.chat.commands import Found, FoundMessages, Message
+from impl.chat.store.cache import IS_EMPTY
+from impl.chat.store.database import COMPANIONS, IN_MEMORY, make_private
+
+SUFFIX: Final = "-search"
+"""``chat.db-search`` stands beside ``chat.db``."""
+
+VERSION: Final = 2
+"""``user_version`` of the file. A file with any other is rebuilt: raise it when the rules for words change."""
+
+PIECE_MESSAGES: Final = 1000
+"""Messages that one call indexes: some 50 ms, and 16 MB of the longest texts."""
+
+WINDOW_MESSAGES: Final = 20_000
+"""Messages in one window: searching it takes a few milliseconds, however rare the words are together."""
+
+FIND_S: Final = 0.2
+"""After this time a page ends, whether it is full or not."""
+
+MAX_WORDS: Final = 32
+"""Words in a question."""
+
+TABLES: Final = (
+    # Deleted messages have no row.
+    "CREATE VIRTUAL TABLE texts USING fts5 (words, tokenize = 'ascii', detail = none, columnsize = 0)",
+    "CREATE TABLE edits (message_id INTEGER PRIMARY KEY, edit_id INTEGER NOT NULL) STRICT",
+    "CREATE TABLE windows (first_id INTEGER PRIMARY KEY, messages INTEGER NOT NULL) STRICT",
+    "CREATE TABLE taken (cluster TEXT NOT NULL, group_number INTEGER NOT NULL, last_id INTEGER NOT NULL,"
+    " forgotten INTEGER NOT NULL) STRICT",
+)
+
+_ACCENTS = re.compile("[\u0300-\u036f]")
+_WITHOUT_SPACES = re.compile(
+    "[\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u3040-\u30ff\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U0003ffff]"
+)
+_ASCII_WORD = re.compile("[a-z0-9]+")
+
+
+class Question(NamedTuple):
+    """The search of a user: a page of messages with all these words, and ids below ``before``."""
+
+    actor: int
+    words: frozenset[str]
+    before: int
+    limit: int
+
+
+def words_in(text: str) -> frozenset[str]:
+    """The words of a text, each normalised for comparison."""
+    if text.isascii():  # the same result, much faster
+        return frozenset(_ASCII_WORD.findall(text.lower()))
+    plain = _without_accents(_without_accents(text).casefold())
+    spaced = _WITHOUT_SPACES.sub(lambda found: f" {found[0]} ", unicodedata.normalize("NFC", plain))
+    return frozenset("".join(c if c.isalnum() or unicodedata.category(c)[0] == "M" else " " for c in spaced).split())
+
+
+def _without_accents(text: str) -> str:
+    return _ACCENTS.sub("", unicodedata.normalize("NFKD", text))
+
+
+class SearchIndex:
+    """The index of one node. For any thread, one at a time."""
+
+    def __init__(self, database: Path | None) -> None:
+        """``database`` is that of the state; None: everything is in memory."""
+        self._path = None if database is None else database.with_name(database.name + SUFFIX)
+        self._connection: sqlite3.Connection | None = None
+        self._lock = threading.RLock()  # a node that ends closes the index, though a search may be under way
+
+    def close(self) -> None:
+        """Waits for ``answer``. Closing twice is harmless."""
+        with self._lock:
+            if self._connection is not None:
+                self._connection.close()
+                self._connection = None
+
+    def answer(self, state: sqlite3.Connection, question: Question) -> FoundMessages | None:
+        """Index the next messages. Returns the answer if these were the last ones; otherwise None: call again.
+
+        ``state`` sees the state at one moment. Raises ``sqlite3.Error``; the next call rebuilds a damaged file.
+        """
+        with self._lock:
+            try:
+                connection = self._connection = self._connection or self._open(state)
+                return self._find(connection, state, question) if self._catch_up(connection, state) else None
+            except sqlite3.DatabaseError as error:
+                self.close()
+                if not isinstance(error, sqlite3.OperationalError):
+                    self._remove()
+                raise
+
+    # --- the file ----------------------------------------------------------------------------------------------
+
+    def _open(self, state: sqlite3.Connection) -> sqlite3.Connection:
+        """The index of this state, or a new one."""
+        origin = state.execute("SELECT cluster, group_number FROM origin").fetchone()
+        connection = self._connect()
+        try:
+            if connection.execute("PRAGMA user_version").fetchone() == (VERSION,):
+                *of, last_id = connection.execute("SELECT cluster, group_number, last_id FROM taken").fetchone()
+                is_there = state.execute("SELECT 1 FROM messages WHERE message_id = ?", (last_id,)).fetchone()
+                if tuple(of) == origin and (is_there or not last_id):
+                    return connection
+        except sqlite3.DatabaseError:
+            pass
+        connection.close()
+        self._remove()
+        connection = self._connect()
+        with connection:
+            connection.execute("BEGIN")
+            for statement in TABLES:
+                connection.execute(statement)
+            connection.execute("INSERT INTO taken VALUES (?, ?, 0, ?)", (*origin, _forgotten(state)))
+            connection.execute(f"PRAGMA user_version = {VERSION}")
+        return connection
+
+    def _connect(self) -> sqlite3.Connection:
+        if self._path is None:
+            return sqlite3.connect(IN_MEMORY, check_same_thread=False)
+        make_private(self._path)
+        connection = sqlite3.connect(self._path, check_same_thread=False)
+        with suppress(sqlite3.DatabaseError):  # a damaged file says so again when it is read
+            connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # nothing is mapped into memory then
+            connection.execute("PRAGMA journal_mode = WAL")
+            connection.execute("PRAGMA synchronous = NORMAL")
+        return connection
+
+    def _remove(self) -> None:
+        if self._path is not None:
+            for suffix in ("", *COMPANIONS):
+                self._path.with_name(self._path.name + suffix).unlink(missing_ok=True)
+
+    # --- indexing ----------------------------------------------------------------------------------------------
+
+    def _catch_up(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> bool:
+        """Index the next ``PIECE_MESSAGES`` messages. Returns whether none are left."""
+        last_id, forgotten = connection.execute("SELECT last_id, forgotten FROM taken").fetchone()
+        if forgotten != _forgotten(state):
+            self._forget(connection, state)
+        rows = state.execute(
+            """
+            SELECT message_id, chat_id, kind, text FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?
+            """,
+            (last_id, PIECE_MESSAGES),
+        ).fetchall()
+        if rows:
+            with connection:
+                for message_id, chat_id, kind, text in rows:
+                    self._take(connection, state, message_id, chat_id, kind, text)
+                self._extend_window(connection, rows[0][0], len(rows))
+                connection.execute("UPDATE taken SET last_id = ?", (rows[-1][0],))
+        return len(rows) < PIECE_MESSAGES
+
+    def _take(
+        self,
+        connection: sqlite3.Connection,
+        state: sqlite3.Connection,
+        message_id: int,
+        chat_id: int,
+        kind: str,
+        text: str,
+    ) -> None:
+        number, _, remark = text.partition(" ")
+        if kind in ("text", "reply"):
+            words = " ".join(words_in(text if kind == "text" else remark))
+            connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (message_id, words))
+        elif kind in ("edit", "delete"):
+            (about,) = state.execute(
+                "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?", (chat_id, int(number))
+            ).fetchone()
+            is_there = connection.execute("DELETE FROM texts WHERE rowid = ?", (about,)).rowcount
+            if kind == "edit" and is_there:
+                words = " ".join(words_in(remark))
+                connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (about, words))
+                connection.execute("INSERT OR REPLACE INTO edits VALUES (?, ?)", (about, message_id))
+
+    def _forget(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> None:
+        """Drop the words of texts that are not in the state any more."""
+        there = state.execute(
+            f"""
+            SELECT message_id, {IS_EMPTY} FROM messages WHERE kind IN ('text', 'reply') ORDER BY message_id
+            """
+        )
+        with closing(there):  # an unfinished query keeps the read transaction, even after ``state`` is closed
+            now, gone, emptied = there.fetchone(), [], []
+            for (message_id,) in connection.execute("SELECT rowid FROM texts ORDER BY rowid"):
+                while now is not None and now[0] < message_id:
+                    now = there.fetchone()
+                if now is None or now[0] != message_id:
+                    gone.append((message_id,))
+                elif now[1]:
+                    emptied.append((message_id,))
+        (last_id,) = connection.execute("SELECT last_id FROM taken").fetchone()
+        (last_left,) = state.execute(
+            "SELECT max(message_id) FROM messages WHERE message_id <= ?", (last_id,)
+        ).fetchone()
+        with connection:
+            connection.executemany("DELETE FROM texts WHERE rowid = ?", gone + emptied)
+            connection.executemany("DELETE FROM edits WHERE message_id = ?", gone)
+            for (message_id,) in emptied:
+                edit = connection.execute("SELECT edit_id FROM edits WHERE message_id = ?", (message_id,)).fetchone()
+                words = " ".join(words_in("" if edit is None else _remark(state, edit[0])))
+                connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (message_id, words))
+            connection.execute("UPDATE taken SET forgotten = ?, last_id = ?", (_forgotten(state), last_left or 0))
+
+    def _extend_window(self, connection: sqlite3.Connection, first_id: int, messages: int) -> None:
+        newest = connection.execute("SELECT first_id, messages FROM windows ORDER BY first_id DESC LIMIT 1").fetchone()
+        if newest is None or newest[1] >= WINDOW_MESSAGES:
+            newest = first_id, 0
+        connection.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (newest[0], newest[1] + messages))
+
+    # --- finding -----------------------------------------------------------------------------------------------
+
+    def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, question: Question) -> FoundMessages:
+        ends = time.monotonic() + FIND_S
+        (users,) = state.execute("SELECT users FROM progress").fetchone()
+        of_user = state.execute("SELECT chat_id FROM members WHERE user_id = ?", (question.actor,))
+        readable = frozenset(chat_id for (chat_id,) in of_user)
+        items: list[Found] = []
+        for first_id, hits in self._windows(connection, question):
+            for message_id, edit_id in hits:
+                found = _message(state, message_id, edit_id, readable)
+                items += [] if found is None else [found]
+                if len(items) == question.limit or time.monotonic() > ends:
+                    return FoundMessages(tuple(items), message_id, users)
+            if time.monotonic() > ends:
+                return FoundMessages(tuple(items), first_id, users)
+        return FoundMessages(tuple(items), 0, users)
+
+    def _windows(
+        self, connection: sqlite3.Connection, question: Question
+    ) -> Iterator[tuple[int, Iterator[tuple[int, int | None]]]]:
+        """The messages with all the words, the newest first, in windows: the first id of each, and its hits."""
+        match = " ".join(f'"{word}"' for word in sorted(question.words))
+        before = question.before
+        windows = connection.execute(
+            "SELECT first_id FROM windows WHERE first_id < ? ORDER BY first_id DESC", (before,)
+        )
+        for (first_id,) in windows.fetchall():
+            yield (
+                first_id,
+                connection.execute(
+                    """
+                    SELECT texts.rowid, edit_id FROM texts LEFT JOIN edits ON message_id = texts.rowid
+                    WHERE texts MATCH ? AND texts.rowid >= ? AND texts.rowid < ? ORDER BY texts.rowid DESC
+                    """,
+                    (match, first_id, before),
+                ),
+            )
+            before = first_id
+
+
+def _remark(state: sqlite3.Connection, message_id: int) -> str:
+    """The text of a message about another one."""
+    (text,) = state.execute("SELECT text FROM messages WHERE message_id = ?", (message_id,)).fetchone()
+    return str(text.partition(" ")[2])
+
+
+def _forgotten(state: sqlite3.Connection) -> int:
+    """The last entry of the log that deleted texts without a message about it; 0: none did."""
+    return int(state.execute("SELECT coalesce(max(log_index), 0) FROM forgotten").fetchone()[0])
+
+
+def _message(state: sqlite3.Connection, message_id: int, edit_id: int | None, readable: frozenset[int]) -> Found | None:
+    """The message as last edited, if it is in one of these chats."""
+    select = "SELECT chat_id, seq, message_id, kind, author, txn_id, text FROM messages WHERE message_id = ?"
+    chat_id, seq, _, kind, author, txn_id, text = state.execute(select, (message_id,)).fetchone()
+    if chat_id not in readable:
+        return None
+    if edit_id is not None:
+        remark = _remark(state, edit_id)
+        text = remark if kind == "text" else f"{text.partition(' ')[0]} {remark}"
+    return Found(chat_id, Message(seq, message_id, kind, author, txn_id, text))

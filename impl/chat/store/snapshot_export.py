@@ -1,0 +1,209 @@
+"""A snapshot of the chat state, taken while entries are being applied.
+
+Theory of operation
+-------------------
+``StateSnapshot`` holds a second connection with a read transaction that began between two batches. It sees the state of
+that moment for as long as it is open, and the writer does not wait: SQLite puts new pages into the ``-wal`` file, which
+this reader ignores. So the ``-wal`` file grows while a snapshot is read. When it is too long, the machine ends the
+snapshot (its reader gets ``SnapshotAbandoned``), and allows twice the length for the next one. A machine in memory has
+no second connection; there the state is copied, for tests and simulations.
+
+A lock synchronises the thread that reads the snapshot with the one that ends it; it is held for a few dozen rows at a
+time. ``prepared_state`` turns a snapshot into a database again.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+from sqlite_utils import Database
+
+from impl.chat.store.database import IN_MEMORY, Origin, open_reader
+from impl.chat.store.logical_state import (
+    LOGICAL_TABLES,
+    ROWS_AT_ONCE,
+    Digest,
+    LogicalTable,
+    ProgressRow,
+    Rows,
+    encode_rows,
+    progress_of,
+    tables_of,
+)
+from impl.chat.store.snapshot_format import (
+    BLOCK_BYTES,
+    LATEST_FORMAT,
+    MAGIC,
+    SNAPSHOT_FORMAT,
+    Footer,
+    Header,
+    encode_footer,
+    encode_header,
+    encode_rows_block,
+)
+from impl.chat.store.snapshot_import import PreparedState, place_database, prepare_state, remove_database
+
+__all__ = [
+    "SnapshotAbandoned",
+    "StateSnapshot",
+    "read_beside",
+    # Of ``prepared_state``, and importable from here, too.
+    "PreparedState",
+    "place_database",
+    "prepare_state",
+    "remove_database",
+]
+
+
+class SnapshotAbandoned(Exception):
+    """A snapshot ended before it was read: too much was written meanwhile, or the machine was closed or got another
+    state. Take a new one."""
+
+
+class StateSnapshot:
+    """The state at one applied index, to be read once, in any one thread, while the machine goes on.
+
+    Made by ``ChatStateMachine.open_snapshot``. Close it, or use it as a context manager: an open one holds on to disk
+    space. Reading it to the end closes it, too.
+    """
+
+    def __init__(self, connection: sqlite3.Connection, origin: Origin, horizon_ms: int) -> None:
+        """``connection`` sees the state in question and becomes the snapshot's own. ``horizon_ms``: log time before
+        which answers have expired."""
+        self._connection = connection
+        self._cursor = connection.cursor()
+        self._origin = origin
+        self._horizon_ms = horizon_ms
+        self._lock = threading.Lock()
+        self._ended = ""
+        self._started = False
+        self.is_read = False
+        """Whether it was read to its end."""
+        with ExitStack() as on_failure:
+            on_failure.callback(self.close)
+            self.progress: Final[ProgressRow] = progress_of(connection)
+            self._tables = tables_of(connection)
+            on_failure.pop_all()
+
+    @classmethod
+    def of(cls, database: Database, path: Path | None, origin: Origin, horizon_ms: int) -> StateSnapshot:
+        """The present state; ``path`` is that of the database, or None for one in memory."""
+        return cls(read_beside(database, path), origin, horizon_ms)
+
+    @property
+    def applied_index(self) -> int:
+        """The index of the last entry in this state."""
+        return self.progress.applied_index
+
+    @property
+    def applied_term(self) -> int:
+        """The term of the last entry in this state."""
+        return self.progress.applied_term
+
+    @property
+    def is_open(self) -> bool:
+        return not self._ended
+
+    def __enter__(self) -> StateSnapshot:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the connection; harmless if it is closed already. For any thread."""
+        self.end("it was closed")
+
+    def end(self, reason: str) -> None:
+        """Close, with a reason: further reading raises ``SnapshotAbandoned``. Waits for the rows being read."""
+        with self._lock:
+            if not self._ended:
+                self._ended = reason
+                # SQLite defers closing a connection, and keeps its read transaction, while a query is unfinished.
+                self._cursor.close()
+                self._connection.close()
+
+    def blocks(self) -> Iterator[bytes]:
+        """The state as a stream of blocks of about ``BLOCK_BYTES``, see ``snapshot_format``. Call it once.
+
+        Raises ``SnapshotAbandoned`` when the snapshot ended meanwhile, ``sqlite3.Error`` when the file cannot be read.
+        """
+        if self._started:
+            raise ValueError("a snapshot is read once: open another one")
+        self._started = True
+        try:
+            yield encode_header(
+                Header(MAGIC, format_of(self._tables), self._origin.cluster, self._origin.group, *self.progress)
+            )
+            digest = Digest(self.progress)
+            counts = []
+            for number, table in enumerate(self._tables):
+                count = 0
+                for rows in self._in_blocks(table):
+                    digest.add(rows.data)
+                    count += rows.number
+                    yield encode_rows_block(number, rows.number, rows.data)
+                digest.end_table()
+                counts.append(count)
+            self.is_read = True
+            yield encode_footer(Footer(tuple(counts), digest.hexdigest()))
+        finally:
+            self.close()
+
+    def write_to(self, write: Callable[[bytes], object]) -> int:
+        """Pass all blocks to ``write`` and close. Returns their size in bytes. Raises as ``blocks`` does."""
+        total = 0
+        for block in self.blocks():
+            write(block)
+            total += len(block)
+        return total
+
+    def _in_blocks(self, table: LogicalTable) -> Iterator[Rows]:
+        """The rows of one table, grouped into blocks."""
+        pending: list[memoryview] = []
+        count = size = 0
+        for rows in self._fetched(table):
+            pending.append(rows.data)
+            count += rows.number
+            size += len(rows.data)
+            if size >= BLOCK_BYTES:
+                yield Rows(count, memoryview(b"".join(pending)))
+                pending, count, size = [], 0, 0
+        if count:
+            yield Rows(count, memoryview(b"".join(pending)))
+
+    def _fetched(self, table: LogicalTable) -> Iterator[Rows]:
+        is_started = False
+        while True:
+            with self._lock:
+                if self._ended:
+                    raise SnapshotAbandoned(
+                        f"the snapshot of entry {self.applied_index} cannot be read any further: {self._ended}"
+                    )
+                if not is_started:
+                    self._cursor.execute(table.select, {"horizon_ms": self._horizon_ms})
+                    is_started = True
+                fetched = self._cursor.fetchmany(ROWS_AT_ONCE)
+            if not fetched:
+                return
+            yield encode_rows(fetched)
+
+
+def read_beside(database: Database, path: Path | None) -> sqlite3.Connection:
+    """A connection that sees the present committed state, for another thread; ``path`` is that of the database, or None
+    for one in memory, which is copied. Close it soon: an open one holds on to disk space."""
+    if path is not None:
+        return open_reader(path)
+    copy = sqlite3.connect(IN_MEMORY, isolation_level=None, check_same_thread=False)
+    database.conn.backup(copy)
+    return copy
+
+
+def format_of(tables: tuple[LogicalTable, ...]) -> int:
+    """The earliest format that has these tables."""
+    return SNAPSHOT_FORMAT if tables == LOGICAL_TABLES else LATEST_FORMAT

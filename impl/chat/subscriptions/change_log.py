@@ -1,0 +1,170 @@
+"""Changes by entries, for the listeners of the chats, and the messages that a late listener has missed.
+
+Theory of operation
+-------------------
+The executable specification of the feed defines the meaning. There are two ways to the same messages:
+
+- ``News`` collects the changes while entries are being applied. Nothing is collected as long as nobody listens.
+- ``missed`` reads the messages after a position from the tables. Ids grow in the order of the log, within each chat,
+  too: a binary search finds the first new message of a chat, and the chats are merged by id.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Container, Iterator
+from contextlib import closing
+from heapq import merge
+from itertools import islice
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from impl.chat.commands import CatchUp, Event, Message, Missed
+from impl.chat.store.applied_progress import Progress, storable
+
+MessageRow: TypeAlias = tuple[int, int, int, str, int, str, str]
+"""The columns of the table ``messages``."""
+
+_COLUMNS: Final = "chat_id, seq, message_id, kind, author, txn_id, text"
+
+
+class Change(msgspec.Struct, gc=False):
+    """The changes by one entry."""
+
+    index: int
+    events: list[Event]
+    joined: list[tuple[int, int]]  # (chat, user)
+    left: list[tuple[int, int]]
+    logged_out: list[int]  # users who have lost a session
+
+
+class News:
+    """The changes by entries that were applied since the last ``take``, in their order. After a rollback, entries may
+    come a second time."""
+
+    def __init__(self) -> None:
+        self.is_wanted = False
+        self._changes: list[Change] = []
+        self._now = Change(0, [], [], [], [])
+
+    def message(self, row: MessageRow) -> None:
+        message_id, chat_id, seq, kind, author, txn_id, text = row
+        self._now.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
+
+    def joined(self, chat_id: int, user_id: int) -> None:
+        self._now.joined.append((chat_id, user_id))
+
+    def left(self, chat_id: int, user_id: int) -> None:
+        self._now.left.append((chat_id, user_id))
+
+    def logged_out(self, user_id: int) -> None:
+        self._now.logged_out.append(user_id)
+
+    def end_entry(self, index: int) -> None:
+        now = self._now
+        if now.events or now.joined or now.left or now.logged_out:
+            now.index = index
+            self._changes.append(now)
+            self._now = Change(0, [], [], [], [])
+
+    def take(self) -> list[Change]:
+        """The collected changes; each is returned once."""
+        changes, self._changes = self._changes, []
+        return changes
+
+    def add(self, changes: list[Change]) -> None:
+        """Take over what another process has collected."""
+        self._changes += changes
+
+    def drop(self) -> None:
+        """Drop the changes: the transaction is rolled back, and its entries are applied again."""
+        self._changes = []
+        self._now = Change(0, [], [], [], [])
+
+
+def missed(connection: sqlite3.Connection, progress: Progress, query: CatchUp) -> Missed:
+    """The messages that the user has not seen yet, up to the limit."""
+    position = min(query.position, progress.last_id)
+    newest = dict(
+        connection.execute(
+            """
+            SELECT chat_id, (SELECT message_id FROM messages WHERE chat_id = members.chat_id ORDER BY seq DESC LIMIT 1)
+            FROM members WHERE user_id = :user AND :only_chat IN (0, chat_id)
+            """,
+            {"user": query.actor, "only_chat": storable(query.only_chat)},
+        )
+    )
+    found = [
+        _rows(connection, chat_id, _first(connection, chat_id, query.actor, position), query.limit + 1)
+        for chat_id, message_id in newest.items()
+        if message_id > position
+    ]
+    merged = merge(*found, _departures(connection, newest, position, query), key=lambda row: row[2])
+    events = tuple(Event(chat_id, Message(*message)) for chat_id, *message in islice(merged, query.limit + 1))
+    for rows in found:
+        rows.close()
+    is_all = len(events) <= query.limit
+    events = events[: query.limit]
+    return Missed(
+        events=events,
+        position=progress.last_id if is_all else events[-1].message.message_id,
+        is_all=is_all,
+        index=progress.applied_index,
+        last_id=progress.last_id,
+        chats=tuple(newest),
+    )
+
+
+def _rows(connection: sqlite3.Connection, chat_id: int, first: int, limit: int) -> sqlite3.Cursor:
+    return connection.execute(
+        f"SELECT {_COLUMNS} FROM messages WHERE chat_id = ? AND seq >= ? ORDER BY seq LIMIT ?", (chat_id, first, limit)
+    )
+
+
+def _first(connection: sqlite3.Connection, chat_id: int, user_id: int, position: int) -> int:
+    """The first message of a chat that a member has not seen."""
+    # A member without a join message has been there from the beginning.
+    first, last = connection.execute(
+        """
+        SELECT coalesce((SELECT max(seq) FROM messages INDEXED BY moves
+                         WHERE chat_id = :chat AND author = :user AND kind != 'text' AND kind = 'join'), 1),
+               (SELECT max(seq) FROM messages WHERE chat_id = :chat)
+        """,
+        {"chat": chat_id, "user": user_id},
+    ).fetchone()
+    while first < last:
+        middle = (first + last) // 2
+        (message_id,) = connection.execute(
+            "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?", (chat_id, middle)
+        ).fetchone()
+        first, last = (first, middle) if message_id > position else (middle + 1, last)
+    return int(first)
+
+
+def _departures(
+    connection: sqlite3.Connection, member_of: Container[int], position: int, query: CatchUp
+) -> Iterator[tuple[Any, ...]]:
+    """The messages that ended the user's memberships, each the last of its chat, the oldest first."""
+    last: dict[int, tuple[Any, ...]] = {}
+    with closing(
+        connection.execute(
+            f"""
+            SELECT {_COLUMNS} FROM messages INDEXED BY departures
+            WHERE author = :user AND kind = 'leave' AND message_id > :position AND :only_chat IN (0, chat_id)
+            UNION ALL SELECT {_COLUMNS} FROM messages INDEXED BY removals
+            WHERE text = :user_text AND kind = 'remove' AND message_id > :position AND :only_chat IN (0, chat_id)
+            ORDER BY message_id
+            """,
+            {
+                "user": query.actor,
+                "user_text": str(query.actor),
+                "position": position,
+                "only_chat": storable(query.only_chat),
+            },
+        )
+    ) as rows:
+        for row in rows:
+            last.pop(row[0], None)
+            last[row[0]] = row
+    return (row for chat_id, row in last.items() if chat_id not in member_of)

@@ -1,0 +1,155 @@
+"""Who is there and who is typing, as whole nodes tell it to each other and to their listeners."""
+
+import msgspec
+import pytest
+import trio
+
+from harness.simulation.memory_cluster import ask
+from impl.chat.commands import CreateUser, Join, Leave, Send
+from impl.chat.subscriptions import presence
+from impl.chat.subscriptions.presence import InChat, Present
+from impl.http.wire import ID_MAX
+from impl.node.tests.chatting import chatting
+
+
+class Listening:
+    """Somebody with a stream at one node."""
+
+    def __init__(self, cluster, node_id, user, *, wants_presence=False):
+        self.feed = cluster.nodes[node_id].feed
+        self.told = []
+        self.scope = trio.CancelScope()
+        self._listener = self.feed.listen(user, position=ID_MAX, wants_presence=wants_presence)
+
+    async def run(self):
+        listener = self._listener
+        with self.scope:
+            while True:
+                while listener.has_news:
+                    await listener.read()
+                self.told.extend(listener.in_chats.values())
+                listener.in_chats = {}
+                woken = trio.Event()
+                listener.wake = woken.set
+                await woken.wait()
+        listener.close()
+
+
+async def test_members_are_told_by_all_nodes(tmp_path, autojump_clock, monkeypatch):
+    for name, seconds in (("FORGOTTEN_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 2.0), ("TYPING_S", 4.0)):
+        monkeypatch.setattr(presence, name, seconds)
+    async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
+        cluster, ann = chat.cluster, chat.user
+        bob, cid = [(await ask(chat.leader, CreateUser(name, name))).user_id for name in ("bob", "cid")]
+        await ask(chat.leader, Join(bob, chat.chat, "t1"))
+        await cluster.settled()
+
+        async def listen(node_id, user, **options):
+            found = Listening(cluster, node_id, user, **options)
+            nursery.start_soon(found.run)
+            await trio.sleep(2.5)
+            return found
+
+        def told(here, typing=()):
+            return InChat(chat.chat, tuple(here), tuple(typing))
+
+        of_ann = await listen(1, ann, wants_presence=True)
+        of_cid = await listen(3, cid, wants_presence=True)
+        of_bob = await listen(2, bob)
+        assert of_ann.told == [told([ann]), told([ann, bob])]
+        assert of_cid.told == of_bob.told == []
+
+        of_ann.told.clear()
+        for user in (bob, cid):
+            cluster.nodes[3].feed.presence.types(chat.chat, user)
+        await trio.sleep(2.5)
+        assert of_ann.told == [told([ann, bob], [bob])]
+        await trio.sleep(presence.TYPING_S)
+        assert of_ann.told.pop() == told([ann, bob])
+        cluster.nodes[3].feed.presence.types(chat.chat, bob)
+        await trio.sleep(2.5)
+        await ask(chat.leader, Send(bob, chat.chat, "t2", "hello"))
+        await trio.sleep(2.5)
+        assert of_ann.told[-2:] == [told([ann, bob], [bob]), told([ann, bob])]
+
+        of_bob.scope.cancel()  # his client moves to another node
+        await trio.sleep(1)
+        of_ann.told.clear()
+        of_bob = await listen(3, bob)
+        assert of_ann.told == []
+        of_bob.scope.cancel()
+        await trio.sleep(presence.GRACE_S + 2.5)
+        assert of_ann.told == [told([ann])]
+
+        await listen(2, bob)
+        await cluster.crash(2)
+        await trio.sleep(presence.FORGOTTEN_S - presence.REPEAT_S - 1)
+        assert of_ann.told[-1] == told([ann, bob])
+        await trio.sleep(presence.FORGOTTEN_S)
+        assert of_ann.told[-1] == told([ann])
+
+        await ask(await cluster.leader(), Leave(ann, chat.chat, "t3"))
+        await trio.sleep(0.5)
+        assert of_ann.told.pop() == told([]), "not even she"
+        of_ann.told.clear()
+        await listen(3, bob)
+        assert of_ann.told == []
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.long
+async def test_nothing_is_said_while_nobody_wants_to_know(tmp_path, autojump_clock):
+    async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
+        said = []
+        for node in chat.cluster.nodes.values():
+            node.feed.presence.tell = said.append
+        nursery.start_soon(Listening(chat.cluster, 1, chat.user).run)
+        await trio.sleep(presence.REPEAT_S + 2)
+        assert not said
+        curious = Listening(chat.cluster, 2, chat.user, wants_presence=True)
+        nursery.start_soon(curious.run)
+        await trio.sleep(presence.REPEAT_S + 2)
+        assert len(said) == 2, "once, and again after a while"
+        curious.scope.cancel()
+        await trio.sleep(1)
+        said.clear()
+        await trio.sleep(presence.REPEAT_S + 2)
+        assert not said
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_large_chat_is_left_out(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr(presence, "LARGE_CHAT", 1)
+    async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
+        listening = Listening(chat.cluster, 1, chat.user, wants_presence=True)
+        nursery.start_soon(listening.run)
+        await trio.sleep(3)
+        assert listening.told.pop() == InChat(chat.chat, (chat.user,), ())
+        bob = (await ask(chat.leader, CreateUser("bob", "bob"))).user_id
+        await ask(chat.leader, Join(bob, chat.chat, "t"))
+        chat.leader.feed.presence.types(chat.chat, bob)
+        await trio.sleep(3)
+        assert not listening.told
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("said", [b"", b"\xc1", msgspec.msgpack.encode([1, 2]), b"\x91" * 5000])
+async def test_nonsense_of_another_node_is_ignored(said, tmp_path, autojump_clock):
+    async with chatting(tmp_path, count=1) as chat:
+        known = chat.leader.feed.presence
+        known.hear(2, said)
+        known.hear(2, msgspec.msgpack.encode(Present(False, (1,), ())))
+        await trio.sleep(3)
+
+
+async def test_only_so_many_are_typing(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr(presence, "MAX_TYPING", 2)
+    said = []
+    async with chatting(tmp_path, count=1) as chat:
+        known = chat.leader.feed.presence
+        known.tell = lambda text: said.append(msgspec.msgpack.decode(text, type=Present))
+        for user in (5, 6, 7, 5):
+            known.types(1, user)
+        known.hear(2, msgspec.msgpack.encode(Present(True, (), ())))
+        await trio.sleep(1)
+    assert said[0].typing == ((1, 5), (1, 6))

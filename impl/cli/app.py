@@ -1,0 +1,176 @@
+"""The ``telegraft`` command.
+
+This module owns the command and the sub-commands of the implementation. The other packages add theirs through the
+entry-point group ``telegraft.commands``: each entry point loads to a function that takes the typer application.
+"""
+
+from __future__ import annotations
+
+import importlib.metadata
+import sys
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from impl.cli import operator_commands as commands
+from impl.cli.plain_help import PlainGroup
+from impl.cli.startup import EXIT_INTERRUPTED, run_node, run_state_machine
+from impl.runtime.output import EXIT_USAGE, crash_guard
+
+COMMANDS_GROUP = "telegraft.commands"
+
+app = typer.Typer(
+    name="telegraft",
+    help="A replicated chat service on its own Raft, and the machinery that checks it.",
+    cls=PlainGroup,
+    rich_markup_mode=None,
+    no_args_is_help=True,
+    add_completion=False,
+    pretty_exceptions_enable=False,
+)
+
+
+def _say_version(asked: bool) -> None:
+    if asked:
+        print(f"telegraft {importlib.metadata.version('telegraft')}")
+        raise typer.Exit
+
+
+@app.callback()
+def telegraft(
+    version: Annotated[
+        bool, typer.Option("--version", is_eager=True, callback=_say_version, help="Print the version, and end.")
+    ] = False,
+) -> None:
+    """The options of the command itself."""
+
+
+@app.command()
+def node(
+    config: Annotated[Path, typer.Option("--config", help="The node's configuration, a TOML file.")],
+    end_with_parent: Annotated[
+        bool, typer.Option("--end-with-parent", help="End when the process that started this one ends.")
+    ] = False,
+    parent_id: Annotated[
+        int | None,
+        typer.Option("--parent-id", min=1, help="With --end-with-parent: the id of the process that starts this one."),
+    ] = None,
+) -> None:
+    """Run one node from a configuration file, until SIGTERM or Ctrl-C."""
+    raise typer.Exit(run_node(str(config), end_with_parent=end_with_parent, parent_id=parent_id))
+
+
+@app.command()
+def statemachine(
+    data_dir: Annotated[Path, typer.Option("--data-dir", help="The data directory of the node.")],
+    parent_id: Annotated[
+        int | None, typer.Option("--parent-id", min=1, help="End when this process, which starts this one, ends.")
+    ] = None,
+) -> None:
+    """Run the chat's state machine in a process of its own, for a node with `chat_process = "separate"`."""
+    raise typer.Exit(run_state_machine(str(data_dir), parent_id=parent_id))
+
+
+app.add_typer(commands.app)
+
+OWN_COMMANDS = frozenset(
+    {
+        "node",
+        "statemachine",
+        "cluster",
+        "init",
+        "member",
+        "transfer",
+        "backup",
+        "restore",
+        "doctor",
+        "auth",
+        "certs",
+        "chat",
+    }
+)
+
+
+POSIX_MODULES = frozenset({"fcntl", "resource", "termios"})
+"""Modules of the standard library that Windows lacks. All durable storage imports the first."""
+
+NEEDS_POSIX = (
+    "telegraft: this command needs Linux or macOS; on Windows, `telegraft check` and `telegraft model check` run"
+)
+
+
+LISTED = {
+    "linearizability.cli:register": {
+        "check": "Check whether a recorded history is linearizable. Exit code: 0 valid, 1 invalid, 2 unusable input, "
+        "3 unknown.",
+    },
+    "harness.cli:register": {
+        "demo": "Real nodes, clients that chat, random faults, and a verdict on everything the clients were told.",
+        "verify": "Check that the code conforms to the specification. Exit code: 0 valid, 1 invalid, 3 unknown.",
+        "harness": "Break real clusters, and judge what they said meanwhile.",
+    },
+    "harness.bench.cli:register": {
+        "bench": "Measure, and say beside each figure which bound it has to keep.",
+    },
+    "model_checks.cli:register": {
+        "model": "Explore the specification: every interleaving, up to a bound.",
+    },
+}
+"""The commands that the project's other packages register, by entry point, each with its line in the list of commands.
+So the list is shown without importing these packages, which takes a second."""
+
+LISTED_GROUPS = frozenset({"harness", "bench", "model"})
+"""The commands among them that have sub-commands: they come last in the list."""
+
+
+def build(command: str | None = None) -> typer.Typer:
+    """The whole command: the sub-commands above and those of the other packages, in the order of their names.
+
+    With the name of a ``command``, or an empty one for the list of commands, only the packages that it needs are
+    imported: the one that registers it, or those whose commands are not known. The other commands are only listed.
+    """
+    found = sorted(importlib.metadata.entry_points(group=COMMANDS_GROUP), key=lambda entry_point: entry_point.name)
+    chosen = [one for one in found if command in (one.name, *LISTED.get(one.value, ()))]
+    for entry_point in found:
+        listed = LISTED.get(entry_point.value)
+        if command is None or entry_point in chosen or (listed is None and not chosen):
+            entry_point.load()(app)
+        elif listed is not None:
+            _list(listed)
+    return app
+
+
+def _list(commands: dict[str, str]) -> None:
+    """Show these commands in the list of commands. None of them is the one that is called."""
+    for name, words in commands.items():
+        if name in LISTED_GROUPS:
+            app.add_typer(typer.Typer(), name=name, help=words)
+        else:
+            app.command(name, help=words)(lambda: None)
+
+
+@crash_guard()
+def main() -> None:
+    """Run the command. A node starts without loading the packages that only judge it."""
+    words = sys.argv[1:]
+    command = next((word for word in words if not word.startswith("-")), "")  # the options before it take no value
+    try:
+        if command not in OWN_COMMANDS and words[:1] != ["--version"]:
+            build(command)
+        app()
+    except KeyboardInterrupt:
+        sys.exit(EXIT_INTERRUPTED)
+    except BaseExceptionGroup as group:  # trio wraps an interrupt that meets a nursery, such as that of a connection
+        if group.split(KeyboardInterrupt)[1] is not None:
+            raise
+        sys.exit(EXIT_INTERRUPTED)
+    except ModuleNotFoundError as error:
+        if sys.platform != "win32" or error.name not in POSIX_MODULES:
+            raise
+        print(NEEDS_POSIX, file=sys.stderr)
+        sys.exit(EXIT_USAGE)
+
+
+if __name__ == "__main__":
+    main()

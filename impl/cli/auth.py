@@ -1,0 +1,264 @@
+"""``telegraft auth``: accounts and sessions from the terminal, and how a group begins to require log-ins.
+
+The operator's commands act for the session whose token is in the environment variable ``TELEGRAFT_TOKEN``: a group that
+has administrators lets nobody else change it.
+"""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from impl.cli.options import DEFAULT_CLUSTER, TOKEN_VARIABLE, ClusterOption, operate, token
+from impl.cli.plain_help import PlainGroup
+from impl.http.wire import USER_HEADER
+
+if TYPE_CHECKING:
+    from impl.client.operator import NodeApi
+
+app = typer.Typer(cls=PlainGroup, help="Accounts: register, log in, say who administrates.", no_args_is_help=True)
+
+Username = Annotated[str, typer.Argument(metavar="USERNAME")]
+
+
+@app.command()
+def register(
+    username: Username,
+    cluster: ClusterOption = DEFAULT_CLUSTER,
+    other: Annotated[
+        bool, typer.Option("--other", help="As an administrator, somebody else: also while registration is closed.")
+    ] = False,
+) -> None:
+    """Create a user with a password. It is asked for, or read from standard input."""
+    password = _password("Password: ", again=True)
+
+    async def work(api: NodeApi) -> None:
+        await api.post("/v1/users", {"username": username, "password": password})
+
+    operate(cluster, work, in_session=other)
+
+
+@app.command("close-registration")
+def close_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+    """Let only administrators register users from now on: with `telegraft auth register USERNAME --other`."""
+    _need_administrator()
+    operate(cluster, lambda api: api.ask("PUT", "/v1/registration/closed", None))
+
+
+@app.command("open-registration")
+def open_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+    """Let everybody who reaches the group register again."""
+    _need_administrator()
+    operate(cluster, lambda api: api.ask("DELETE", "/v1/registration/closed", None))
+
+
+@app.command("log-in")
+def log_in(
+    username: Username,
+    cluster: ClusterOption = DEFAULT_CLUSTER,
+    label: Annotated[str, typer.Option("--label", help="What you may know the session by.")] = "telegraft auth",
+) -> None:
+    """Open a session and print its token: export TELEGRAFT_TOKEN=$(telegraft auth log-in USERNAME)."""
+    password = _password("Password: ")
+
+    async def work(api: NodeApi) -> None:
+        body = {"username": username, "password": password, "label": label}
+        print((await api.ask("POST", "/v1/sessions", body))["token"])
+
+    operate(cluster, work, in_session=False)
+
+
+@app.command("password")
+def set_password(
+    username: Username,
+    cluster: ClusterOption = DEFAULT_CLUSTER,
+    reset: Annotated[
+        bool, typer.Option("--reset", help="As an administrator, for a user who has forgotten the old one.")
+    ] = False,
+) -> None:
+    """Change a user's password, or set the first. All sessions of the user end."""
+    if reset:
+        another = _password("New password: ", again=True)
+        operate(cluster, lambda api: _reset_password(api, username, another))
+        return
+    old = _password("Old password (none yet: empty): ")
+    new = _password("New password: ", again=True)
+    operate(cluster, lambda api: _change_password(api, username, old, new), in_session=False)
+
+
+@app.command("close")
+def close_account(
+    username: Username,
+    cluster: ClusterOption = DEFAULT_CLUSTER,
+    other: Annotated[bool, typer.Option("--other", help="As an administrator, the account of somebody else.")] = False,
+    messages: Annotated[bool, typer.Option("--messages", help="Delete all that the user has written, too.")] = False,
+) -> None:
+    """Close a user's account, for good. Its messages stay, and nobody gets its name again."""
+    if other:
+        operate(cluster, lambda api: _close_other(api, username, messages=messages))
+        return
+    password = _password("Password: ")
+    operate(cluster, lambda api: _close_own(api, username, password, messages=messages), in_session=False)
+
+
+@app.command("log-out")
+def log_out(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+    """End the session whose token is in TELEGRAFT_TOKEN."""
+    from impl.client.accounts import session_of
+
+    try:
+        session_id = session_of(token())
+    except ValueError as error:
+        raise typer.BadParameter(f"{TOKEN_VARIABLE} holds no token of a session") from error
+    operate(cluster, lambda api: api.ask("DELETE", f"/v1/sessions/{session_id}", None))
+
+
+@app.command("token")
+def make_token(
+    label: Annotated[str, typer.Argument(help="What you may know the token by.")],
+    cluster: ClusterOption = DEFAULT_CLUSTER,
+    write: Annotated[bool, typer.Option("--write", help="It may write, too.")] = False,
+    chat: Annotated[int | None, typer.Option("--chat", metavar="ID", help="It counts in this chat only.")] = None,
+    days: Annotated[int | None, typer.Option("--days", min=1, help="After which it ends.")] = None,
+) -> None:
+    """Print a token for a program, which reads the chats of the user of TELEGRAFT_TOKEN."""
+    body: dict[str, object] = {"label": label, "scope": "write" if write else "read"}
+    body |= {} if chat is None else {"chat_id": str(chat)}
+    body |= {} if days is None else {"lasts_s": days * 24 * 60 * 60}
+
+    async def work(api: NodeApi) -> None:
+        print((await api.ask("POST", "/v1/tokens", body))["token"])
+
+    operate(cluster, work)
+
+
+@app.command("sessions")
+def sessions(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+    """List the sessions of the user of TELEGRAFT_TOKEN, and its tokens for programs."""
+
+    async def work(api: NodeApi) -> None:
+        for item in (await api.ask("GET", "/v1/sessions", None))["items"]:
+            where = f" in chat {item['chat_id']}" if item["chat_id"] else ""
+            is_this = " (this one)" if item["is_this"] else ""
+            idle_days = item["idle_s"] // (24 * 60 * 60)
+            print(f"{item['session_id']}  {item['scope']}{where}, idle {idle_days} days  {item['label']}{is_this}")
+
+    operate(cluster, work)
+
+
+@app.command("end")
+def end_session(
+    session_id: Annotated[int, typer.Argument(metavar="SESSION", help="Its id, as `telegraft auth sessions` says.")],
+    cluster: ClusterOption = DEFAULT_CLUSTER,
+) -> None:
+    """End a session of the user of TELEGRAFT_TOKEN, or a program's token. No node accepts it any more."""
+
+    async def work(api: NodeApi) -> None:
+        listed = (await api.ask("GET", "/v1/sessions", None))["items"]
+        await api.ask("DELETE", f"/v1/sessions/{session_id}", None)
+        if str(session_id) not in [item["session_id"] for item in listed]:  # no error: it may have ended before
+            print(f"you have no open session {session_id}: `telegraft auth sessions` lists yours", file=sys.stderr)
+
+    operate(cluster, work)
+
+
+@app.command()
+def require(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+    """Make a user an administrator. From the first one on, everybody has to log in, for good."""
+    operate(cluster, lambda api: _promote(api, username))
+
+
+@app.command()
+def demote(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+    """Let a user be an administrator no more. The last one stays."""
+
+    async def work(api: NodeApi) -> None:
+        await api.ask("DELETE", f"/v1/administrators/{await _id_of(api, username)}", None)
+
+    operate(cluster, work)
+
+
+@app.command()
+def claim(
+    file: Annotated[Path, typer.Argument(help="The file that the log of the node names which founded the group.")],
+    cluster: ClusterOption = DEFAULT_CLUSTER,
+) -> None:
+    """Become the first administrator of a new group, in the session of TELEGRAFT_TOKEN."""
+    try:
+        secret = file.read_text(encoding="utf-8").strip()
+    except (OSError, UnicodeDecodeError) as error:
+        raise typer.BadParameter(f"{file} cannot be read: {error}") from error
+    operate(cluster, lambda api: api.ask("POST", "/v1/administrators", {"claim": secret}))
+
+
+def _need_administrator() -> None:
+    """Raises ``BadParameter`` without a token: before the first administrator, nobody can have the right one."""
+    if not token():
+        raise typer.BadParameter(
+            f"this is for administrators: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME). "
+            "`telegraft auth require USERNAME` makes the first one"
+        )
+
+
+async def _promote(api: NodeApi, username: str) -> None:
+    user_id = await _id_of(api, username)
+    await api.ask("PUT", f"/v1/administrators/{user_id}", None, {USER_HEADER: user_id})
+
+
+async def _close_own(api: NodeApi, username: str, password: str, *, messages: bool) -> None:
+    opened = await api.ask("POST", "/v1/sessions", {"username": username, "password": password})
+    caller = {"Authorization": f"Bearer {opened['token']}"}
+    if messages:
+        await api.ask("DELETE", "/v1/users/me/messages", None, caller)
+    await api.ask("PUT", "/v1/users/me/closed", {"password": password}, caller)
+
+
+async def _close_other(api: NodeApi, username: str, *, messages: bool) -> None:
+    user_id = await _id_of(api, username)
+    if messages:
+        await api.ask("DELETE", f"/v1/users/{user_id}/messages", None)
+    await api.ask("PUT", f"/v1/users/{user_id}/closed", None)
+
+
+async def _change_password(api: NodeApi, username: str, old: str, new: str) -> None:
+    """Uses a session of its own. A user without a password cannot open one; an open group accepts the user id
+    instead."""
+    if old:
+        opened = await api.ask("POST", "/v1/sessions", {"username": username, "password": old})
+        caller = {"Authorization": f"Bearer {opened['token']}"}
+    else:
+        caller = {USER_HEADER: await _id_of(api, username)}
+    await api.ask("PUT", "/v1/users/me/password", {"old": old, "new": new}, caller)
+    if old:
+        await api.ask("DELETE", f"/v1/sessions/{opened['session_id']}", None, caller)
+
+
+async def _reset_password(api: NodeApi, username: str, new: str) -> None:
+    await api.ask("PUT", f"/v1/users/{await _id_of(api, username)}/password", {"new": new})
+
+
+async def _id_of(api: NodeApi, username: str) -> str:
+    from urllib.parse import quote
+
+    from impl.client.operator import OperatorError
+
+    found = (await api.ask("GET", f"/v1/users?username={quote(username, safe='')}", None))["items"]
+    if not found:
+        raise OperatorError(f"there is no user {username!r}: telegraft auth register {username}")
+    user_id: str = found[0]["user_id"]
+    return user_id
+
+
+def _password(prompt: str, *, again: bool = False) -> str:
+    """A password that is typed without being shown, or a line of standard input."""
+    if not sys.stdin.isatty():
+        return sys.stdin.readline().rstrip("\r\n")
+    from getpass import getpass
+
+    password = getpass(prompt)
+    if again and getpass("Once more: ") != password:
+        raise typer.BadParameter("the two passwords differ")
+    return password

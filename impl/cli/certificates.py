@@ -1,0 +1,214 @@
+"""``telegraft certs``: a certificate authority and certificates for the nodes of a trial or a small group.
+
+Theory of operation
+-------------------
+A folder holds the authority (``ca.pem`` and ``ca.key``) and a file for each node, ``node-ID.pem``, with its certificate
+and its key. One file for both is replaced in one step, so a node never reads a certificate without its key. A
+certificate holds the node's name among its peers (``node_name``) and the hosts at which clients reach the node. Only
+the account that runs the command can read the keys. Existing files are not overwritten, except to renew them.
+
+A group of many nodes has an authority of its own, such as step-ca or cert-manager, and does not need this command.
+"""
+
+from __future__ import annotations
+
+import os
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from impl.runtime.node_ids import MAX_NODE_ID
+from impl.runtime.output import ERROR, EXIT_USAGE, done
+from impl.transport.peer_tls import node_name
+
+CA_DAYS = 3650
+
+NODE_DAYS = 365
+"""Browsers accept certificates for somewhat more than a year."""
+
+CLOCKS_DIFFER = timedelta(hours=1)
+"""A certificate is valid for a node whose clock is this much behind."""
+
+THIS_MACHINE = ("localhost", "127.0.0.1", "::1")
+"""Hosts in every certificate: for an operator on the machine of the node."""
+
+ONLY_OURS = 0o600
+
+
+class CannotCertify(Exception):
+    """A certificate cannot be made; the message says why and what to do."""
+
+
+class Authority:
+    """The authority in a folder; made, with the folder, if there is none."""
+
+    def __init__(self, folder: Path, cluster: str) -> None:
+        """Raises ``CannotCertify``, also for a folder that holds only a part of an authority, and ``OSError``."""
+        self._folder = folder
+        self._cluster = cluster
+        self.file, self._key_file = folder / "ca.pem", folder / "ca.key"
+        if not self.file.exists() and not self._key_file.exists():
+            self._found()
+        try:
+            self._certificate = x509.load_pem_x509_certificate(self.file.read_bytes())
+            key = serialization.load_pem_private_key(self._key_file.read_bytes(), None)
+            if not isinstance(key, ec.EllipticCurvePrivateKey):
+                raise ValueError("its key is of another kind than this command makes")
+            self._key = key
+        except FileNotFoundError as error:
+            raise CannotCertify(
+                f"{error.filename} is missing beside the other file of the authority: bring it back, or use another "
+                "--dir for a new authority, and give every node a certificate of that one"
+            ) from error
+        except (ValueError, TypeError) as error:
+            raise CannotCertify(f"the authority in {folder} cannot be read: {error}") from error
+
+    def _found(self) -> None:
+        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        key = ec.generate_private_key(ec.SECP256R1())
+        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"Telegraft {self._cluster}")])
+        own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+        certificate = (
+            _draft(name, name, key.public_key(), CA_DAYS)
+            .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+            .add_extension(_usage(signs_certificates=True), critical=True)
+            .add_extension(own, critical=False)
+            .sign(key, hashes.SHA256())
+        )
+        _write(self._key_file, _pem(key), replace=False)
+        _write(self.file, certificate.public_bytes(serialization.Encoding.PEM), replace=False, mode=0o644)
+
+    def certify(self, node_id: int, hosts: list[str]) -> Path:
+        """Make the file of a node. Raises ``CannotCertify`` if there is one."""
+        file = self.file_of(node_id)
+        names = [x509.DNSName(node_name(self._cluster, node_id)), *map(_host, dict.fromkeys((*hosts, *THIS_MACHINE)))]
+        try:
+            self._issue(file, names, replace=False)
+        except FileExistsError as error:
+            raise CannotCertify(
+                f"{file} exists: to replace it by a new one with the same names, use --renew"
+            ) from error
+        return file
+
+    def renew(self, node_id: int) -> Path:
+        """Replace the file of a node by a new one, with a new key and the same names. Raises ``CannotCertify``."""
+        file = self.file_of(node_id)
+        try:
+            old = x509.load_pem_x509_certificate(file.read_bytes())
+            names = old.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        except FileNotFoundError as error:
+            raise CannotCertify(f"{file} does not exist: leave out --renew to make it") from error
+        except (ValueError, x509.ExtensionNotFound) as error:
+            raise CannotCertify(f"{file} holds no certificate of a node: {error}") from error
+        self._issue(file, list(names), replace=True)
+        return file
+
+    def file_of(self, node_id: int) -> Path:
+        return self._folder / f"node-{node_id}.pem"
+
+    def _issue(self, file: Path, names: list[x509.GeneralName], *, replace: bool) -> None:
+        key = ec.generate_private_key(ec.SECP256R1())
+        subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, file.stem)])
+        both = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
+        issuer = self._certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+        certificate = (
+            _draft(subject, self._certificate.subject, key.public_key(), NODE_DAYS)
+            .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+            .add_extension(_usage(signs_certificates=False), critical=True)
+            .add_extension(both, critical=False)
+            .add_extension(x509.SubjectAlternativeName(names), critical=False)
+            .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(issuer), critical=False)
+            .sign(self._key, hashes.SHA256())
+        )
+        _write(file, certificate.public_bytes(serialization.Encoding.PEM) + _pem(key), replace=replace)
+
+
+def _draft(subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, days: int) -> x509.CertificateBuilder:
+    now = datetime.now(UTC)
+    return (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(issuer)
+        .public_key(key)
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(now - CLOCKS_DIFFER)
+        .not_valid_after(now + timedelta(days=days))
+    )
+
+
+def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature=not signs_certificates,
+        key_cert_sign=signs_certificates,
+        crl_sign=signs_certificates,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
+    )
+
+
+def _host(text: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ip_address(text))
+    except ValueError:
+        pass
+    try:
+        return x509.DNSName(text)
+    except ValueError as error:
+        raise CannotCertify(f"{text!r} is no host: write a name in ASCII or an address") from error
+
+
+def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+    pem: bytes = key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return pem
+
+
+def _write(file: Path, content: bytes, *, replace: bool, mode: int = ONLY_OURS) -> None:
+    """Raises ``FileExistsError`` unless the file is to be replaced, which is done in one step."""
+    at = file.with_name(f"{file.name}.new") if replace else file
+    if replace:
+        at.unlink(missing_ok=True)  # of a command that was killed
+    with open(os.open(at, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
+        out.write(content)
+        out.flush()
+        os.fsync(out.fileno())
+    if replace:
+        at.replace(file)
+
+
+def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:
+    """``telegraft certs``. ``nodes`` are ids, each with the hosts of the node: ``1=10.0.0.1,chat.example.org``. Returns
+    the exit status."""
+    try:
+        wanted = [_parse(node, renew=renew) for node in nodes]
+        authority = Authority(folder, cluster)
+        made = [authority.renew(node_id) if renew else authority.certify(node_id, hosts) for node_id, hosts in wanted]
+    except (CannotCertify, OSError) as error:
+        ERROR.say(f"telegraft: {error}")
+        return EXIT_USAGE
+    done("\n".join([f"{file}: {'renewed' if renew else 'certificate and key'}" for file in made]))
+    if not renew:
+        done(
+            f"{authority.file}: the authority, for every node (peer_ca) and client (TELEGRAFT_CA). Keep "
+            f"{folder / 'ca.key'} to yourself: it makes further nodes"
+        )
+    return 0
+
+
+def _parse(node: str, *, renew: bool) -> tuple[int, list[str]]:
+    number, _, hosts = node.partition("=")
+    if not number.isdecimal() or not 0 < int(number) <= MAX_NODE_ID:
+        raise CannotCertify(f"{node!r} is no node: write its id, and its hosts, as in 1=10.0.0.1,chat.example.org")
+    if renew and hosts:
+        raise CannotCertify(f"{node!r}: a renewed certificate keeps its hosts: write {number}")
+    return int(number), [host for host in hosts.split(",") if host]

@@ -1,0 +1,60 @@
+"""``telegraft chat``: finds the nodes of the group, and reports errors in words."""
+
+from __future__ import annotations
+
+import sys
+from typing import Final
+
+import trio
+
+from impl.client.client import Client
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.node_selection import Nodes
+from impl.runtime.output import ERROR, explain
+from impl.ui.terminal.tty import CannotTalk, chat
+
+FIND_TIMEOUT_S = 5.0
+
+PATIENCE_S: Final = 120.0
+"""The time for which a node is looked for: some may be starting, or be cut off."""
+
+PAUSE_S: Final = 1.0
+"""Between two attempts."""
+
+
+def main(urls: list[str], username: str, chat_id: int | None) -> int:
+    """Returns the exit status."""
+
+    async def run() -> None:
+        patience_s = PATIENCE_S if sys.stdin.isatty() else 0.0  # without a terminal, nobody can talk
+        await chat(await all_nodes(urls, patience_s), username, chat_id)
+
+    try:
+        Nodes(urls)
+    except ValueError as error:
+        return explain(error, (ValueError,), ())
+    try:
+        trio.run(run)
+    except BaseException as error:
+        return explain(error, (CannotTalk, RequestInvalid, RequestRejected), (NotDone, OutcomeUnknown, OSError))
+    return 0
+
+
+async def all_nodes(urls: list[str], patience_s: float) -> list[str]:
+    """The URLs of the group's nodes, these first. While none of these answers it tries again, for ``patience_s``; then
+    it raises the error of the client."""
+    give_up_s = trio.current_time() + patience_s
+    is_told = False
+    async with Client(urls, timeout_s=FIND_TIMEOUT_S) as client:
+        while True:
+            try:
+                others = (await client.status()).peers.values()
+            except (NotDone, OutcomeUnknown) as error:
+                if trio.current_time() >= give_up_s:
+                    raise
+                if not is_told:
+                    ERROR.say(f"{error}\ntrying again; --cluster URL names other nodes")
+                is_told = True
+                await trio.sleep(PAUSE_S)
+            else:
+                return [*urls, *(url for url in others if url and url not in urls)]

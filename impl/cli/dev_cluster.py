@@ -1,0 +1,255 @@
+"""``telegraft cluster up``: a cluster of real processes on this machine, to use and to break by hand.
+
+``local_layout`` makes the folders; this module runs the nodes. Each node is a process of its own, which may be killed
+by its id. Unless told otherwise, a node that died is started again after ``RESTART_PAUSE_S``, long enough to see the
+others continue without it. If it cannot be started, the reason is reported once. A node whose port is in use is started
+when the port becomes free. Only founding members are supervised: the operator starts nodes that are added to the group
+later, and a founding member that was removed from the group is still started again."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from impl.cli.connection_hints import Invitation
+from impl.cli.dev_cluster_layout import (
+    CERTIFICATES,
+    ClusterError,
+    found,
+    founders_in,
+    lost,
+    node_folder,
+    port_at_risk,
+    port_in_use,
+    resume,
+)
+from impl.cli.options import URL_VARIABLE
+from impl.runtime.config import ConfigError, NodeConfig
+from impl.runtime.output import OUT, explain
+from impl.storage.errors import StorageError
+
+DEFAULT_HTTP_PORT = 8101
+DEFAULT_PEER_PORT = 9101
+
+RESTART_PAUSE_S = 3.0
+PORT_PAUSE_MIN_S = 0.5
+PORT_PAUSE_MAX_S = 8.0
+"""The greatest pause between two checks of a port in use; a minute of TIME-WAIT takes a dozen checks."""
+
+STOP_TIMEOUT_S = 10.0
+"""A node that has not ended this long after SIGTERM is killed; its log recovers it."""
+
+TRACE = "trace.jsonl"
+"""The file with the trace in a node's folder, with ``--trace``."""
+
+POLL_S = 0.05
+"""The pause between two checks of a node's process."""
+
+
+def node_command(config: Path) -> list[str]:
+    """The command line of a node that ends with this process. ``-P`` keeps Python from importing modules out of the
+    current folder, which may hold some of the same names."""
+    command = [sys.executable, "-P", "-m", "impl", "node", "--config", str(config)]
+    return [*command, "--end-with-parent", "--parent-id", str(os.getpid())]
+
+
+async def _keep_running(
+    node_id: int,
+    configs: Mapping[int, NodeConfig],
+    folder: Path,
+    invitation: Invitation,
+    *,
+    restart: bool,
+    trace: bool,
+) -> None:
+    """Supervise one node: start it, wait for its end, and with ``restart`` start it again. Returns when it stays
+    down."""
+    worked = False
+    said = ""  # why it ended last, empty once it has been ready again
+    by_hand = f"telegraft node --config {folder / 'node.toml'}"
+    while True:
+        await _until_ports_are_free(configs[node_id], invitation)
+        log_begins = _size(folder / "node.log")
+        with (folder / "node.log").open("ab") as stderr:
+            # Not trio's open_process: that forks in a worker thread, which ends after some idle seconds. The kernel
+            # takes the thread that forked for the parent, and --end-with-parent would end the node with it. The fork
+            # blocks for a millisecond here.
+            process = subprocess.Popen(  # noqa: ASYNC220
+                node_command(folder / "node.toml"),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=stderr,
+                start_new_session=True,  # Ctrl-C reaches this process alone, which then ends the nodes in order
+                env={**os.environ, "TELEGRAFT_TRACE_FILE": str((folder / TRACE).resolve())} if trace else None,
+            )
+        try:
+            assert process.stdout is not None
+            async with trio.lowlevel.FdStream(os.dup(process.stdout.fileno())) as stdout:
+                line = await _first_line(stdout)
+            process.stdout.close()
+            if line:
+                worked, said = True, ""
+                ready = json.loads(line)
+                scheme = "http" if configs[node_id].http_certificate is None else "https"
+                OUT.say(f"node {node_id}  {scheme}://{ready['http']}  pid {ready['pid']}")
+                invitation.tried(node_id, is_up=True)
+            await _wait(process)
+        except BaseException:
+            await _stop(process)
+            raise
+        status = process.returncode or 0
+        how = f"killed by {signal.Signals(-status).name}" if status < 0 else f"ended with status {status}"
+        if status > 0 or (status == 0 and not worked):
+            why = lost(node_id, configs) or _last_words(folder / "node.log", log_begins)
+            if why != said:
+                OUT.say(f"node {node_id}  {'has ended' if worked else 'cannot be started'}: {why}")
+                invitation.tried(node_id, is_up=False)
+            if not worked and why == said:  # failed twice without ever being ready: a third start would fail, too
+                OUT.say(f"node {node_id}  stays down; once that is repaired, start it with: {by_hand}")
+                return
+            if why == said and restart:
+                await trio.sleep(RESTART_PAUSE_S)
+                continue
+            said = why
+        if not restart:
+            OUT.say(f"node {node_id}  {how}; start it again with: {by_hand}")
+            return
+        OUT.say(f"node {node_id}  {how}; starts again in {RESTART_PAUSE_S:g} s")
+        await trio.sleep(RESTART_PAUSE_S)
+
+
+async def _until_ports_are_free(config: NodeConfig, invitation: Invitation) -> None:
+    """Wait until the node's ports are free, and report what uses them: once, and again when that changes."""
+    said = ""
+    pause_s = PORT_PAUSE_MIN_S
+    while why := port_in_use(config):
+        if why != said:
+            OUT.say(f"node {config.node_id}  waits for a port: {why}")
+            invitation.tried(config.node_id, is_up=False)
+        said = why
+        await trio.sleep(pause_s)
+        pause_s = min(2 * pause_s, PORT_PAUSE_MAX_S)
+
+
+async def _first_line(stdout: trio.abc.ReceiveStream) -> bytes:
+    line = b""
+    async for data in stdout:
+        line += data
+        if b"\n" in line:
+            return line.partition(b"\n")[0]
+    return b""
+
+
+async def _wait(process: subprocess.Popen[bytes]) -> None:
+    while process.poll() is None:  # noqa: ASYNC110 (the kernel has no event that every platform offers)
+        await trio.sleep(POLL_S)
+
+
+async def _stop(process: subprocess.Popen[bytes]) -> None:
+    with trio.CancelScope(shield=True):
+        process.terminate()
+        with trio.move_on_after(STOP_TIMEOUT_S):
+            await _wait(process)
+        if process.returncode is None:
+            process.kill()
+            await _wait(process)
+
+
+def _size(file: Path) -> int:
+    return file.stat().st_size if file.exists() else 0
+
+
+def _last_words(log: Path, begin: int) -> str:
+    """The reason why a process ended, from its log from this byte on."""
+    lines = log.read_bytes()[begin:].decode("utf-8", "replace").strip().splitlines()
+    said = next((line for line in reversed(lines) if line.startswith("telegraft: ")), "")
+    if not said:
+        return f"it ended unexpectedly, see {log}"
+    return said.removeprefix("telegraft: ")
+
+
+async def _run(
+    nodes: int,
+    data_dir: Path,
+    http_port: int | None,
+    peer_port: int | None,
+    *,
+    restart: bool,
+    trace: bool,
+    tls: bool,
+    state_machine: Path | None,
+) -> None:
+    if not founders_in(data_dir):
+        ports = http_port or DEFAULT_HTTP_PORT, peer_port or DEFAULT_PEER_PORT
+        found(data_dir, nodes, *ports, tls=tls, state_machine=state_machine)
+    configs = resume(data_dir, nodes, http_port, peer_port)
+    if tls and any(config.http_certificate is None for config in configs.values()):
+        raise ClusterError(
+            f"--tls is for a new cluster, and the one in {data_dir} has no certificates: use another --data-dir, or "
+            "make some and name them in every node.toml (docs/operating.md)"
+        )
+    if state_machine is not None and any(config.state_machine != state_machine for config in configs.values()):
+        raise ClusterError(
+            f"--state-machine is for a new cluster, and the one in {data_dir} has another, or none: use another "
+            "--data-dir, or change `state_machine` in every node.toml"
+        )
+    OUT.say(f"{nodes} nodes, data in {data_dir}; Ctrl-C stops them")
+    if tls:
+        url, authority = next(iter(configs.values())).url, (data_dir / CERTIFICATES / "ca.pem").resolve()
+        OUT.say(f"for commands and clients: export {URL_VARIABLE}={url} TELEGRAFT_CA={authority}")
+        OUT.say("browsers warn of the nodes' certificates until they trust that authority, too")
+    if warning := port_at_risk(configs):
+        OUT.say(warning)
+    urls = {node_id: config.url for node_id, config in configs.items()}
+    invitation = Invitation(urls, has_program=any(config.state_machine for config in configs.values()))
+    # The receiver stays open to the end: a second signal must not interrupt the stopping and leave nodes running.
+    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+        async with trio.open_nursery() as nursery:
+
+            async def stop_when_told() -> None:
+                await anext(aiter(signals))
+                OUT.say("stopping")
+                nursery.cancel_scope.cancel()
+
+            nursery.start_soon(stop_when_told)
+            async with trio.open_nursery() as supervisors:
+                for node_id in configs:
+                    folder = node_folder(data_dir, node_id)
+                    if why := lost(node_id, configs):
+                        OUT.say(f"node {node_id}  cannot be started: {why}")
+                        invitation.tried(node_id, is_up=False)
+                    else:
+                        supervisors.start_soon(
+                            partial(_keep_running, node_id, configs, folder, invitation, restart=restart, trace=trace)
+                        )
+            raise ClusterError("no node is running")
+
+
+def main(
+    nodes: int,
+    data_dir: Path,
+    http_port: int | None,
+    peer_port: int | None,
+    *,
+    restart: bool,
+    trace: bool = False,
+    tls: bool = False,
+    state_machine: Path | None = None,
+) -> int:
+    """Run the cluster to its end. Ports are None where the command line names none. With ``trace`` each node writes
+    down its steps in ``TRACE`` of its folder. Returns the exit status."""
+    program = state_machine and state_machine.resolve()
+    run = partial(_run, nodes, data_dir, http_port, peer_port, restart=restart, trace=trace, tls=tls)
+    try:
+        trio.run(partial(run, state_machine=program))
+    except Exception as raised:
+        return explain(raised, (ClusterError, ConfigError, StorageError, OSError), ())
+    return 0

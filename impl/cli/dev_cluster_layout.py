@@ -1,0 +1,217 @@
+"""The folders of ``telegraft cluster up``: one for each founding member, formatted once.
+
+Theory of operation
+-------------------
+All folders are made together, each with its configuration and its formatted data, and only where there is none yet. A
+folder that exists is never formatted as a founder again, even if its data is gone: a founder that has lost its log and
+returns under the same identity can make the group lose acknowledged entries. Such a node stays down, and its operator
+is told how to replace it. The configuration files are authoritative from then on; options that differ from them are
+refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import tomli_w
+
+from impl.cli.init import format_node
+from impl.runtime.config import NodeConfig, load_config, parse_address
+from impl.runtime.ports import ENDED_CONNECTION, outgoing_ports, taken_by
+from impl.storage.identity import IDENTITY_FILE
+
+HOST = "127.0.0.1"
+
+
+class ClusterError(Exception):
+    """The cluster cannot be started, or one of its nodes cannot; the message says why."""
+
+
+CLUSTER = "local"
+
+CERTIFICATES = "certs"
+"""The folder with the certificates of a cluster that uses TLS."""
+
+
+def node_config(
+    node_id: int, nodes: int, http_port: int, peer_port: int, *, tls: bool = False, state_machine: Path | None = None
+) -> dict[str, Any]:
+    """The configuration of one node of a local cluster, as it is written to its TOML file."""
+    members = range(1, nodes + 1)
+    scheme = "https" if tls else "http"
+    certificate = f"../{CERTIFICATES}/node-{node_id}.pem"
+    secure = {
+        "peer_certificate": certificate,
+        "peer_ca": f"../{CERTIFICATES}/ca.pem",
+        "http_certificate": certificate,
+    }
+    return {
+        "cluster": CLUSTER,
+        "node_id": node_id,
+        "data_dir": "data",
+        "http": f"{HOST}:{http_port + node_id - 1}",
+        "peer": f"{HOST}:{peer_port + node_id - 1}",
+        "peers": {str(member): f"{HOST}:{peer_port + member - 1}" for member in members if member != node_id},
+        "peer_urls": {str(member): f"{scheme}://{HOST}:{http_port + member - 1}" for member in members},
+        **(secure if tls else {}),
+        **({"state_machine": str(state_machine)} if state_machine else {}),
+    }
+
+
+def node_folder(data_dir: Path, node_id: int) -> Path:
+    return data_dir / f"node-{node_id}"
+
+
+def found(
+    data_dir: Path,
+    nodes: int,
+    http_port: int,
+    peer_port: int,
+    *,
+    tls: bool = False,
+    state_machine: Path | None = None,
+) -> None:
+    """Make the folders of a new cluster: configurations, then formatted data; with ``tls``, certificates before them.
+    Ports are tried before anything is made.
+
+    Raises ``ClusterError``, ``StorageError``.
+    """
+    configs = {
+        node_id: node_config(node_id, nodes, http_port, peer_port, tls=tls, state_machine=state_machine)
+        for node_id in range(1, nodes + 1)
+    }
+    check_ports(configs, http_port, peer_port)
+    if tls:
+        _certify(data_dir / CERTIFICATES, nodes)
+    for node_id, config in configs.items():
+        folder = node_folder(data_dir, node_id)
+        try:
+            folder.mkdir(parents=True)
+            (folder / "node.toml").write_text(tomli_w.dumps(config), encoding="utf-8")
+        except OSError as error:
+            raise ClusterError(
+                f"{folder} cannot be made ({error.strerror}): name another --data-dir, where you may write"
+            ) from error
+        format_node(load_config(folder / "node.toml"), join=False)
+
+
+def _certify(folder: Path, nodes: int) -> None:
+    from impl.cli.certificates import Authority, CannotCertify  # needs cryptography
+
+    try:
+        authority = Authority(folder, CLUSTER)
+        for node_id in range(1, nodes + 1):
+            if not authority.file_of(node_id).exists():  # there already if a first start was interrupted
+                authority.certify(node_id, [])
+    except (CannotCertify, OSError) as error:
+        raise ClusterError(f"no certificates can be made in {folder}: {error}") from error
+
+
+def check_ports(configs: Mapping[int, Mapping[str, Any]], http_port: int, peer_port: int) -> None:
+    """Check that every port is free, or will be within a minute, and that no two nodes share one. Raises
+    ``ClusterError`` before any folder is made."""
+    if abs(http_port - peer_port) < len(configs):
+        raise ClusterError(
+            f"--http-port {http_port} and --peer-port {peer_port} are too close for {len(configs)} nodes, each of "
+            f"which takes the next port of both ranges: set them at least {len(configs)} apart"
+        )
+    for config in configs.values():
+        for use, option in (("http", "--http-port"), ("peer", "--peer-port")):
+            try:
+                taken = taken_by(*parse_address(config[use]))
+                why = f"it is {taken}, or" if taken not in ("", ENDED_CONNECTION) else ""
+            except OSError as error:
+                why = f"{error.strerror}:"
+            if why:
+                raise ClusterError(
+                    f"{config[use]} cannot be used for node {config['node_id']}: {why} choose another {option}; "
+                    "nothing was made"
+                )
+
+
+def port_in_use(config: NodeConfig) -> str:
+    """The address of a node that another socket uses, and which kind of socket; empty if both are free, or if the node
+    itself reports what is wrong with an address."""
+    for use, address in (("http", config.http), ("peer", config.peer)):
+        with suppress(OSError):
+            if taken := taken_by(*parse_address(address)):
+                return f"its {use} address {address} is {taken}"
+    return ""
+
+
+def port_at_risk(configs: Mapping[int, NodeConfig]) -> str:
+    """A warning about the first port that an outgoing connection can take while its node is down; empty if there is
+    none."""
+    outgoing = outgoing_ports()
+    for config in configs.values():
+        for address in (config.http, config.peer):
+            if (port := parse_address(address)[1]) in outgoing:
+                return (
+                    f"port {port} of node {config.node_id} is one that this system also gives to outgoing connections "
+                    f"({outgoing.start} to {outgoing.stop - 1}): while the node is down, one of them may take it"
+                )
+    return ""
+
+
+def resume(data_dir: Path, nodes: int, http_port: int | None, peer_port: int | None) -> dict[int, NodeConfig]:
+    """The configurations of an existing cluster. Raises ``ClusterError`` where the options do not fit it, and
+    ``ConfigError``."""
+    check_folders(data_dir, nodes)
+    configs = {node_id: load_config(node_folder(data_dir, node_id) / "node.toml") for node_id in range(1, nodes + 1)}
+    for option, given, use in (("--http-port", http_port, "http"), ("--peer-port", peer_port, "peer")):
+        for node_id, config in configs.items():
+            port = parse_address(getattr(config, use))[1]
+            if given is not None and port != given + node_id - 1:
+                raise ClusterError(
+                    f"{option} {given} is for a new cluster, and {data_dir} holds one whose node {node_id} has port "
+                    f"{port}: leave the option out, use another --data-dir, or stop the cluster and change `{use}`, "
+                    "`peers` and `peer_urls` in every node.toml"
+                )
+    return configs
+
+
+def check_folders(data_dir: Path, nodes: int) -> None:
+    """Check that the folders are those of the founding members. Raises ``ClusterError``."""
+    existing = founders_in(data_dir)
+    if existing == list(range(1, nodes + 1)):
+        return
+    names = ", ".join(f"node-{node_id}" for node_id in existing)
+    if existing == list(range(1, len(existing) + 1)):
+        advice = (
+            f"use --nodes {len(existing)}, or another --data-dir; if the first start was interrupted before any "
+            "node ran, remove the folder"
+        )
+    else:
+        advice = (
+            "a folder is missing. Bring it back, or use another --data-dir. A node whose folder is lost for good is "
+            "not founded again but replaced (docs/operating.md)"
+        )
+    raise ClusterError(f"{data_dir} holds a cluster of {len(existing)} nodes ({names}), not {nodes}: {advice}")
+
+
+def founders_in(data_dir: Path) -> list[int]:
+    """The ids of the nodes that have a folder, sorted."""
+    suffixes = (path.name.removeprefix("node-") for path in data_dir.glob("node-*"))
+    return sorted(int(suffix) for suffix in suffixes if suffix.isdecimal())
+
+
+def lost(node_id: int, configs: Mapping[int, NodeConfig]) -> str:
+    """Instructions for a founding member whose data is gone; empty if it has data. The node itself reports damaged
+    data."""
+    config = configs[node_id]
+    if (config.data_dir / IDENTITY_FILE).exists() or any(config.data_dir.glob("log-*")):
+        return ""
+    other = next((config.url for other, config in configs.items() if other != node_id), "URL")
+    file = config.data_dir.parent / "node.toml"
+    return (
+        f"its data in {config.data_dir} is gone, and {file} says that it has run before. It is not formatted again: a "
+        "node that has lost its log could make the group lose acknowledged messages. If the data is elsewhere (a disk "
+        "that is not mounted?), bring it back. If it is lost, replace the node while the others run:\n"
+        f"  telegraft member remove {node_id} --cluster {other}\n"
+        f"  telegraft init --join --config {file}\n"
+        f"  telegraft node --config {file}\n"
+        f"  telegraft member add {config.url} --cluster {other}"
+    )

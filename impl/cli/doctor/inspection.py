@@ -1,0 +1,359 @@
+"""The examination of the data directory of a stopped node: its content, and whether it is damaged.
+
+Theory of operation
+-------------------
+The directory is read as a start would read it, by the same code, but nothing is changed: no torn tail is cut and no
+draft removed; only its lock is held meanwhile, unless the file system is read-only, or too full to make it. One
+segment, and one block of a snapshot, is in memory at a time; entries are looked at and dropped. For a damaged log the
+report covers the part before the damage.
+
+The database of the chat state is read with its journal, unless the file system or the rights of this account are
+read-only. Then it is read without the journal, and its applied index may be lower than a start would find.
+"""
+
+from __future__ import annotations
+
+import errno
+import sqlite3
+from collections.abc import Callable
+from pathlib import Path
+from typing import Literal, TypeAlias
+
+import msgspec
+
+from impl.chat.store.database import reading_unchanged
+from impl.raft.messages import Base
+from impl.storage.codec import Record
+from impl.storage.disk import DiskLock, RealDisk
+from impl.storage.errors import (
+    KEEP_AND_REPLACE,
+    NO_ROOM,
+    DirectoryInUse,
+    FormatTooNew,
+    LogDamaged,
+    NotFormatted,
+    RemainsOfANode,
+    SnapshotDamaged,
+    StorageError,
+    StorageFailed,
+    disk_operation,
+)
+from impl.storage.identity import IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
+from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_aside
+from impl.storage.peer_pins import Pins
+from impl.storage.quarantine import OURS
+from impl.storage.recovery import Recovery
+from impl.storage.snapshot_file import payload, read_header, whole_bytes
+from impl.storage.snapshots import PART_SUFFIX
+
+Compare: TypeAlias = Callable[[RealDisk, Path, Identity], list[str]]
+"""Compares the chat state with the log, as ``state_comparison.differences`` does."""
+
+Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted", "in use", "unreadable"]
+
+
+class NotComparable(Exception):
+    """The chat state and the log cannot be compared; the message says why."""
+
+
+class SegmentReport(msgspec.Struct):
+    """One file of the log. Sizes in bytes; indexes and terms are those of the entries in it, 0 if there are none."""
+
+    name: str
+    first_index: int = 0
+    last_index: int = 0
+    first_term: int = 0
+    last_term: int = 0
+    frames: int = 0
+    used_bytes: int = 0
+    free_bytes: int = 0
+
+
+class SnapshotReport(msgspec.Struct):
+    """One snapshot, or a part of one that is being received."""
+
+    name: str
+    size_bytes: int
+    index: int = 0
+    term: int = 0
+    complete: bool = True
+    problem: str = ""  # empty: every block was read and verified
+
+
+class CertificateReport(msgspec.Struct):
+    """One file with a certificate that the node's configuration names."""
+
+    file: str
+    days: int | None  # that are left; None: it cannot be read
+
+
+class Report(msgspec.Struct):
+    """The findings of an examination."""
+
+    directory: str
+    verdict: Verdict = "healthy"
+    advice: str = ""
+    identity: Identity | None = None
+    directory_id: str = ""
+    format: int = IDENTITY_FORMAT
+    segments: list[SegmentReport] = []
+    term: int = 0
+    voted_for: int = 0
+    last_index: int = 0
+    base: Base | None = None
+    torn_bytes: int = 0
+    damaged_file: str = ""
+    damaged_offset: int = 0
+    snapshots: list[SnapshotReport] = []
+    applied_index: int | None = None  # of the chat state, or later; None: there is no readable database
+    pins: int = 0  # peers whose data directory the node remembers, by incarnation
+    state_problem: str = ""  # why the database cannot be read; empty: it can, or there is none
+    state_differences: list[str] | None = None  # from what the log says; None: they were not compared
+    certificates: list[CertificateReport] = []
+    needs_sessions: bool | None = None  # whether everybody has to log in, by the state of this node; None: not known
+    has_accounts: bool = False  # the group was founded by a release that has accounts
+    is_reachable: bool | None = None  # by others than the programs of its machine; None: no configuration was named
+
+
+class Inspection(Recovery):
+    """Reads a log without keeping its entries."""
+
+    def __init__(self, directory: Path, names: list[str], read: Callable[[Path], bytes], identity: Identity) -> None:
+        super().__init__(directory, names, read, identity)
+        self.reports: dict[str, SegmentReport] = {}
+
+    def _follow(self, record: Record) -> None:
+        entries = record.entries
+        super()._follow(Record(record.hard_state, (), record.base, record.drops))
+        if entries:
+            self.end.follow(None, entries)
+            self.first_index = min(self.first_index, entries[0].index)
+            name = self.segments.newest.name
+            report = self.reports.setdefault(name, SegmentReport(name, entries[0].index, 0, entries[0].term, 0))
+            report.first_index = min(report.first_index, entries[0].index)
+            report.last_index, report.last_term = entries[-1].index, entries[-1].term
+
+    def segment_reports(self) -> list[SegmentReport]:
+        found = []
+        for segment in self.segments.files:
+            report = self.reports.get(segment.name, SegmentReport(segment.name))
+            report.frames, report.used_bytes = segment.frames, segment.used_bytes
+            report.free_bytes = segment.size_bytes - segment.used_bytes
+            found.append(report)
+        return found
+
+
+def examine(directory: Path, compare: Compare | None = None) -> Report:
+    """Examine a data directory. Never raises for damage; changes nothing. ``compare`` also compares the chat state with
+    the log, if that is whole."""
+    report = Report(str(directory))
+    disk = RealDisk()
+    if directory.exists() and not directory.is_dir():
+        return _judged(report, "not formatted", f"{directory} is no directory: name the data_dir of a node.")
+    if not _is_of_a_node(disk, directory):  # its lock is not made either
+        return _judged(report, "not formatted", str(NotFormatted(directory)))
+    lock: DiskLock | None = None
+    try:
+        lock = lock_directory(disk, directory)
+    except DirectoryInUse as error:
+        return _judged(report, "in use", str(error))
+    except NotFormatted as error:
+        return _judged(report, "not formatted", str(error))
+    except StorageError as error:
+        if not isinstance(error, StorageFailed) or error.error.errno not in NO_ROOM | {errno.EROFS}:
+            return _judged(report, "unreadable", str(error))
+    try:
+        _examine_snapshots(disk, directory / SNAPSHOTS_FOLDER, report)
+        report.applied_index, report.state_problem = _applied_index(directory / STATE_FILE)
+        if report.applied_index is not None:
+            report.needs_sessions = _needs_sessions(directory / STATE_FILE)
+        _examine_log(disk, directory, report)
+        _examine_pins(disk, directory, report)
+        if compare is not None and report.identity is not None and report.verdict in ("healthy", "torn tail"):
+            _compare_state(compare(disk, directory, report.identity), report)
+    except NotComparable as error:
+        _judged(report, "unreadable", f"The state was not compared with the log: {error}.")
+    except NotFormatted as error:
+        _judged(report, "not formatted", str(error))
+    except LogDamaged as error:
+        report.damaged_file, report.damaged_offset = str(error.file), error.offset
+        _judged(report, "damaged", str(error))
+    except RemainsOfANode as error:
+        _judged(report, "damaged", str(error))
+    except StorageError as error:
+        _judged(report, "unreadable", str(error))
+    finally:
+        if lock is not None:
+            lock.release()
+    return report
+
+
+def _is_of_a_node(disk: RealDisk, directory: Path) -> bool:
+    try:
+        names = disk.list_directory(directory)
+        return any(name.startswith(OURS) for name in names) or last_aside(names) > 0
+    except FileNotFoundError:
+        return False
+    except OSError:
+        return True  # taking its lock meets the same error, and reports it
+
+
+def _judged(report: Report, verdict: Verdict, advice: str) -> Report:
+    report.verdict, report.advice = verdict, advice
+    return report
+
+
+def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
+    names = check_formatted(disk, directory)
+    file = read_identity_file(disk, directory)
+    assert file is not None
+    report.identity, report.directory_id, report.format = file.identity, file.directory_id, file.format
+    report.has_accounts = file.has_accounts
+
+    def read(path: Path) -> bytes:
+        with disk_operation("read", path):
+            return disk.read_file(path)
+
+    found = Inspection(directory, names, read, report.identity)
+    try:
+        found.run()
+    finally:
+        report.segments = found.segment_reports()
+        report.term, report.voted_for = found.hard_state.term, found.hard_state.voted_for
+        report.base, report.last_index, report.torn_bytes = found.base, found.end.last_index, found.cut_bytes
+    if report.torn_bytes:
+        _judged(
+            report,
+            "torn tail",
+            f"{report.torn_bytes} bytes of a write that a crash has cut short stand at the end of the log. This "
+            "is normal after a crash of the machine: the write had not been acknowledged, and the next start removes "
+            "it. Without a crash the last write may have been damaged later, and an acknowledged entry may be "
+            "lost: then replace the node.",
+        )
+    if report.applied_index is not None and report.applied_index > report.last_index:
+        _judged(
+            report,
+            "damaged",
+            f"The log ends at entry {report.last_index}, and chat.db has applied entries up to {report.applied_index}: "
+            "the end of the log is lost, and with it entries that may have been acknowledged. The node does not start, "
+            f"since it could help a majority to forget them. {KEEP_AND_REPLACE}",
+        )
+    if report.verdict != "damaged":
+        _judge_snapshots(directory / SNAPSHOTS_FOLDER, report)
+
+
+def _judge_snapshots(directory: Path, report: Report) -> None:
+    """Whether a snapshot covers the entries before the log, and what to do about a damaged snapshot."""
+    begin = report.base.index if report.base is not None else 0
+    complete = sorted((one for one in report.snapshots if one.complete), key=lambda one: one.name)
+    damaged = next((one for one in complete if one.problem), None)
+    if damaged is not None:
+        report.damaged_file = str(directory / damaged.name)
+    if begin == 0 or any(one.index >= begin and not one.problem for one in complete):
+        if damaged is not None:
+            _judged(
+                report,
+                "damaged",
+                f"{report.damaged_file}: {damaged.problem}. The log does not depend on it: move this one file away, "
+                "and leave the rest. Setting everything aside would give up more than is lost.",
+            )
+        return
+    missing = f"The log begins after entry {begin}, and no snapshot here holds what was before"
+    if damaged is None:
+        advice = (
+            f"{missing}: the node does not start. If one was moved away, put it back, and look once more. If it is "
+            f"gone: {KEEP_AND_REPLACE}"
+        )
+    elif complete[-1].index >= begin:  # a start reads only its header, unless it needs the state
+        advice = (
+            f"{report.damaged_file}: {damaged.problem}. {missing} and is whole: leave it where it is, and start the "
+            "node. If chat.db has the state, the node goes on from that, and `telegraft backup FILE --cluster "
+            "URL_OF_THIS_NODE` makes it take another one. If it refuses to start, the state is lost here, and the "
+            "node is to be replaced: `telegraft doctor --set-aside` keeps what is here and says how."
+        )
+    else:
+        advice = f"{report.damaged_file}: {damaged.problem}. {missing}: the node does not start. {KEEP_AND_REPLACE}"
+    _judged(report, "damaged", advice)
+
+
+def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
+    """The recorded data directories of the node's peers. Damage of the log has priority in the report."""
+    try:
+        report.pins = len(Pins(disk, directory).all)
+    except LogDamaged as error:
+        if report.verdict in ("healthy", "torn tail"):
+            report.damaged_file, report.damaged_offset = str(error.file), error.offset
+            _judged(
+                report,
+                "damaged",
+                f"{error.file} is damaged: {error.problem}. It holds which data directory is that of which peer, and "
+                "nothing else depends on it; the node does not start with it. If you know that no node of this group "
+                "was ever founded or restored a second time, move this one file away, and start the node: it "
+                "remembers the directories that it meets from then on, and what its peers know of each other. If you "
+                "do not know, replace the node: `telegraft doctor --set-aside` keeps what is here and says how.",
+            )
+
+
+def _examine_snapshots(disk: RealDisk, directory: Path, report: Report) -> None:
+    try:
+        names = disk.list_directory(directory)
+    except FileNotFoundError:
+        return
+    for name in names:
+        path = directory / name
+        found = SnapshotReport(name, disk.file_size(path), complete="." not in name)
+        report.snapshots.append(found)
+        try:
+            header, _ = read_header(disk, path)
+            found.index, found.term = header.base.index, header.base.term
+            if found.complete:
+                for _ in payload(disk, path):
+                    pass
+            elif name.endswith(PART_SUFFIX):
+                found.problem = f"being received: {whole_bytes(disk, path)} bytes of it are whole"
+            else:
+                found.problem = "never finished, or set aside"
+        except SnapshotDamaged as error:
+            found.problem = f"damaged at byte {error.offset}: {error.problem}"
+        except FormatTooNew as error:
+            found.problem = str(error)
+
+
+def _needs_sessions(database: Path) -> bool | None:
+    """Whether everybody has to log in, by the state of this node; None if it cannot be read."""
+    try:
+        with reading_unchanged(database, journal=True) as connection:
+            row = connection.execute(
+                "SELECT EXISTS (SELECT 1 FROM claims) OR EXISTS (SELECT 1 FROM administrators)"
+            ).fetchone()
+            return bool(row[0])
+    except sqlite3.Error:  # also a state of the first release, which had neither
+        return None
+
+
+def _compare_state(differences: list[str], report: Report) -> None:
+    report.state_differences = differences
+    if differences:
+        report.damaged_file = str(Path(report.directory) / STATE_FILE)
+        _judged(
+            report,
+            "damaged",
+            f"{report.damaged_file} is not what the log says: {'; '.join(differences)}. Log and snapshots are whole. "
+            "Move this one file away, and start the node: it makes the state anew from them.",
+        )
+
+
+def _applied_index(database: Path) -> tuple[int | None, str]:
+    """(the applied index of the chat state, ""), or (None, why it cannot be read)."""
+    if not database.exists():
+        return None, ""
+    problem = ""
+    for journal in (True, False):
+        try:
+            with reading_unchanged(database, journal=journal) as connection:
+                row = connection.execute("SELECT applied_index FROM progress").fetchone()
+        except sqlite3.Error as error:
+            problem = str(error)
+        else:
+            return (int(row[0]), "") if row is not None else (None, "")
+    return None, problem

@@ -1,0 +1,181 @@
+"""``telegraft doctor``: what an examination of a data directory found, in words, and replacing a damaged directory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+from impl.chat.store.database import StateUnusable, check_sqlite_version
+from impl.cli.doctor.inspection import CertificateReport, Compare, Report, Verdict, examine
+from impl.raft.messages import Configuration
+from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
+from impl.runtime.config import ConfigError, NodeConfig, is_reachable, load_config
+from impl.runtime.output import ERROR, answer, done
+from impl.storage.disk import RealDisk
+from impl.storage.errors import DiskFull, StorageError
+from impl.storage.quarantine import SetAside, set_aside
+from impl.transport.tls.expiry import HOW_TO_RENEW, WARNED_DAYS, Expiry
+
+EXIT_STATUS: dict[Verdict, int] = {
+    "healthy": 0,
+    "torn tail": 0,
+    "damaged": 1,
+    "not formatted": 2,
+    "in use": 2,
+    "unreadable": 2,
+}
+
+
+def certificates_of(config: NodeConfig) -> list[CertificateReport]:
+    """The certificates that the node shows to peers and clients."""
+    files = {file for file in (config.peer_certificate, config.http_certificate) if file is not None}
+    return [CertificateReport(str(file), Expiry(file).days()) for file in sorted(files)]
+
+
+def in_words(configuration: Configuration) -> str:
+    """The members of a configuration, in words."""
+    if not configuration.members:
+        return "no members yet"
+    words = f"voters {', '.join(map(str, configuration.voters))}"
+    if configuration.outgoing:
+        words += f" together with the outgoing {', '.join(map(str, configuration.outgoing))}"
+    if configuration.learners:
+        words += f"; learners {', '.join(map(str, configuration.learners))}"
+    return words
+
+
+def lines_of(report: Report) -> list[str]:
+    """The report for people."""
+    lines = [f"{report.directory}: {report.verdict}"]
+    if report.identity is not None:
+        directory = report.directory_id or "without an id"
+        lines.append(f"  {report.identity}; identity file of format {report.format}; directory {directory}")
+        vote = f"voted for node {report.voted_for}" if report.voted_for else "no vote given"
+        lines.append(f"  hard state: term {report.term}, {vote}")
+        if report.base is None:
+            lines.append("  base: none")
+        else:
+            base = report.base
+            lines.append(
+                f"  base: entry {base.index}, term {base.term}; {in_words(base.configuration)} (since entry "
+                f"{base.configuration_index})"
+            )
+        lines.append(f"  log: up to entry {report.last_index}, {len(report.segments)} segments")
+    for segment in report.segments:
+        held = (
+            f"entries {segment.first_index}-{segment.last_index}, terms {segment.first_term}-{segment.last_term}"
+            if segment.last_index
+            else "no entries"
+        )
+        lines.append(
+            f"    {segment.name}: {held}, {segment.frames} frames, {segment.used_bytes:,} bytes used, "
+            f"{segment.free_bytes:,} free"
+        )
+    for snapshot in report.snapshots:
+        state = snapshot.problem or "verified"
+        lines.append(
+            f"  snapshot {snapshot.name}: entry {snapshot.index}, term {snapshot.term}, {snapshot.size_bytes:,} bytes, "
+            f"{state}"
+        )
+    if report.pins:
+        lines.append(f"  pins: remembers the directories of {report.pins} peers")
+    if report.applied_index is not None:
+        lines.append(f"  chat.db: applied up to entry {report.applied_index} at least")
+    if report.state_differences == []:
+        lines.append("  chat.db: every row is what snapshots and log say")
+    if report.needs_sessions is not None:
+        lines.append(f"  access: {access(report)}")
+    if report.state_problem:
+        lines.append(
+            f"  chat.db: cannot be read ({report.state_problem}); the next start sets it aside and makes it anew from "
+            "snapshot and log"
+        )
+    for certificate in report.certificates:
+        if certificate.days is None:
+            lines.append(f"  certificate {certificate.file}: cannot be read")
+            continue
+        renew = f"; {HOW_TO_RENEW}" if certificate.days < max(WARNED_DAYS) else ""
+        lines.append(f"  certificate {certificate.file}: {certificate.days} days until it expires{renew}")
+    if report.advice:
+        lines.append(report.advice)
+    return lines
+
+
+def access(report: Report) -> str:
+    """Who is believed, in words."""
+    if report.needs_sessions:
+        return "everybody has to log in"
+    if report.has_accounts and report.is_reachable:
+        from impl.node.auth_bootstrap import HOW_TO_SERVE, REFUSES_USERS  # a whole node, for few reports
+
+        return f"{REFUSES_USERS}; {HOW_TO_SERVE}"
+    where = " where only programs of this machine reach the node" if report.has_accounts else ""
+    return f"nobody has to log in: clients are believed to be who they say{where} (telegraft auth require ends that)"
+
+
+def steps_after(made: SetAside) -> list[str]:
+    """The operator's next steps."""
+    node_id = made.before.node_id
+    return [
+        f"Everything is kept in {made.folder}; the directory is formatted as {made.after}.",
+        "It does not vote until it is a member again. On any node of the group that works:",
+        f"  1. telegraft member remove {node_id} --cluster URL",
+        "  2. start this node: telegraft node --config FILE",
+        "  3. telegraft member add URL_OF_THIS_NODE --cluster URL",
+        "It then gets everything from its peers. Keep the folder until it has caught up (telegraft member list).",
+    ]
+
+
+def main(
+    directory: Path,
+    *,
+    as_json: bool = False,
+    aside: bool = False,
+    config: Path | None = None,
+    compare_state: bool = False,
+) -> int:
+    """``telegraft doctor``. Returns the exit status: 0 healthy, 1 damaged, 2 nothing to look at."""
+    try:
+        check_sqlite_version()
+    except StateUnusable as error:
+        ERROR.say(f"telegraft: {error}")
+        return 2
+    if problem := slowness():
+        ERROR.say(f"telegraft: {problem}, and so is this examination: {HOW_TO_BE_FAST}.")
+    if aside:
+        found = examine(directory)
+        if found.verdict in ("healthy", "torn tail", "in use"):
+            ERROR.say(f"telegraft: {directory} is {found.verdict}: nothing was set aside.")
+            return 2
+        try:
+            steps = steps_after(set_aside(RealDisk(), directory))
+        except DiskFull as error:
+            ERROR.say(
+                f"telegraft: there is no room in {directory} for a new log ({error.needed_bytes:,} bytes). What was "
+                "there is kept. Free some space on this file system, and ask again: it goes on from here."
+            )
+            return 2
+        except StorageError as error:
+            ERROR.say(f"telegraft: {error}")
+            return 2
+        done("\n".join(steps))
+        return 0
+    try:
+        loaded = load_config(config) if config is not None else None
+        report = examine(directory, _comparison(loaded) if compare_state else None)
+    except ConfigError as error:
+        ERROR.say(f"telegraft: {error}")
+        return 2
+    if loaded is not None:
+        report.certificates = certificates_of(loaded)
+        report.is_reachable = is_reachable(loaded)
+    words = msgspec.json.encode(report).decode() if as_json else "\n".join(lines_of(report))
+    return answer(words, EXIT_STATUS[report.verdict])
+
+
+def _comparison(config: NodeConfig | None) -> Compare:
+    from impl.cli.doctor.state_comparison import differences  # the state machine, for few examinations
+
+    program = config.state_machine if config is not None else None
+    return lambda disk, directory, identity: differences(disk, directory, identity, program)

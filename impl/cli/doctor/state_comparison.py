@@ -1,0 +1,74 @@
+"""Comparing the chat state of a stopped node with its log, from the files of its data directory.
+
+Only ``chat.db`` has no checksums, so this is the way to find a changed bit in it. The second state is made beside it,
+and removed afterwards.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from impl.chat.store.applied_progress import UnusableEntry
+from impl.chat.store.database import Origin, reading_unchanged
+from impl.chat.store.log_comparison import verify
+from impl.chat.store.logical_state import progress_of
+from impl.chat.store.snapshot_format import SnapshotUnusable
+from impl.cli.doctor.inspection import NotComparable
+from impl.plugin.process import CustomProcess, ProcessFailed
+from impl.storage.disk import Disk
+from impl.storage.identity import Identity
+from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted
+from impl.storage.recovery import Recovery
+from impl.storage.snapshot_file import payload, read_header
+
+
+def differences(disk: Disk, directory: Path, identity: Identity, program: Path | None) -> list[str]:
+    """A sentence for each difference between ``chat.db`` and what snapshots and log say; none if they agree.
+
+    ``program`` is the state machine of a service, if the group has one. The caller holds the lock of the directory.
+    Raises ``NotComparable``, and ``StorageError`` for a log that cannot be read.
+    """
+    log = Recovery(directory, check_formatted(disk, directory), disk.read_file, identity)
+    log.run()
+    database = directory / STATE_FILE
+    if not database.exists():
+        raise NotComparable("there is no chat.db: the next start makes it from snapshot and log")
+    origin = Origin(identity.cluster, identity.group, identity.incarnation)
+    try:
+        with reading_unchanged(database) as ours, _running(program) as custom:
+            applied_index = progress_of(ours).applied_index
+            if log.base is not None and applied_index < log.base.index:
+                raise NotComparable(
+                    f"chat.db has entries applied up to {applied_index}, and the log begins only after "
+                    f"{log.base.index}: the next start makes the state anew from the newest snapshot"
+                )
+            snapshot = _newest(disk, directory / SNAPSHOTS_FOLDER, applied_index)
+            blocks = None if snapshot is None else payload(disk, snapshot)
+            return verify(ours, origin, blocks, log.entries, database, custom)
+    except (UnusableEntry, SnapshotUnusable, ProcessFailed, ValueError, sqlite3.Error, OSError) as error:
+        raise NotComparable(str(error)) from error
+
+
+def _newest(disk: Disk, directory: Path, applied_index: int) -> Path | None:
+    """The newest complete snapshot that is no newer than the state."""
+    names = sorted(disk.list_directory(directory), reverse=True) if directory.exists() else []
+    for name in names:
+        if "." not in name and read_header(disk, directory / name)[0].base.index <= applied_index:
+            return directory / name
+    return None
+
+
+@contextmanager
+def _running(program: Path | None) -> Iterator[CustomProcess | None]:
+    if program is None:
+        yield None
+        return
+    process = CustomProcess(program)
+    process.start()
+    try:
+        yield process
+    finally:
+        process.close()

@@ -1,0 +1,44 @@
+"""``telegraft init``: a node's data directory, made once before its first start."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from impl.raft.configuration import founding
+from impl.raft.messages import Base
+from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.output import done, explain
+from impl.storage.disk import RealDisk
+from impl.storage.errors import DiskFull, StorageError, StorageFailed
+from impl.storage.identity import Identity, new_incarnation
+from impl.storage.initialization import DEFAULT_SEGMENT_BYTES, format_directory
+
+
+def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_SEGMENT_BYTES) -> str:
+    """Format the data directory of a node, once: as a founding member of the group that its configuration lists, or
+    as one that is to be added to a group. ``segment_bytes``: the size of the log's first file. Returns what was done,
+    in words. Raises ``StorageError``."""
+    if join:
+        owner = Identity(config.cluster, config.node_id, incarnation=new_incarnation())
+        base = Base()
+        said = "start it, then add it: telegraft member add --cluster URL-OF-ANY-MEMBER URL-OF-THIS-NODE"
+    else:
+        owner = Identity(config.cluster, config.node_id)
+        base = Base(configuration=founding(config.voters))
+        others = ", ".join(str(voter) for voter in config.voters if voter != config.node_id)
+        said = f"it founds cluster {config.cluster!r} " + (
+            f"together with nodes {others}"
+            if others
+            else "alone; a node that is to join a group is formatted with --join"
+        )
+    format_directory(RealDisk(), config.data_dir, owner, base, segment_bytes=segment_bytes, has_accounts=not join)
+    return f"formatted {config.data_dir} for node {config.node_id}; {said}"
+
+
+def main(config_path: Path, *, join: bool) -> int:
+    """``telegraft init``. Returns the exit status."""
+    try:
+        done(format_node(load_config(config_path), join=join))
+    except Exception as raised:
+        return explain(raised, (ConfigError, StorageError), (StorageFailed, DiskFull))
+    return 0

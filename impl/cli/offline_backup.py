@@ -1,0 +1,48 @@
+"""``telegraft backup --config``: the state of a node that is stopped, out of its data directory.
+
+A group that asks everybody to log in cannot check a token without a majority. Reading a node's disk needs no token.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from impl.chat.store.database import StateUnusable
+from impl.node.data_directory import DATABASE, open_directory
+from impl.raft.log import RaftLog
+from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.output import done, explain
+from impl.storage.disk import RealDisk
+from impl.storage.errors import DiskFull, StorageError, StorageFailed
+from impl.storage.snapshots import Snapshot, SnapshotStore
+
+
+def save(config: NodeConfig, file: Path) -> Snapshot:
+    """Write all that the node has applied to a new file. Raises ``StorageError``, ``StateUnusable`` and ``OSError``; no
+    file is there then."""
+    disk = RealDisk()
+    opened = open_directory(disk, config, config.data_dir / DATABASE)
+    try:
+        with TemporaryDirectory(prefix=f"{file.name}.", dir=file.parent) as folder:
+            with closing(opened.machine.open_snapshot()) as state:
+                base = RaftLog(opened.entries, opened.base).base_at(state.applied_index)
+                store = SnapshotStore(disk, Path(folder), opened.identity, has_accounts=opened.has_accounts)
+                writer = store.create(base)
+                state.write_to(writer.write)
+                made = writer.finish()
+            made.path.rename(file)
+    finally:
+        opened.close()
+    return made
+
+
+def main(config_path: Path, file: Path) -> int:
+    """Returns the exit status."""
+    try:
+        made = save(load_config(config_path), file)
+    except Exception as raised:
+        return explain(raised, (ConfigError, StorageError, StateUnusable, OSError), (StorageFailed, DiskFull))
+    done(f"{file}: everything up to entry {made.base.index}, {made.size_bytes:,} bytes")
+    return 0

@@ -1,0 +1,117 @@
+"""``telegraft auth`` against the API, over a state machine in memory."""
+
+import re
+from functools import partial
+
+import httpx2
+import pytest
+import trio
+from typer.testing import CliRunner
+
+from impl.api.app import create_app
+from impl.api.auth import passwords
+from impl.api.tests.one_machine import OneMachine
+from impl.chat.commands import CreateUser
+from impl.cli.operator_commands import app
+from impl.client import connections
+
+OLD, NEW = "correct horse\n", "battery staple\n"
+
+
+@pytest.fixture
+def service():
+    return OneMachine()
+
+
+@pytest.fixture
+def auth(service, monkeypatch):
+    """Runs a command with these lines typed: what it prints, or what it says when it fails."""
+    monkeypatch.setattr(passwords, "MEMORY_KIB", 8)
+    monkeypatch.setattr(passwords, "TIME_COST", 1)
+    passwords._hasher.cache_clear()
+    monkeypatch.setattr(connections, "Transport", lambda tls: httpx2.ASGITransport(create_app(service)))
+    monkeypatch.delenv("TELEGRAFT_TOKEN", raising=False)
+
+    def run(*arguments, typed=""):
+        result = CliRunner().invoke(app, ["auth", *arguments], input=typed)
+        return result.output.strip() if result.exit_code == 0 else f"failed: {result.stderr.strip()}"
+
+    yield run
+    passwords._hasher.cache_clear()
+
+
+def test_from_the_first_user_to_the_second_administrator(auth, monkeypatch):
+    for name in ("ann", "bob"):
+        assert auth("register", name, typed=OLD) == ""
+    assert "there is no user 'cid'" in auth("require", "cid")
+    assert auth("require", "ann") == ""
+    assert "everybody has to log in here: export TELEGRAFT_TOKEN=" in auth("require", "bob")
+    assert "The name or the password is wrong" in auth("log-in", "ann", typed=NEW)
+    token = auth("log-in", "ann", typed=OLD)
+    assert re.fullmatch(r"tgs_\d+_[\w-]{43}", token)
+    monkeypatch.setenv("TELEGRAFT_TOKEN", token)
+    assert auth("require", "bob") == ""
+    assert auth("demote", "bob") == ""
+    assert "no other administrator. Make another user an administrator first" in auth("demote", "ann")
+    assert auth("log-out") == ""
+    assert "holds no token of an open session of this group" in auth("require", "bob")
+    assert auth("log-in", "ann", typed=OLD).startswith("tgs_")  # whatever token is still there
+
+
+def test_while_registration_is_closed_only_administrators_register(auth, monkeypatch):
+    auth("register", "ann", typed=OLD)
+    assert "this is for administrators" in auth("close-registration")
+    auth("require", "ann")
+    monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
+    assert auth("close-registration") == ""
+    assert "Registration is closed here. Ask an administrator" in auth("register", "bob", typed=OLD)
+    assert auth("register", "bob", "--other", typed=OLD) == ""
+    assert auth("log-in", "bob", typed=OLD).startswith("tgs_")
+    assert auth("open-registration") == ""
+    assert auth("register", "cid", typed=OLD) == ""
+
+
+def test_a_password_is_changed_by_who_knows_it(auth, monkeypatch):
+    auth("register", "ann", typed=OLD)
+    monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
+    assert "The name or the password is wrong" in auth("password", "ann", typed=NEW + NEW)
+    assert auth("password", "ann", typed=OLD + NEW) == ""
+    assert auth("log-in", "ann", typed=NEW).startswith("tgs_")
+    assert "holds no token of an open session of this group" in auth("require", "ann")
+
+
+def test_a_program_gets_a_token_of_its_own(auth, monkeypatch):
+    auth("register", "ann", typed=OLD)
+    auth("require", "ann")
+    own = auth("log-in", "ann", typed=OLD)
+    monkeypatch.setenv("TELEGRAFT_TOKEN", own)
+    made = auth("token", "weather bot", "--write", "--chat", "12", "--days", "3")
+    session, mine = auth("sessions").splitlines()[1], auth("sessions").splitlines()[0]
+    assert session.endswith("write in chat 12, idle 0 days  weather bot")
+    assert mine.endswith("all, idle 0 days  telegraft auth (this one)")
+    monkeypatch.setenv("TELEGRAFT_TOKEN", made)
+    assert "It is the token of a program" in auth("token", "another")
+    monkeypatch.setenv("TELEGRAFT_TOKEN", own)
+    assert auth("end", session.split()[0]) == ""
+    assert "you have no open session" in auth("end", session.split()[0])
+    assert auth("sessions") == mine
+
+
+def test_accounts_are_closed_by_their_users_and_by_administrators(auth, monkeypatch):
+    for name in ("ann", "bob", "cid"):
+        auth("register", name, typed=OLD)
+    auth("require", "ann")
+    assert "The name or the password is wrong" in auth("close", "bob", typed=NEW)
+    assert auth("close", "bob", typed=OLD) == ""
+    assert "The name or the password is wrong" in auth("log-in", "bob", typed=OLD)
+    assert "Make another user an administrator first" in auth("close", "ann", typed=OLD)
+    monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
+    assert auth("close", "cid", "--other") == ""
+    assert "there is no user 'cid'" in auth("close", "cid", "--other")
+
+
+def test_who_has_no_password_yet_sets_the_first(auth, service):
+    trio.run(partial(service.execute, CreateUser("t", "ann"), timeout_s=1.0))
+    assert "The user has no password" in auth("require", "ann")
+    assert auth("password", "ann", typed="\n" + OLD) == ""
+    assert auth("log-in", "ann", typed=OLD).startswith("tgs_")

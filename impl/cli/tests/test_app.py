@@ -1,0 +1,190 @@
+"""The ``telegraft`` command itself."""
+
+import importlib.metadata
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import trio
+import typer
+from typer.core import TyperGroup
+from typer.testing import CliRunner
+
+from impl import __main__ as entry
+from impl.chat.out_of_process import server
+from impl.cli import app as cli
+from impl.cli import members
+from impl.cli.app import app
+from impl.runtime import shutdown
+
+
+def test_the_version_is_that_of_the_installed_package():
+    done = CliRunner().invoke(app, ["--version"])
+    assert (done.exit_code, done.output) == (0, f"telegraft {importlib.metadata.version('telegraft')}\n")
+
+
+def test_the_list_of_commands_says_what_the_packages_register():
+    registered = {}
+    for entry_point in importlib.metadata.entry_points(group=cli.COMMANDS_GROUP):
+        own = typer.Typer()
+        own.callback()(lambda: None)  # so that a single command is a sub-command, too
+        entry_point.load()(own)
+        registered[entry_point.value] = typer.main.get_command(own).commands
+    listed = {value: {name: one.help for name, one in own.items()} for value, own in registered.items()}
+    assert listed == cli.LISTED
+    groups = {name for own in registered.values() for name, one in own.items() if isinstance(one, TyperGroup)}
+    assert groups == cli.LISTED_GROUPS
+
+
+@pytest.fixture
+def strange(monkeypatch):
+    """A package that the project does not know is installed beside its own. Returns the applications given to it."""
+    asked = []
+
+    def register(app):
+        asked.append(app)
+        app.command("odd", help="An odd command.")(lambda: print("as registered"))
+
+    monkeypatch.setitem(sys.modules, "strange", SimpleNamespace(register=register))
+    ours = importlib.metadata.entry_points(group=cli.COMMANDS_GROUP)
+    found = [*ours, importlib.metadata.EntryPoint("strange", "strange:register", cli.COMMANDS_GROUP)]
+    monkeypatch.setattr(importlib.metadata, "entry_points", lambda group: found)
+    app = typer.Typer()
+    app.callback()(lambda: None)
+    monkeypatch.setattr(cli, "app", app)
+    return asked
+
+
+@pytest.mark.parametrize("command", ["odd", "strange"])
+def test_a_command_of_an_unknown_package_is_found(strange, command):
+    assert "as registered" in CliRunner().invoke(cli.build(command), ["odd"]).output
+    shown = CliRunner().invoke(cli.build(""), ["--help"]).output
+    assert "An odd command." in shown
+    assert "Real nodes, clients that chat" in shown
+
+
+def test_an_unknown_package_is_not_imported_for_a_command_that_is_known(strange):
+    cli.build("check")
+    assert strange == []
+
+
+class Interrupted:
+    """A module during whose import Ctrl-C is pressed."""
+
+    def __getattr__(self, name):
+        raise KeyboardInterrupt
+
+
+def test_ctrl_c_while_the_command_is_imported_ends_it_without_a_traceback(monkeypatch):
+    monkeypatch.setitem(sys.modules, "impl.cli.app", Interrupted())
+    monkeypatch.delattr("impl.cli.app")
+    with pytest.raises(SystemExit) as ended:
+        entry.main()
+    assert ended.value.code == entry.EXIT_INTERRUPTED == 130
+
+
+def test_ctrl_c_inside_a_nursery_ends_a_command_without_a_traceback(monkeypatch):
+    async def look(group):
+        async with trio.open_nursery():
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(members.Group, "look", look)
+    monkeypatch.setattr(sys, "argv", ["telegraft", "member", "list"])
+    with pytest.raises(SystemExit) as ended:
+        cli.main()
+    assert ended.value.code == 130
+
+
+IMPORTED = """
+import sys
+from impl import __main__
+try:
+    __main__.main()
+finally:
+    print(*sys.modules)
+"""
+
+
+def imported(*words):
+    """The modules that a command has imported when it ends."""
+    done = subprocess.run(
+        [sys.executable, "-P", "-c", IMPORTED, *words], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, check=False
+    )
+    return set(done.stdout.decode().splitlines()[-1].split())
+
+
+def test_the_list_of_commands_imports_what_shows_it_and_no_more():
+    modules = imported("--help")
+    assert "typer" in modules
+    heavy = {"rich", "trio", "pydantic", "msgspec", "structlog", "sqlite3", "linearizability", "harness", "spec"}
+    assert modules & heavy == set()
+
+
+def test_the_list_of_commands_shows_the_first_sentence_about_each_whole():
+    shown = " ".join(CliRunner().invoke(cli.app, ["--help"], env={"COLUMNS": "80"}).output.split())
+    assert "Look at a data directory and say what it holds, and whether it is damaged." in shown
+
+
+def test_a_node_starts_without_what_only_other_commands_need(tmp_path):
+    modules = imported("node", "--config", str(tmp_path / "absent.toml"))
+    assert "impl.cli.node_process" in modules
+    heavy = {
+        "typer",
+        "rich",
+        "httpx2",
+        "hypercorn",
+        "starlette",
+        "anyio",
+        "prometheus_client",
+        "pydantic_settings",
+        "linearizability",
+    }
+    assert modules & {*heavy, "harness", "spec", "model_checks"} == set()
+
+
+@pytest.mark.parametrize(
+    ("words", "asked"),
+    [
+        ([], {"end_with_parent": False, "parent_id": None}),
+        (["--end-with-parent", "--parent-id", "7"], {"end_with_parent": True, "parent_id": 7}),
+        (["--parent-id", "7", "--end-with-parent"], {"end_with_parent": True, "parent_id": 7}),
+        (["--end-with-parent"], {"end_with_parent": True, "parent_id": None}),
+    ],
+)
+@pytest.mark.parametrize("main", [entry.main, cli.main])
+def test_a_node_is_the_same_however_its_options_are_read(monkeypatch, main, words, asked):
+    runs = []
+
+    def run_node(config, *, end_with_parent=False, parent_id=None):
+        runs.append((config, {"end_with_parent": end_with_parent, "parent_id": parent_id}))
+        return 5
+
+    monkeypatch.setattr(entry, "run_node", run_node)
+    monkeypatch.setattr(cli, "run_node", run_node)
+    monkeypatch.setattr(sys, "argv", ["telegraft", "node", "--config", "node.toml", *words])
+    with pytest.raises(SystemExit) as ended:
+        main()
+    assert (ended.value.code, runs) == (5, [("node.toml", asked)])
+
+
+@pytest.mark.parametrize(("words", "parents"), [([], []), (["--parent-id", "7"], [7])])
+@pytest.mark.parametrize("main", [entry.main, cli.main])
+def test_a_state_machine_is_the_same_however_its_options_are_read(monkeypatch, main, words, parents):
+    served, asked = [], []
+    monkeypatch.setattr(server, "main", lambda data_dir: served.append(data_dir) or 5)
+    monkeypatch.setattr(shutdown, "end_with_parent", asked.append)
+    monkeypatch.setattr(sys, "argv", ["telegraft", "statemachine", "--data-dir", "node-1", *words])
+    with pytest.raises(SystemExit) as ended:
+        main()
+    assert (ended.value.code, served, asked) == (5, [Path("node-1")], parents)
+
+
+def test_a_mistake_in_the_options_of_a_node_is_explained(monkeypatch, capsys):
+    words = ["telegraft", "node", "--config", "node.toml", "--end-with-parent", "--parent-id", "0"]
+    monkeypatch.setattr(sys, "argv", words)
+    with pytest.raises(SystemExit) as ended:
+        entry.main()
+    assert ended.value.code == 2
+    assert "--parent-id" in capsys.readouterr().err

@@ -1,0 +1,104 @@
+"""`telegraft backup`: the whole snapshot under its name, or nothing."""
+
+from functools import cache
+from pathlib import Path
+
+import httpx2
+import pytest
+
+from harness.simulation.disk import SimulatedDisk
+from impl.api.schemas import status
+from impl.api.tests.fake_service import STATUS
+from impl.cli.backup import download
+from impl.client.connections import open_http
+from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
+from impl.raft.configuration import founding
+from impl.raft.messages import Base
+from impl.storage.disk import RealFile
+from impl.storage.identity import Identity
+from impl.storage.snapshots import SnapshotStore
+
+
+@cache
+def a_snapshot():
+    """The bytes of one, as a node sends them."""
+    disk = SimulatedDisk()
+    disk.make_directory(Path("/d"))
+    writer = SnapshotStore(disk, Path("/d/snapshots"), Identity("tea", 1)).create(Base(12, 1, founding((1, 2, 3)), 0))
+    writer.write(b"state" * 100)
+    return disk.read_file(writer.finish().path)
+
+
+class Node:
+    """Sends ``snapshot`` to every client that asks."""
+
+    def __init__(self, snapshot=None):
+        self.snapshot = snapshot or a_snapshot()
+        self.asked = []
+
+    async def save(self, file, *, fresh=True):
+        http = open_http(1.0, httpx2.MockTransport(self.answer))
+        return await download(NodeApi("http://node-2", http), file, fresh=fresh)
+
+    def answer(self, request):
+        self.asked.append(request.url.raw_path.decode())
+        if request.url.path == "/v1/status":
+            return httpx2.Response(200, content=status(STATUS).model_dump_json())
+        headers = {"Telegraft-Snapshot-Index": "12", "Content-Length": str(len(a_snapshot()))}
+        return httpx2.Response(200, content=self.snapshot, headers=headers)
+
+
+@pytest.mark.parametrize(("fresh", "query"), [(False, ""), (True, "?fresh=true")])
+async def test_a_backup_is_the_snapshot_that_was_asked_for(tmp_path, fresh, query):
+    node = Node()
+    assert await node.save(tmp_path / "backup", fresh=fresh) == (12, len(a_snapshot()))
+    assert (tmp_path / "backup").read_bytes() == a_snapshot()
+    assert node.asked == ["/v1/status", f"/v1/cluster/snapshot{query}"]
+
+
+async def test_a_backup_is_private_and_durable_before_it_has_its_name(tmp_path, monkeypatch):
+    """What a command that was killed has left is not in the way."""
+    file, draft = tmp_path / "backup", tmp_path / "backup.part"
+    draft.write_bytes(b"more than will come" * 1000)
+    synced = []
+    sync = RealFile.sync
+
+    def syncing(one):
+        sync(one)
+        synced.append((draft.stat().st_size, file.exists()))
+
+    monkeypatch.setattr(RealFile, "sync", syncing)
+    await Node().save(file)
+    assert synced == [(len(a_snapshot()), False)]
+    assert file.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("offset", [3, 40, 300, -5, None])
+async def test_a_backup_that_arrives_damaged_or_cut_short_is_none(tmp_path, offset):
+    (tmp_path / "backup").write_bytes(b"of yesterday")
+    sent = bytearray(a_snapshot())
+    if offset is None:
+        del sent[100:]
+    else:
+        sent[offset] ^= 4
+    with pytest.raises(OperatorError, match=r"the backup (arrived damaged at byte|was cut short after 100).*ask again"):
+        await Node(bytes(sent)).save(tmp_path / "backup")
+    assert [(path.name, path.read_bytes()) for path in tmp_path.iterdir()] == [("backup", b"of yesterday")]
+
+
+async def test_a_node_that_does_not_answer_is_given_up_at_once(tmp_path):
+    """A paused process takes the connection, and would be waited for as long as a snapshot may take."""
+
+    def paused(request):
+        assert request.extensions["timeout"]["read"] == REQUEST_TIMEOUT_S
+        raise httpx2.ReadTimeout("nothing came")
+
+    node = Node()
+    node.answer = paused
+    with pytest.raises(OperatorError, match="http://node-2 does not answer"):
+        await node.save(tmp_path / "backup")
+
+
+async def test_a_file_that_cannot_be_written_is_said(tmp_path):
+    with pytest.raises(OperatorError, match=r"backup cannot be written \(No such file or directory\)"):
+        await Node().save(tmp_path / "nowhere" / "backup")

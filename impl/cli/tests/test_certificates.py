@@ -1,0 +1,90 @@
+"""``telegraft certs``: an authority and certificates that nodes and clients accept, and that nobody else can read."""
+
+import pytest
+
+from impl.cli import certificates
+from impl.cli.certificates import Authority
+from impl.transport.peer_tls import node_name
+from impl.transport.tls.certificates import CertificateFiles, for_peers, shake_hands
+
+
+def mode(file):
+    return oct(file.stat().st_mode & 0o777)
+
+
+def shown_by(folder, node_id, cluster="chat"):
+    """What peers and clients see of a node's certificate, if a node can use it."""
+    files = CertificateFiles(folder / f"node-{node_id}.pem", None, folder / "ca.pem")
+    contexts = for_peers(files, node_name(cluster, node_id))
+    return {name for name in ("10.0.0.1", "chat.example.org", "localhost") if accepted(contexts, name)}
+
+
+def accepted(contexts, name):
+    try:
+        return bool(shake_hands(contexts, name))
+    except OSError:
+        return False
+
+
+def test_nodes_get_certificates_for_their_peers_and_for_clients(tmp_path, capsys):
+    folder = tmp_path / "certs"
+    assert certificates.main(folder, "chat", ["1=10.0.0.1,chat.example.org", "2"], renew=False) == 0
+    assert shown_by(folder, 1) == {"10.0.0.1", "chat.example.org", "localhost"}
+    assert shown_by(folder, 2) == {"localhost"}
+    assert f"{folder}/node-1.pem: certificate and key" in capsys.readouterr().out
+    assert [mode(folder / name) for name in ("", "ca.key", "node-1.pem", "ca.pem")] == [
+        "0o700",
+        "0o600",
+        "0o600",
+        "0o644",
+    ]
+
+
+def test_another_node_is_certified_by_the_same_authority(tmp_path):
+    assert certificates.main(tmp_path, "chat", ["1"], renew=False) == 0
+    authority = (tmp_path / "ca.pem").read_bytes()
+    assert certificates.main(tmp_path, "chat", ["4"], renew=False) == 0
+    assert (tmp_path / "ca.pem").read_bytes() == authority
+    assert shown_by(tmp_path, 4) == {"localhost"}
+
+
+def test_a_renewed_certificate_has_the_same_names_and_another_key(tmp_path):
+    Authority(tmp_path, "chat").certify(1, ["10.0.0.1"])
+    before = (tmp_path / "node-1.pem").read_bytes()
+    assert certificates.main(tmp_path, "chat", ["1"], renew=True) == 0
+    after = (tmp_path / "node-1.pem").read_bytes()
+    assert all(
+        old != new for old, new in zip(*(text.split(b"-----BEGIN ")[1:] for text in (before, after)), strict=True)
+    )
+    assert shown_by(tmp_path, 1) == {"10.0.0.1", "localhost"}
+    assert mode(tmp_path / "node-1.pem") == "0o600"
+    assert sorted(file.name for file in tmp_path.iterdir()) == ["ca.key", "ca.pem", "node-1.pem"]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "renew", "words"),
+    [
+        (["1"], False, "node-1.pem exists: to replace it by a new one with the same names, use --renew"),
+        (["2"], True, "node-2.pem does not exist: leave out --renew to make it"),
+        (["1=10.0.0.1"], True, "a renewed certificate keeps its hosts: write 1"),
+        (["0"], False, "'0' is no node: write its id, and its hosts, as in 1="),
+        (["1024"], False, "'1024' is no node"),
+        (["chat.example.org"], False, "'chat.example.org' is no node"),
+        (["2=käse.example"], False, "'käse.example' is no host"),
+    ],
+)
+def test_what_cannot_be_made_is_explained_and_nothing_is_written_over(tmp_path, capsys, nodes, renew, words):
+    Authority(tmp_path, "chat").certify(1, [])
+    before = {file: file.read_bytes() for file in tmp_path.iterdir()}
+    assert certificates.main(tmp_path, "chat", nodes, renew=renew) == 2
+    assert words in capsys.readouterr().err
+    assert {file: file.read_bytes() for file in tmp_path.iterdir()} == before
+
+
+@pytest.mark.parametrize("lost", ["ca.pem", "ca.key"])
+def test_half_an_authority_is_not_made_whole_by_another(tmp_path, capsys, lost):
+    Authority(tmp_path, "chat")
+    (tmp_path / lost).unlink()
+    assert certificates.main(tmp_path, "chat", ["1"], renew=False) == 2
+    assert f"{lost} is missing beside the other file of the authority" in capsys.readouterr().err
+    assert not (tmp_path / lost).exists()

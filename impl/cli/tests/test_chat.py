@@ -1,0 +1,51 @@
+"""``telegraft chat`` finds its nodes, and waits for one that is down."""
+
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from impl.cli import chat
+from impl.client.errors import NotDone
+
+
+@pytest.mark.parametrize(
+    "url", ["127.0.0.1:8101", "localhost:8101", "http://127.0.0.1:99999", "http://:8101", "ftp://a"]
+)
+def test_an_address_that_is_none_is_named_in_one_line(url, capfd):
+    assert chat.main([url], "ann", None) == 2
+    (line,) = capfd.readouterr().err.splitlines()
+    assert line.startswith(f"telegraft: {url!r} is no URL of a node")
+
+
+class Client:
+    """Which reaches a node at the third attempt."""
+
+    attempts = 0
+
+    def __init__(self, urls, timeout_s):
+        assert urls == ["http://a"]
+
+    async def __aenter__(self):
+        return self
+
+    async def __aexit__(self, *_):
+        pass
+
+    async def status(self):
+        Client.attempts += 1
+        if Client.attempts < 3:
+            raise NotDone("unreachable", "no answer", attempts=1, node=0)
+        return SimpleNamespace(peers={2: "http://b", 3: ""})
+
+
+async def test_it_waits_for_a_node_and_says_so_once(monkeypatch, capfd, autojump_clock):
+    monkeypatch.setattr(chat, "Client", Client)
+    Client.attempts = 0
+    began_s = trio.current_time()
+    assert await chat.all_nodes(["http://a"], patience_s=60) == ["http://a", "http://b"]
+    assert capfd.readouterr().err == "no answer\ntrying again; --cluster URL names other nodes\n"
+    assert trio.current_time() - began_s == 2 * chat.PAUSE_S
+    Client.attempts = 0
+    with pytest.raises(NotDone):
+        await chat.all_nodes(["http://a"], patience_s=0)

@@ -1,0 +1,113 @@
+"""What ``telegraft cluster up`` makes, and what it never makes again."""
+
+import shutil
+import socket
+from contextlib import closing
+
+import pytest
+
+from harness.cluster.ports import free_ports
+from impl.cli import dev_cluster_layout
+from impl.cli.dev_cluster_layout import ClusterError, found, lost, port_at_risk, resume
+from impl.cli.node_tls import https, peer_security
+from impl.storage.disk import RealDisk
+from impl.storage.identity import read_identity
+
+
+@pytest.fixture
+def data_dir(tmp_path, monkeypatch):
+    monkeypatch.setattr(dev_cluster_layout, "check_ports", lambda *_: None)
+    found(tmp_path / "cluster", 3, 8101, 9101)
+    return tmp_path / "cluster"
+
+
+def test_a_new_cluster_is_founded_whole(data_dir):
+    configs = resume(data_dir, 3, None, None)
+    assert [(config.node_id, config.http, config.peer) for config in configs.values()] == [
+        (node_id, f"127.0.0.1:{8100 + node_id}", f"127.0.0.1:{9100 + node_id}") for node_id in (1, 2, 3)
+    ]
+    for node_id, config in configs.items():
+        identity = read_identity(RealDisk(), config.data_dir)
+        assert identity is not None
+        assert identity.node_id == node_id
+        assert lost(node_id, configs) == ""
+
+
+def test_a_cluster_with_tls_has_certificates_that_its_nodes_can_use(tmp_path, monkeypatch):
+    """Also if a first start was interrupted when only they were there."""
+    monkeypatch.setattr(dev_cluster_layout, "check_ports", lambda *_: None)
+    for _ in range(2):
+        found(tmp_path, 2, 8101, 9101, tls=True)
+        for config in resume(tmp_path, 2, None, None).values():
+            assert peer_security(config)
+            assert https(config)
+            assert config.url == f"https://{config.http}"
+            shutil.rmtree(tmp_path / f"node-{config.node_id}")
+
+
+@pytest.mark.parametrize("emptied", [False, True])
+def test_a_founder_that_has_lost_its_data_is_not_founded_again(data_dir, *, emptied):
+    shutil.rmtree(data_dir / "node-1" / "data")
+    if emptied:
+        (data_dir / "node-1" / "data").mkdir()
+    configs = resume(data_dir, 3, None, None)
+    words = lost(1, configs)
+    assert "is gone" in words
+    assert "telegraft member remove 1 --cluster http://127.0.0.1:8102" in words
+    assert f"telegraft init --join --config {data_dir / 'node-1' / 'node.toml'}" in words
+    assert "telegraft member add http://127.0.0.1:8101 --cluster http://127.0.0.1:8102" in words
+    assert lost(2, configs) == ""
+    assert not (data_dir / "node-1" / "data" / "identity").exists()
+
+
+@pytest.mark.parametrize(
+    ("gone", "nodes", "words"),
+    [
+        (0, 5, "use --nodes 3"),
+        (0, 2, "use --nodes 3"),
+        (1, 2, "a folder is missing"),
+        (1, 3, "a folder is missing"),
+        (3, 3, "use --nodes 2"),
+    ],
+)
+def test_a_cluster_is_started_with_the_folders_that_it_was_founded_with(data_dir, gone, nodes, words):
+    """Two folders that are left of three are no cluster of two: the third would be founded again beside them."""
+    if gone:
+        shutil.rmtree(data_dir / f"node-{gone}")
+    with pytest.raises(ClusterError, match=words):
+        resume(data_dir, nodes, None, None)
+    assert len(list(data_dir.iterdir())) == 3 - bool(gone)
+
+
+@pytest.mark.parametrize(
+    ("http_port", "peer_port", "words"), [(8201, None, "--http-port 8201"), (8101, 9102, "--peer-port 9102")]
+)
+def test_ports_that_differ_from_the_files_are_refused(data_dir, http_port, peer_port, words):
+    resume(data_dir, 3, 8101, 9101)
+    with pytest.raises(ClusterError, match=f"{words} is for a new cluster"):
+        resume(data_dir, 3, http_port, peer_port)
+
+
+def test_a_port_that_is_taken_is_met_before_anything_is_made(tmp_path):
+    http_port, peer_port = free_ports(2)
+    with closing(socket.socket()) as busy:
+        busy.bind(("127.0.0.1", peer_port))
+        busy.listen()
+        with pytest.raises(ClusterError, match=rf"{peer_port} cannot be used .* in use by .* another --peer-port"):
+            found(tmp_path / "cluster", 1, http_port, peer_port)
+    assert not (tmp_path / "cluster").exists()
+    found(tmp_path / "cluster", 1, http_port, peer_port)
+
+
+def test_ranges_of_ports_that_overlap_are_refused(tmp_path):
+    with pytest.raises(ClusterError, match="too close for 9 nodes"):
+        found(tmp_path / "cluster", 9, 64_998, 64_995)
+    assert not (tmp_path / "cluster").exists()
+
+
+def test_a_port_in_the_range_of_outgoing_connections_is_warned_of(data_dir, monkeypatch):
+    configs = resume(data_dir, 3, None, None)
+    monkeypatch.setattr(dev_cluster_layout, "outgoing_ports", lambda: range(32768, 61000))
+    assert port_at_risk(configs) == ""
+    monkeypatch.setattr(dev_cluster_layout, "outgoing_ports", lambda: range(9103, 61000))
+    assert port_at_risk(configs).startswith("port 9103 of node 3 is one that")

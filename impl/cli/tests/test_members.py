@@ -1,0 +1,214 @@
+"""The commands `telegraft member` and `transfer` against a played group: what they ask for, and what they refuse."""
+
+import httpx2
+import pytest
+
+from impl.cli.members import table
+from impl.cli.tests.played import PlayedGroup
+from impl.client.connections import open_http
+from impl.client.operator import NodeApi, OperatorError
+
+
+@pytest.fixture
+def played():
+    return PlayedGroup()
+
+
+async def test_a_new_node_learns_before_it_votes(played, autojump_clock):
+    group, _ = played.operated()
+    assert await group.add("http://new", learner=False) == 4
+    assert [change["voters"] for change in played.changes] == [[1, 2, 3], [1, 2, 3, 4]]
+    assert played.behind == []  # it has been waited for
+    assert played.members[4]["incarnation"] == "77"
+    await group.add("http://new", learner=False)  # again: nothing is left to do
+    assert len(played.changes) == 2
+
+
+async def test_a_learner_may_stay_one(played, autojump_clock):
+    group, _ = played.operated()
+    await group.add("http://new", learner=True)
+    assert played.roles[4] == "learner"
+    await group.promote(4)
+    assert played.roles[4] == "voter"
+
+
+@pytest.mark.parametrize(
+    ("field", "value", "words"),
+    [
+        ("cluster", "coffee", "belongs to cluster 'coffee'"),
+        ("membership", "removed", "was a member once"),
+        ("membership", "superseded", "was a member once"),
+        ("membership", "voter", "formatted as a founder"),
+        ("node_id", 3, "member remove 3"),  # a member, with another data directory
+    ],
+)
+async def test_who_may_not_be_added(played, field, value, words, autojump_clock):
+    played.newcomer[field] = value
+    with pytest.raises(OperatorError, match=words):
+        await played.operated()[0].add("http://new", learner=False)
+    assert played.changes == []
+
+
+@pytest.mark.parametrize("role", ["learner", "voter"])
+@pytest.mark.parametrize("as_learner", [False, True])
+async def test_a_member_that_is_added_again_keeps_its_role(played, role, as_learner, autojump_clock):
+    group, said = played.operated()
+    await group.add("http://new", learner=role == "learner")
+    before = len(played.changes)
+    played.newcomer |= {"membership": role, "peer": "10.0.0.9:9104"}
+    for _ in range(2):  # the second time the group knows the address already
+        await group.add("http://new", learner=as_learner)
+        assert (played.roles[4], played.members[4]["peer"], len(played.changes)) == (role, "10.0.0.9:9104", before + 1)
+    assert ("telegraft member promote 4" in said[-1]) == (role == "learner" and not as_learner)
+    assert ("keeps its vote" in said[-1]) == (role == "voter" and as_learner)
+
+
+@pytest.mark.parametrize(
+    "work", [lambda group: group.add("http://new", learner=False), lambda group: group.replace(2, "http://new")]
+)
+async def test_a_node_that_ends_just_before_it_gets_its_vote_gets_it_when_it_is_back(played, work, autojump_clock):
+    carry_out, refusals = played.change, [1, 2, 3]
+
+    def change(body):
+        if 4 in body["voters"] and refusals:
+            refusals.pop()
+            return httpx2.Response(409, json={"detail": "has not answered lately", "reason": "not-caught-up"})
+        return carry_out(body)
+
+    played.change = change
+    group, said = played.operated()
+    await work(group)
+    assert played.roles[4] == "voter"
+    assert len([line for line in said if "has stopped answering: start it again" in line]) == 1
+
+
+async def test_replacing_swaps_both_in_one_change(played, autojump_clock):
+    assert await played.operated()[0].replace(2, "http://new") == 4
+    assert played.roles == {1: "voter", 3: "voter", 4: "voter"}
+    assert [len(change["members"]) for change in played.changes] == [4, 3]
+
+
+async def test_a_voter_replaces_nobody(played, autojump_clock):
+    """The group would only be smaller: three voters, and after "replacing" two."""
+    played.newcomer |= {"node_id": 3, "incarnation": "1", "membership": "voter"}
+    for old, words in ((1, r"node 3 .* votes already.*member remove 1"), (3, "itself")):
+        with pytest.raises(OperatorError, match=words):
+            await played.operated()[0].replace(old, "http://new")
+    assert played.changes == []
+
+
+ENDS = {
+    "unknown": httpx2.Response(504, json={"detail": "an earlier attempt may have succeeded"}),
+    "overtaken": httpx2.Response(409, json={"detail": "the group has changed", "reason": "configuration-changed"}),
+    "hung up": httpx2.RemoteProtocolError("the server has hung up"),
+}
+
+
+@pytest.mark.parametrize("end", ENDS)
+@pytest.mark.parametrize("then", ["done", "not done", "away"])
+async def test_after_an_unclear_end_the_group_is_looked_at(played, end, then, autojump_clock):
+    carry_out = played.change
+
+    def away():
+        raise httpx2.ConnectError("refused")
+
+    def change(body):
+        if then == "done":
+            carry_out(body)
+        if then == "away":
+            played.view = away
+        if isinstance(ENDS[end], Exception):
+            raise ENDS[end]
+        return ENDS[end]
+
+    played.change = change
+    group, _ = played.operated()
+    if then == "done":
+        await group.remove(1)
+        assert played.roles == {2: "voter", 3: "voter"}
+        return
+    with pytest.raises(OperatorError, match=r"may have succeeded|has changed|may have been carried out, or may still"):
+        await group.remove(1)
+
+
+async def test_an_addition_that_another_change_overtakes_starts_from_the_new_group(played, autojump_clock):
+    carry_out, overtaken = played.change, [1, 2]
+
+    def change(body):
+        if overtaken:
+            played.members[10 + overtaken.pop()] = played.member(10, "1", "learner")
+            played.index += 1
+        return carry_out(body)
+
+    played.change = change
+    await played.operated()[0].add("http://new", learner=True)
+    assert set(played.members) > {1, 2, 3, 4}
+
+
+async def test_a_member_that_runs_with_another_directory_is_not_said_to_vote(played, autojump_clock):
+    played.members[3]["url"] = "http://new"
+    played.newcomer |= {"node_id": 3, "incarnation": "88"}
+    with pytest.raises(OperatorError, match="another data directory"):
+        await played.operated()[0].promote(3)
+
+
+async def test_removing(played, autojump_clock):
+    group, _ = played.operated()
+    await group.remove(1)
+    await group.remove(2)
+    for node_id, words in ((3, "only voter"), (9, "not a member")):
+        with pytest.raises(OperatorError, match=words):
+            await group.remove(node_id)
+
+
+async def test_handing_over(played, autojump_clock):
+    group, said = played.operated()
+    await group.transfer(3)
+    await group.transfer(3)
+    assert said == ["node 3 leads now", "node 3 leads already"]
+    with pytest.raises(OperatorError, match=r"node 9 does not vote in this group.*: voters are 1, 2, 3"):
+        await group.transfer(9)
+
+
+async def test_how_far_a_member_is_that_has_not_answered_yet_is_not_guessed(played, autojump_clock):
+    """A leader that has just been elected knows nothing of the others, and they are hardly 13,495 entries behind."""
+    group = await played.operated()[0].look()
+    group["members"][1].update(match_index=0, behind=13_495)
+    assert table(group).splitlines()[2].split()[:4] == ["2", "voter", "?", "behind"]
+
+
+async def test_a_moment_without_a_leader_is_waited_out_and_a_long_time_is_explained(played, autojump_clock):
+    played.unavailable = 3
+    assert "1  voter" in table(await played.operated()[0].look())
+    played.unavailable = 1000
+    with pytest.raises(OperatorError, match=r"no leader\. No leader was elected for 15 s: a majority .* Start them"):
+        await played.operated()[0].look()
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "http://[::",
+        "127.0.0.1:8101",
+        "http://",
+        "http://host:port",
+        "http://host:99999",
+        "http://host:8101/v1",
+        "http://host:8101?x=1",
+        "http://ann@host:8101",
+        "ftp://host:8101",
+        "",
+    ],
+)
+def test_what_is_no_url_is_said(url):
+    with pytest.raises(OperatorError, match="is not the URL of a node"):
+        NodeApi(url, open_http(1.0))
+
+
+@pytest.mark.parametrize("answer", [b"", b"<html>", b"[]", b'{"node_id":"\xff"}'])
+async def test_another_server_at_the_address_is_said(answer, autojump_clock):
+    http = open_http(1.0, httpx2.MockTransport(lambda request: httpx2.Response(200, content=answer)))
+    api = NodeApi("http://printer", http)
+    for ask in (api.status, api.group):
+        with pytest.raises(OperatorError, match="http://printer answers, and not as a node"):
+            await ask()

@@ -1,0 +1,171 @@
+"""What a process adds to a node: its clock, and the words for its end."""
+
+import json
+import os
+import signal
+import sqlite3
+import subprocess
+import sys
+from contextlib import nullcontext
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import structlog
+
+from impl.api.auth.sessions import Callers
+from impl.api.tests.asgi import call
+from impl.api.tests.fake_service import FakeService
+from impl.cli import node_process
+from impl.cli.init import format_node
+from impl.cli.node_process import MENDABLE, STOPPING, SteadyClock, provide_for_open_files
+from impl.http.counters import Traffic
+from impl.raft import ProtocolViolation
+from impl.runtime import shutdown
+from impl.runtime.config import ConfigError, NodeConfig
+from impl.runtime.log_config import configure_logging
+from impl.runtime.output import EXIT_STOPPED, EXIT_USAGE, explain
+from impl.storage.errors import LogDamaged, StorageFailed
+
+ENDS = (MENDABLE, STOPPING)
+
+
+def test_a_clock_that_is_set_while_the_node_runs_changes_nothing():
+    wall_ns, monotonic_ns = [1_800_000_000_000_000_000], [5_000_000_000]
+    clock = SteadyClock(lambda: wall_ns[0], lambda: monotonic_ns[0])
+    assert clock() == 1_800_000_000_000
+    wall_ns[0] += 25 * 3600 * 10**9
+    monotonic_ns[0] += 3_000_000
+    assert clock() == 1_800_000_000_003
+
+
+@pytest.mark.parametrize(
+    ("error", "status"),
+    [
+        (ConfigError("node.toml: key 'http' is missing"), EXIT_USAGE),
+        (LogDamaged(Path("log"), 104, "a frame does not match its checksum"), EXIT_USAGE),
+        (StorageFailed("sync", Path("log"), OSError(5, "Input/output error")), EXIT_STOPPED),
+        (ProtocolViolation("nodes 1 and 2 both lead term 3"), EXIT_STOPPED),
+        (sqlite3.OperationalError("database or disk is full"), EXIT_STOPPED),
+    ],
+)
+def test_an_end_is_explained_in_words(error, status, capsys):
+    assert explain(BaseExceptionGroup("nursery", [BaseExceptionGroup("inner", [error])]), *ENDS) == status
+    assert str(error) in capsys.readouterr().err
+
+
+def test_what_nobody_planned_for_is_not_explained_away():
+    with pytest.raises(ExceptionGroup):
+        explain(ExceptionGroup("nursery", [ZeroDivisionError(), ConfigError("x")]), *ENDS)
+
+
+@pytest.mark.parametrize(
+    ("peers", "words"),
+    [
+        ({}, "it founds cluster 'tea' alone; a node that is to join a group is formatted with --join"),
+        ({2: "127.0.0.1:9102", 3: "127.0.0.1:9103"}, "it founds cluster 'tea' together with nodes 2, 3"),
+    ],
+)
+def test_a_founder_is_told_with_whom(peers, words, tmp_path):
+    config = NodeConfig(
+        cluster="tea", node_id=1, data_dir=tmp_path / "data", http="127.0.0.1:1", peer="127.0.0.1:2", peers=peers
+    )
+    assert words in format_node(config, join=False)
+
+
+def test_a_group_with_long_election_timeouts_has_long_to_elect_the_next_leader(tmp_path):
+    config = NodeConfig(cluster="tea", node_id=1, data_dir=tmp_path, http="127.0.0.1:1", peer="127.0.0.1:2")
+    assert node_process.hand_over_timeout_s(config) == pytest.approx(2.1)
+    slow = config.model_copy(update={"tick_ms": 2 * config.tick_ms, "election_ticks": 3 * config.election_ticks})
+    assert node_process.hand_over_timeout_s(slow) == pytest.approx(12.6)
+
+
+async def test_pages_of_the_origins_in_the_configuration_may_write():
+    ours, addresses = "http://chat.corp", {"http": "127.0.0.1:1", "peer": "127.0.0.1:2"}
+    config = NodeConfig(cluster="tea", node_id=1, data_dir=Path("data"), **addresses, allowed_origins=(ours,))
+    node = FakeService()
+    node.config, node.statistics = config, None
+    app = node_process.make_application(
+        node, Callers(node, request_timeout_s=1.0), SimpleNamespace(statistics=None), Traffic()
+    )
+    for origin, status in ((ours, 422), ("http://elsewhere.example", 403)):
+        assert (await call(app, "POST", "/v1/users", b"{}", headers={"Origin": origin})).status == status
+
+
+@pytest.mark.parametrize(("parent_id", "parent_now", "ended"), [(1, 1, False), (77, 77, False), (77, 1, True)])
+def test_a_node_whose_parent_has_ended_does_not_start(parent_id, parent_now, ended, monkeypatch):
+    """In a container the supervisor is process 1 itself."""
+    asked = []
+    monkeypatch.setattr(shutdown.sys, "platform", "linux")
+    monkeypatch.setattr(shutdown.ctypes, "CDLL", lambda _: SimpleNamespace(prctl=lambda *words: asked.extend(words)))
+    monkeypatch.setattr(shutdown.os, "getppid", lambda: parent_now)
+    with pytest.raises(SystemExit) if ended else nullcontext():
+        shutdown.end_with_parent(parent_id)
+    assert asked[:2] == [shutdown.PR_SET_PDEATHSIG, signal.SIGKILL]
+
+
+CHILD = """
+import os
+from types import SimpleNamespace
+from impl import ending
+ending.sys = SimpleNamespace(platform="{platform}")
+ending.end_with_parent()
+print(os.getpid(), flush=True)
+while True: pass
+"""
+
+KILLED = """
+import os, subprocess, sys
+child = subprocess.Popen([sys.executable, "-P", "-c", sys.argv[1]], stdout=subprocess.PIPE)
+print(int(child.stdout.readline()), flush=True)
+os.kill(os.getpid(), 9)
+"""
+
+
+def require_end(parent, child_id):
+    """Both have ended once nobody holds their common standard error any more."""
+    try:
+        parent.communicate(timeout=60)
+    except subprocess.TimeoutExpired:
+        os.kill(child_id, signal.SIGKILL)
+        raise
+
+
+@pytest.mark.parametrize("platform", ["linux", "darwin"])
+def test_a_busy_child_ends_with_a_parent_that_is_killed(platform):
+    words = [sys.executable, "-P", "-c", KILLED, CHILD.format(platform=platform)]
+    parent = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    child_id = int(parent.stdout.readline())
+    require_end(parent, child_id)
+
+
+def test_a_limit_on_open_files_that_cannot_be_raised_is_said_at_the_start(logging_as_before, monkeypatch, capsys):
+    configure_logging()
+    monkeypatch.setattr(node_process, "open_file_limit", lambda wanted: min(wanted, 256))
+    provide_for_open_files(256)
+    assert capsys.readouterr().err == ""
+    provide_for_open_files()
+    said = json.loads(capsys.readouterr().err)
+    assert said["limit"] == 256
+    assert f"ulimit -Hn {said['needed']}" in said["do"]
+
+
+@pytest.fixture
+def logging_as_before():
+    before = structlog.get_config()
+    yield
+    structlog.configure(**before)
+
+
+def test_the_log_says_where_an_unexpected_error_came_from(logging_as_before, capsys):
+    configure_logging()
+    try:
+        raise KeyError("what nobody planned for")
+    except KeyError:
+        structlog.get_logger().exception("request failed", request_id="r1")
+    (line,) = capsys.readouterr().err.splitlines()
+    said = json.loads(line)
+    assert said["request_id"] == "r1"
+    assert said["exception"].startswith("Traceback")
+    assert said["exception"].endswith("KeyError: 'what nobody planned for'")
+    assert "test_process.py" in said["exception"]

@@ -1,0 +1,76 @@
+"""Which streams of a node are encrypted, as its configuration says."""
+
+import datetime
+import os
+import signal
+from pathlib import Path
+
+import pytest
+import structlog
+import trio
+
+from impl.cli.node_tls import days_of_certificates, https, peer_security, say_what_is_in_clear, watch_certificates
+from impl.runtime.config import NodeConfig
+from impl.transport.tls.tests.authority import files_of_node
+
+CERTIFICATES = {"peer_certificate": Path("a"), "peer_ca": Path("a"), "http_certificate": Path("a")}
+
+
+def config(http="127.0.0.1:1", peer="127.0.0.1:2", **more):
+    return NodeConfig(cluster="tea", node_id=1, data_dir=Path("data"), http=http, peer=peer, **more)
+
+
+def test_a_node_without_certificates_talks_in_clear():
+    assert (peer_security(config()), https(config())) == (None, None)
+
+
+def test_a_node_with_certificates_uses_them_for_peers_and_clients(tmp_path):
+    made = files_of_node(tmp_path, 1)
+    names = {"peer_certificate": made.certificate, "peer_key": made.key, "peer_ca": made.ca}
+    secured = config(**names, http_certificate=made.certificate, http_key=made.key)
+    assert peer_security(secured).certificates.present.accepting.verify_mode.name == "CERT_REQUIRED"
+    assert https(secured).certificates.present.verify_mode.name == "CERT_NONE"
+
+
+def test_the_certificate_that_expires_first_counts(tmp_path):
+    now = datetime.datetime.now(datetime.UTC)
+    peers, clients = (
+        files_of_node(tmp_path / name, 1, expires=now + datetime.timedelta(days=days, minutes=1))
+        for name, days in (("peers", 12), ("clients", 90))
+    )
+    names = {"peer_certificate": peers.certificate, "peer_key": peers.key, "peer_ca": peers.ca}
+    secured = config(**names, http_certificate=clients.certificate, http_key=clients.key)
+    assert days_of_certificates(peer_security(secured), https(secured)) == 12
+    assert days_of_certificates(None, https(secured)) == 90
+    assert days_of_certificates(None, None) is None
+
+
+async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):
+    """The clock stands still: nobody looks by himself."""
+    made = files_of_node(tmp_path, 1)
+    clients = https(config(http_certificate=made.certificate, http_key=made.key))
+    first = clients.certificates.present
+    files_of_node(tmp_path, 1)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(watch_certificates, None, clients)
+        os.kill(os.getpid(), signal.SIGHUP)
+        while clients.certificates.present is first:
+            await trio.lowlevel.checkpoint()
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({}, []),
+        ({"http": "localhost:1", "peer": "[::1]:2"}, []),
+        ({"http": "10.0.0.1:1", "peer": "10.0.0.1:2"}, ["peers", "clients"]),
+        ({"http": "10.0.0.1:1", "peer": "10.0.0.1:2", **CERTIFICATES}, []),
+        ({"http": "10.0.0.1:1", "peer": "10.0.0.1:2", **CERTIFICATES, "peer_allow_plain": True}, ["peers"]),
+        ({"http": "0.0.0.0:1", "http_allow_plain": True, **CERTIFICATES}, ["clients"]),
+    ],
+)
+def test_the_log_says_at_the_start_what_others_can_overhear(options, said):
+    with structlog.testing.capture_logs() as lines:
+        say_what_is_in_clear(config(**options))
+    assert [line["event"].partition(" can talk in clear")[0] for line in lines] == said

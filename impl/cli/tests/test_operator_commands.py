@@ -1,0 +1,72 @@
+"""The options of the operator's commands."""
+
+import importlib.util
+
+import httpx2
+import pytest
+from typer.testing import CliRunner
+
+from impl.cli.app import app
+from impl.cli.dev_cluster import DEFAULT_HTTP_PORT
+from impl.cli.dev_cluster_layout import HOST
+from impl.cli.options import URL_VARIABLE
+from impl.cli.tests.played import PlayedGroup
+from impl.client.connections import Transport
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("member", "list"),
+        ("member", "add", "http://new"),
+        ("member", "remove", "3"),
+        ("member", "promote", "3"),
+        ("member", "replace", "3", "http://new"),
+        ("transfer",),
+        ("backup", "a.backup"),
+    ],
+    ids=" ".join,
+)
+def test_the_first_node_of_a_local_cluster_is_asked_where_none_is_named(command, monkeypatch, tmp_path):
+    asked = []
+
+    async def nobody(self, request):
+        asked.append(f"http://{request.url.netloc.decode()}")
+        raise httpx2.ConnectError("refused")
+
+    monkeypatch.setattr(Transport, "handle_async_request", nobody)
+    monkeypatch.chdir(tmp_path)
+    first = f"http://{HOST}:{DEFAULT_HTTP_PORT}"
+    result = CliRunner().invoke(app, command)
+    assert (result.exit_code, asked) == (1, [first])
+    words = " ".join(result.stderr.split())
+    assert f"Without `--cluster URL`, which names any node of a group, {first} is asked" in words
+    result = CliRunner().invoke(app, [*command, "--cluster", "http://node-2"])
+    assert asked[1:] == ["http://node-2"]
+    assert first not in result.stderr
+    monkeypatch.setenv(URL_VARIABLE, "http://node-3")
+    CliRunner().invoke(app, command)
+    assert asked[2:] == ["http://node-3"]
+
+
+@pytest.mark.parametrize("command", ["add http://new", "remove 3", "promote 5", "replace 3 http://new"])
+@pytest.mark.parametrize("flags", [[], ["--force"]])
+def test_membership_changes_are_forced_only_with_the_flag(command, flags, monkeypatch):
+    played = PlayedGroup()
+    played.members[5], played.behind = played.member(5, "1", "learner"), []
+
+    async def answer(self, request):
+        return played.answer(request)
+
+    monkeypatch.setattr(Transport, "handle_async_request", answer)
+    assert CliRunner().invoke(app, ["member", *command.split(), *flags]).exit_code == 0
+    assert {change.get("force") for change in played.changes} == {True if flags else None}
+
+
+@pytest.mark.parametrize("command", [("certs", "chat", "1"), ("cluster", "up", "--tls")], ids=" ".join)
+def test_who_makes_certificates_is_told_what_to_install(command, monkeypatch, tmp_path):
+    monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
+    monkeypatch.chdir(tmp_path)
+    result = CliRunner().invoke(app, command)
+    assert (result.exit_code, list(tmp_path.iterdir())) == (2, [])
+    assert "pip install cryptography" in result.stderr

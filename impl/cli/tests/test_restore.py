@@ -1,0 +1,233 @@
+"""A backup becomes the beginning of a new group: the same on each member, with the old state and new names."""
+
+import shutil
+import sqlite3
+from pathlib import Path
+
+import pytest
+
+from impl.chat.commands import CreateUser, Rejected, UserCreated, encode_command
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.database import Origin
+from impl.cli.offline_backup import save
+from impl.cli.restore import CannotRestore, main, restore
+from impl.node.data_directory import DATABASE, open_directory
+from impl.node.disk_io import InThread
+from impl.node.peer_verification import Admission
+from impl.raft.configuration import founding
+from impl.raft.messages import Base, Entry
+from impl.runtime.config import NodeConfig
+from impl.storage.disk import RealDisk
+from impl.storage.errors import DiskFull, LogDamaged, StorageError
+from impl.storage.identity import Identity, note_accounts
+from impl.storage.peer_pins import Pins
+from impl.storage.snapshots import SnapshotStore
+from impl.transport.framing import WIRE_VERSION, Hello
+from impl.transport.tcp import NotAdmitted
+
+MEMBERS = (1, 2, 3)
+
+
+def entry(index, name):
+    return Entry(index, 3, encode_command(CreateUser(f"t-{name}", name, proposed_id=index << 22)))
+
+
+@pytest.fixture
+def backup(tmp_path):
+    (tmp_path / "old").mkdir()
+    identity = Identity("before", 7)
+    machine = ChatStateMachine.open(tmp_path / "old" / "chat.db", Origin("before", 0, 1))
+    machine.apply([entry(index, f"user-{index}") for index in range(1, 11)])
+    writer = SnapshotStore(RealDisk(), tmp_path / "old" / "snapshots", identity).create(
+        Base(10, 3, founding((7, 8, 9)), 0)
+    )
+    machine.export_snapshot(writer.write)
+    machine.close()
+    return writer.finish().path
+
+
+def config(tmp_path, node_id, cluster="after"):
+    return NodeConfig(
+        cluster=cluster,
+        node_id=node_id,
+        data_dir=tmp_path / f"new-{node_id}",
+        http="127.0.0.1:1",
+        peer="127.0.0.1:2",
+        peers=dict.fromkeys(MEMBERS, "127.0.0.1:2"),
+    )
+
+
+def test_a_node_that_is_stopped_is_backed_up_from_its_disk(tmp_path, backup):
+    at = config(tmp_path, 1)
+    restore(at, backup)
+    opened = open_directory(RealDisk(), at, at.data_dir / DATABASE)
+    try:
+        with pytest.raises(StorageError):
+            save(at, tmp_path / "saved")  # it runs
+    finally:
+        opened.close()
+    assert save(at, tmp_path / "saved").base.index == 10
+    assert (tmp_path / "saved").stat().st_mode & 0o077 == 0
+    assert [path.name for path in tmp_path.glob("saved*")] == ["saved"]
+    assert restore(config(tmp_path, 2, "later"), tmp_path / "saved").index == 10
+
+
+@pytest.mark.parametrize("has_accounts", [True, False])
+def test_a_new_group_believes_as_little_as_the_old_one(tmp_path, backup, has_accounts):
+    """Whoever moves a group by a backup must not open it to everybody."""
+    at, later = config(tmp_path, 1), config(tmp_path, 2, "later")
+    restore(at, backup)
+    if has_accounts:
+        note_accounts(RealDisk(), at.data_dir)
+    save(at, tmp_path / "saved")
+    restore(later, tmp_path / "saved")
+    opened = open_directory(RealDisk(), later, later.data_dir / DATABASE)
+    opened.close()
+    assert opened.has_accounts is opened.snapshots.has_accounts is has_accounts
+
+
+def test_all_members_begin_with_the_same_state_and_the_same_group(tmp_path, backup):
+    seen = []
+    for node_id in MEMBERS:
+        at = config(tmp_path, node_id)
+        made = restore(at, backup)
+        assert (made.cluster_before, made.index, made.voters) == ("before", 10, MEMBERS)
+        opened = open_directory(RealDisk(), at, at.data_dir / DATABASE)
+        try:
+            assert opened.newest is not None
+            assert opened.base == opened.newest.base
+            assert opened.hard_state.term == 3
+            assert opened.identity.cluster == "after"
+            member = opened.newest.base.configuration.member(node_id)
+            assert member is not None
+            assert opened.identity.incarnation == member.incarnation > 1
+            again, new = opened.machine.apply([entry(11, "user-4"), entry(12, "new")])
+            assert isinstance(again, UserCreated)  # the first answer, remembered
+            assert isinstance(new, UserCreated)
+            (taken,) = opened.machine.apply([Entry(13, 4, encode_command(CreateUser("other", "user-4", 13 << 22)))])
+            assert isinstance(taken, Rejected)
+            seen.append((opened.newest.base, opened.machine.digest()))
+        finally:
+            opened.close()
+    assert seen[0] == seen[1] == seen[2]
+
+
+def test_another_cluster_from_the_same_backup_has_other_incarnations(tmp_path, backup):
+    incarnations = set()
+    for cluster in ("after", "later"):
+        at = config(tmp_path / cluster, 1, cluster)
+        at.data_dir.parent.mkdir()
+        restore(at, backup)
+        opened = open_directory(RealDisk(), at, at.data_dir / DATABASE)
+        incarnations.add(opened.identity.incarnation)
+        opened.close()
+    assert len(incarnations) == 2
+
+
+def test_what_is_refused_changes_nothing(tmp_path, backup):
+    with pytest.raises(CannotRestore, match="--same-name"):
+        restore(config(tmp_path, 1, "before"), backup)
+    with pytest.raises(CannotRestore, match="not there"):
+        restore(config(tmp_path, 1), tmp_path / "nothing")
+    assert not (tmp_path / "new-1").exists()
+    restore(config(tmp_path, 1, "before"), backup, same_name=True)
+    with pytest.raises(CannotRestore, match="not empty"):
+        restore(config(tmp_path, 1), backup)
+
+
+@pytest.mark.parametrize("damage", ["flipped", "truncated"])
+def test_a_damaged_backup_is_refused_in_its_own_words_and_a_good_one_taken_after_it(tmp_path, backup, damage):
+    whole = backup.read_bytes()
+    content = bytearray(whole)
+    content[len(content) // 2] ^= 1
+    backup.write_bytes(content if damage == "flipped" else whole[: len(whole) // 2])
+    with pytest.raises(CannotRestore, match=r"the backup .* is damaged at byte \d+: .* use another backup"):
+        restore(config(tmp_path, 1), backup)
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["old"]
+    backup.write_bytes(whole)
+    restore(config(tmp_path, 1), backup)
+
+
+FULL = OSError(28, "No space left on device")
+
+
+@pytest.mark.parametrize(
+    "error",
+    [FULL, DiskFull(Path("snapshot"), 262_152, FULL), sqlite3.OperationalError("No space left: database is full")],
+)
+def test_a_restore_that_fails_leaves_nothing_and_says_what_to_do(tmp_path, backup, monkeypatch, error):
+    def fail(*_):
+        raise error
+
+    monkeypatch.setattr("impl.cli.restore.take_over", fail)
+    with pytest.raises(CannotRestore, match=r"new-1 cannot be written \(.*No space.*\)\. Nothing was made\. See that"):
+        restore(config(tmp_path, 1), backup)
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["old"]
+
+
+def test_the_data_directory_may_be_the_root_of_a_disk(tmp_path, backup, monkeypatch):
+    """Which can neither be removed nor renamed, and has a folder of the system's own; and a lock that was left."""
+    target = config(tmp_path, 1).data_dir
+    (target / "lost+found").mkdir(parents=True)
+    (target / "lock").touch()
+    root = target.stat().st_ino
+    with monkeypatch.context() as patched:
+        patched.setattr("impl.cli.restore.put_in_place", lambda *_: 1 / 0)
+        with pytest.raises(ZeroDivisionError):
+            restore(config(tmp_path, 1), backup)
+    assert {path.name for path in target.iterdir()} == {"lost+found", "lock"}
+    restore(config(tmp_path, 1), backup)
+    assert target.stat().st_ino == root
+    assert not (target / "restoring").exists()
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["new-1", "old"]
+    open_directory(RealDisk(), config(tmp_path, 1), target / DATABASE).close()
+
+
+def test_a_restore_that_was_cut_short_does_not_start_and_is_named(tmp_path, backup, monkeypatch):
+    target = config(tmp_path, 1).data_dir
+    restore(config(tmp_path, 1), backup)
+    (target / "restoring").mkdir()
+    (target / "identity").rename(target / "restoring" / "identity")
+    with pytest.raises(LogDamaged, match="the file that says whose is missing"):
+        open_directory(RealDisk(), config(tmp_path, 1), target / DATABASE)
+    with pytest.raises(CannotRestore, match="holds the rest of a restore that was cut short: empty it"):
+        restore(config(tmp_path, 1), backup)
+
+
+async def test_a_member_that_is_restored_twice_is_refused_by_those_who_met_it_the_first_time(tmp_path, backup):
+    """Both have the incarnation that follows from the backup."""
+    shown = []
+    at = config(tmp_path, 1)
+    for _ in range(2):
+        restore(at, backup)
+        opened = open_directory(RealDisk(), at, at.data_dir / DATABASE)
+        opened.close()
+        shown.append(
+            Hello(
+                WIRE_VERSION,
+                "after",
+                1,
+                2,
+                "x",
+                incarnation=opened.identity.incarnation,
+                directory_id=opened.directory_id,
+            )
+        )
+        shutil.rmtree(at.data_dir)
+    assert shown[0].incarnation == shown[1].incarnation
+    (tmp_path / "new-2").mkdir()
+    other = Admission(Identity("after", 2), "of 2", Pins(RealDisk(), tmp_path / "new-2"), InThread(1))
+    await other.admit(shown[0])
+    await other.admit(shown[0])
+    with pytest.raises(NotAdmitted):
+        await other.admit(shown[1])
+    assert other.statistics().refused == {1: 1}
+
+
+def test_an_old_sqlite_is_refused_before_anything_is_written(tmp_path, backup, monkeypatch, capsys):
+    file = tmp_path / "node.toml"
+    file.write_text('cluster="after"\nnode_id=1\ndata_dir="new"\nhttp="127.0.0.1:1"\npeer="127.0.0.1:2"\n')
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 36, 0))
+    assert main(file, backup, same_name=False) == 2
+    assert "Telegraft needs 3.37.0" in capsys.readouterr().err
+    assert not (tmp_path / "new").exists()

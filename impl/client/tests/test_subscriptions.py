@@ -1,0 +1,171 @@
+"""A client that listens while nodes come and go. Two servers of one chat service stand for two nodes."""
+
+import httpx2
+import pytest
+import trio
+
+from impl.api.event_stream import _message
+from impl.chat import commands
+from impl.chat.subscriptions import subscriber
+from impl.client.client import Client
+from impl.client.errors import NotDone, RequestRejected
+from impl.client.sync import SyncClient
+from impl.client.tests.deaf import deaf
+from impl.client.tests.nodes import serving
+from impl.client.tests.scripted import ScriptedTransport
+
+
+async def texts(events, count):
+    return [(await anext(events)).message.text for _ in range(count)]
+
+
+async def test_a_stream_goes_on_at_another_node():
+    async with serving(2) as nodes:
+        service = nodes.service
+        async with Client(nodes.urls, user_id=service.bob) as client, client.events(since=0) as events:
+            assert await texts(events, 1) == [""]  # bob joins
+            for number in (0, 1, 0):
+                await service.say(f"{number} {events.position}")
+                assert (await texts(events, 1))[0].startswith(f"{number} ")
+                before, after = [f"{when} {events.position}" for when in ("before", "after")]
+                await service.say(before)
+                nodes.stop(number)
+                await service.say(after)
+                assert await texts(events, 2) == [before, after]
+                await nodes.restart(number)
+
+
+async def test_a_listener_knows_its_node_and_since_when_it_has_none():
+    note, links = trio.open_memory_channel(9)
+    async with serving() as nodes, Client(nodes.urls, user_id=nodes.service.bob) as client:
+        async with client.events(since=0, link=note.send_nowait) as events, trio.open_nursery() as nursery:
+            assert events.link.url == ""
+            await texts(events, 1)
+            begun = await links.receive()
+            assert begun == events.link
+            assert begun.url == nodes.urls[0]
+
+            nodes.stop(0)
+            nursery.start_soon(texts, events, 1)
+            lost = await links.receive()
+            assert lost == events.link
+            assert lost.url == ""
+            assert lost.since != begun.since
+
+            await nodes.restart(0)
+            assert (await links.receive()).url == nodes.urls[0]
+            await nodes.service.say("back")
+        assert events.link.url == ""
+
+
+async def test_a_listener_that_moves_to_another_node_is_without_one_meanwhile():
+    links = []
+    async with serving(2) as nodes, Client(nodes.urls, user_id=nodes.service.bob) as client:
+        async with client.events(since=0, link=links.append) as events:
+            await texts(events, 1)
+            left = events.link.url
+            nodes.stop(nodes.urls.index(left))
+            await nodes.service.say("on")
+            await texts(events, 1)
+        (other,) = {*nodes.urls} - {left}
+        assert [link.url for link in links] == [left, "", other]
+
+
+SAID = [commands.Message(seq, 10 * seq, "text", 1, f"t{seq}", f"{seq}\n\nid: 99") for seq in (1, 2)]
+
+
+def stream_of(request):
+    """The bytes that a node sends to this listener."""
+    position = int(request.url.params["since"])
+    first = b"retry: 1000\nevent: position\nid: %d\ndata: {}\n\n" % position
+    return first + b"".join([_message(9, message) for message in SAID if message.message_id > position])
+
+
+async def test_a_node_that_is_killed_while_it_writes_takes_no_message_with_it():
+    whole = stream_of(httpx2.Request("GET", "http://a/?since=0"))
+    answers = []
+
+    def answer(request):
+        return httpx2.Response(200, content=stream_of(request)[: answers.pop() if answers else None])
+
+    async with Client(["http://a", "http://b"], user_id=1, transport=ScriptedTransport([answer])) as client:
+        for cut in range(0, len(whole), 3):
+            answers.append(cut)
+            async with client.events(since=0) as events:
+                assert await texts(events, 2) == [message.text for message in SAID], cut
+
+
+@pytest.fixture
+def gaps(monkeypatch):
+    """A listener is told of a gap when few messages are waiting for it."""
+    monkeypatch.setattr(subscriber, "READ_EVENTS", 2)
+    monkeypatch.setattr(subscriber, "SKIP_EVENTS", 4)
+
+
+async def test_what_is_in_a_gap_is_read_and_nothing_twice(gaps):
+    async with serving() as nodes:
+        service = nodes.service
+        said = [f"{number}" for number in range(20)]
+        await service.say(*said)
+        async with Client(nodes.urls, user_id=service.ann) as client, client.events(since=0) as events:
+            assert await texts(events, 22) == ["tea", "", *said]
+            assert events.position == service.machine.last_id
+
+
+async def test_a_gap_that_could_not_be_read_is_read_at_the_next_call(gaps):
+    async with serving() as nodes:
+        service = nodes.service
+        said = [f"{number}" for number in range(20)]
+        await service.say(*said)
+        async with Client(nodes.urls, user_id=service.ann) as client, client.events(since=0) as events:
+            missed, failures = events._connection.missed, [NotDone("no-leader", "no leader", attempts=1, node=0)]
+
+            async def fails_once(position):
+                if failures:
+                    raise failures.pop()
+                return await missed(position)
+
+            events._connection = events._connection._replace(missed=fails_once)
+            found = []
+
+            async def listen():
+                while True:
+                    found.extend(await texts(events, 1))
+
+            with pytest.raises(NotDone):
+                await listen()
+            await service.say("later")
+            assert found + await texts(events, 23 - len(found)) == ["tea", "", *said, "later"]
+
+
+async def test_a_user_who_may_not_listen_is_told_so():
+    async with serving() as nodes:
+        service = nodes.service
+        cid = (await service.do(commands.CreateUser("t", "cid"))).user_id
+        async with Client(nodes.urls, user_id=cid) as client:
+            with pytest.raises(RequestRejected, match="not-a-member"):
+                await anext(client.events(chat_id=service.chat))
+
+
+async def test_without_any_node_it_ends():
+    with deaf() as address:
+        async with Client([f"http://{address}"], user_id=1, timeout_s=0.05) as client:
+            with pytest.raises(NotDone, match=r"no node has opened a stream in 0\.05 s"):
+                await anext(client.events())
+
+
+async def test_plain_programs_listen_too():
+    async with serving() as nodes:
+        service = nodes.service
+        await service.say("one", "two")
+        links = []
+
+        def listen():
+            with SyncClient(nodes.urls, user_id=service.bob) as client:
+                events = client.events(since=0, link=links.append)
+                found = [next(events).message.text for _ in range(3)]
+                events.close()
+                return found
+
+        assert await trio.to_thread.run_sync(listen) == ["", "one", "two"]
+        assert [link.url for link in links] == nodes.urls

@@ -1,0 +1,148 @@
+"""Trust in callers: a new group that other machines can reach requires log-ins, from its first command on.
+
+Theory of operation
+-------------------
+A group whose nodes serve clients on the loopback alone is a *trial group*: it trusts the user id in a request until it
+has an administrator. A new group on any other address, or behind a known proxy, never does that. So its first leader
+has ``AskForSessions`` carried out before any other write. The secret that makes the first administrator is in a file of
+the leader's data directory, which only the account of the node may read. The node logs the name of that file when the
+group is founded, and at each start until there is an administrator.
+
+*A trial group that moves.* The address of a node can change, and a proxy can be put in front of it. A node of a trial
+group that others can reach serves no user, with a token or without: until there is an administrator, every user may
+reset passwords and copy the whole state. It serves again as soon as everybody has to log in. A request that a proxy has
+forwarded is refused wherever the node listens. The group does not begin to require sessions by itself: then one request
+with a forged header of a proxy would lock out everybody who has no password.
+
+*Older groups* go on as they are: their clients may know nothing but the header with a user's id. The identity file
+tells them apart (``has_accounts`` in ``impl.storage.identity``), and not the replicated state, because nodes of earlier
+releases would stop at an entry that they do not know. A new group with members of an earlier release cannot ask for
+sessions yet, and is a trial group until it is told to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final
+
+import structlog
+import trio
+
+from impl.chat.commands import AskForSessions, Reply, Write
+from impl.chat.commands.batch_entry import Together
+from impl.chat.secrets import digest_of, new_secret
+from impl.chat.service import NotDone, OutcomeUnknown
+from impl.node.applier import Applying
+from impl.node.disk_io import RunBlocking
+from impl.node.driver import Driver
+from impl.node.peer_verification import Admission
+from impl.node.version_gate import EARLIER_RELEASE
+from impl.runtime.config import NodeConfig, is_loopback, is_reachable
+from impl.storage.checksummed_file import replace_file
+from impl.storage.disk import Disk
+from impl.storage.errors import disk_operation
+
+__all__ = ["Founding", "is_loopback", "CLAIM_FILE", "HOW_TO_SERVE", "REFUSES_USERS"]
+
+CLAIM_FILE: Final = "first-administrator"
+DRAFT_SUFFIX: Final = ".new"
+
+FOUNDING_TIMEOUT_S: Final = 5.0
+POLL_S: Final = 0.1
+"""Time between two checks whether this node leads the new group."""
+
+REFUSES_USERS: Final = "others can reach this node, and nobody has to log in to its group: it serves no users"
+HOW_TO_SERVE: Final = (
+    "run `telegraft auth register NAME` and `telegraft auth require NAME` on the machine of a node that has http on "
+    "127.0.0.1 and no proxies; if there is none, start this one so for a while. All nodes serve as soon as that is done"
+)
+"""Instructions for the operator."""
+
+log = structlog.get_logger()
+
+
+class Founding:
+    """The beginning of a group, as one node sees it."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        disk: Disk,
+        driver: Driver,
+        applying: Applying,
+        run_blocking: RunBlocking,
+        propose: Callable[[Write, float], Awaitable[Reply]],
+        admission: Admission,
+    ) -> None:
+        self._file = config.data_dir / CLAIM_FILE
+        self._disk = disk
+        self._driver = driver
+        self._applying = applying
+        self._run_blocking = run_blocking
+        self._propose = propose
+        self._admission = admission
+        self.is_reachable: Final = is_reachable(config)
+        self._may_be_new = self.is_reachable
+
+    def check(self, command: Write | Together) -> None:
+        """Raises ``NotDone`` for a write that comes too early."""
+        if self._may_be_new and self._is_new and not isinstance(command, AskForSessions):
+            raise NotDone("not-ready", "the group is being founded")
+
+    def refuses_users(self, *, is_forwarded: bool = False) -> bool:
+        """Whether this node must not serve users: others can reach a trial group here, or a proxy has forwarded the
+        request of one."""
+        if not (self.is_reachable or is_forwarded) or not self._admission.has_accounts:
+            return False
+        return not self._applying.machine.needs_sessions and not self._is_new
+
+    @property
+    def _is_new(self) -> bool:
+        if self._may_be_new:
+            machine = self._applying.machine
+            self._may_be_new = not machine.last_id and not machine.needs_sessions
+        return self._may_be_new
+
+    async def run(self) -> None:
+        """As long as the group is new, ask for sessions if this node leads. Then log who has to log in."""
+        while self._is_new:
+            if self._driver.core.role == "leader":
+                await self._ask_for_sessions()
+            await trio.sleep(POLL_S)
+        machine = self._applying.machine
+        if machine.claim and digest_of(await self._run_blocking(self._read_secret)) == machine.claim:
+            log.warning(
+                "everybody has to log in, and the first administrator is to be made",
+                do=f"telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
+                f"telegraft auth claim {self._file}",
+            )
+        if self.refuses_users():
+            log.error(REFUSES_USERS, do=HOW_TO_SERVE)
+        elif not machine.needs_sessions:
+            log.info(
+                "nobody has to log in: clients are believed to be who they say", do="telegraft auth require USERNAME"
+            )
+
+    async def _ask_for_sessions(self) -> None:
+        secret = await self._run_blocking(self._secret_in_file)
+        try:
+            await self._propose(AskForSessions(digest_of(secret)), trio.current_time() + FOUNDING_TIMEOUT_S)
+        except NotDone as refused:
+            self._may_be_new = refused.reason != EARLIER_RELEASE
+        except OutcomeUnknown:
+            pass  # the next attempt has the same secret, so it changes nothing if this one succeeds
+
+    def _secret_in_file(self) -> str:
+        """The secret of an earlier attempt, which may yet succeed, or a new one. Raises ``StorageError``."""
+        secret = self._read_secret()
+        if not secret:
+            secret = new_secret()
+            replace_file(self._disk, self._file, self._file.with_suffix(DRAFT_SUFFIX), secret.encode() + b"\n")
+        return secret
+
+    def _read_secret(self) -> str:
+        """The secret in the file; empty if this node has not tried to found a group. Raises ``StorageError``."""
+        with disk_operation("read", self._file), suppress(FileNotFoundError):
+            return self._disk.read_file(self._file).decode().strip()
+        return ""

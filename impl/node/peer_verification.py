@@ -1,0 +1,221 @@
+"""Which peers a node accepts messages from: one incarnation of each node, and one data directory of each incarnation.
+
+Theory of operation
+-------------------
+Each peer that opens a stream names its data directory, which is compared with the recorded ones
+(``impl.storage.peer_pins``) before any message on the stream is delivered. An unknown peer is recorded durably first,
+along with the peers that it reports. A peer with another directory than the recorded one is refused: it is a node that
+was formatted, or restored, a second time, and its directory lacks the votes and entries that the first one had
+acknowledged.
+
+A node that was removed and replaced under the same id may still run, or come back. So may all nodes of a group after a
+backup was restored under the group's name. A peer's report of its configuration therefore counts only if the peer is
+*of this group*: the configuration in force here names its incarnation, or its configuration names the incarnation of
+this node. The indexes of two groups cannot be compared. Three rules follow:
+
+- Of two *incarnations* of a node, the one in the newer configuration is accepted and the other is refused. So a node
+  that lags behind accepts the members that have replaced others meanwhile. If a peer shows nothing newer than what is
+  known here of another incarnation, it is the old one, or is still to be added, or is of another group.
+- A member refuses any peer that is not of this group and knows another incarnation of this node.
+- A peer of this group whose configuration is newer than the one here tells this node that it was removed, or that
+  another directory has replaced it.
+
+A refused node learns of it too: its peers tell it which directory and which incarnation they know under its id, when
+they connect to it and when they refuse it. Then it is *superseded*: it logs that, and takes part in nothing until its
+operator replaces it.
+
+A node that joins also learns from its peers whether the group was founded by a release that has accounts
+(``impl.storage.identity``), and writes it down before it takes any entry from them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple, NoReturn
+
+import msgspec
+import structlog
+import trio
+
+from impl.node.disk_io import RunBlocking
+from impl.raft.messages import Configuration, NodeId
+from impl.storage.errors import DiskFull
+from impl.storage.identity import Identity
+from impl.storage.peer_pins import Pin, Pins
+from impl.transport.framing import Hello
+from impl.transport.tcp import NotAdmitted
+
+REPLACE = (
+    "the directory was formatted or restored a second time, and lacks the votes and entries that the first one had "
+    "acknowledged: its messages are ignored. Stop that node, move its data directory away, and replace it: telegraft "
+    "member remove {node_id}, telegraft init --join, telegraft node, telegraft member add. If two nodes run under one "
+    "id, stop the wrong one"
+)
+"""Instructions for the operator."""
+
+REMOVE = (
+    "the group knows another data directory as this node. If the node was replaced, stop the old process. If this one "
+    "is to take the place of the member: telegraft member remove {node_id}, then telegraft member add"
+)
+
+STOP_ONE = (
+    "one of the two nodes was replaced, or is of a group whose backup was restored under the same name: stop that one"
+)
+
+MAX_REMEMBERED_WARNINGS = 1000
+"""Each refused directory is logged once, up to this number of directories; each tries again twice a second."""
+
+log = structlog.get_logger()
+
+
+class MemberAt(NamedTuple):
+    """The incarnation of a node that is a member in a configuration which is known to be committed."""
+
+    configuration_index: int
+    incarnation: int  # 0: none
+
+
+UNKNOWN = MemberAt(0, 0)
+
+NO_GROUP = Configuration()
+
+
+def member_at(index: int, configuration: Configuration, node_id: NodeId) -> MemberAt:
+    """The incarnation of a node in the configuration of the entry ``index``."""
+    member = configuration.member(node_id)
+    return MemberAt(index, member.incarnation if member is not None else 0)
+
+
+class AdmissionStatistics(msgspec.Struct, frozen=True):
+    """Counters since the start of the process."""
+
+    pins: int  # recorded directories, now
+    refused: dict[NodeId, int]  # streams that were refused, by the node id that the peer used
+    superseded: bool  # this node's own directory is not the one that others know
+
+
+class Admission:
+    """Decides for one node about the streams that peers open."""
+
+    def __init__(
+        self,
+        identity: Identity,
+        directory_id: str,
+        pins: Pins,
+        run_blocking: RunBlocking,
+        *,
+        has_accounts: bool = False,
+        note_accounts: Callable[[], None] = lambda: None,
+    ) -> None:
+        """``note_accounts`` writes down that the group was founded by a release that has accounts."""
+        self.directory_id = directory_id
+        self.has_accounts = has_accounts
+        """Whether the group was founded by a release that has accounts, as far as this node knows."""
+        self.superseded = False
+        """Whether a peer knows another directory under this node's id and incarnation."""
+        self.reported = UNKNOWN
+        """This node's incarnation in the newest configuration that a peer has reported."""
+        self._identity = identity
+        self._pins = pins
+        self._run_blocking = run_blocking
+        self._note_accounts = note_accounts
+        self._one_at_a_time = trio.Lock()
+        self._present: dict[NodeId, MemberAt] = {}  # by node: the newest that an admitted peer has shown
+        self._refused: Counter[NodeId] = Counter()
+        self._warned: set[Pin] = set()
+
+    def known(self) -> tuple[Pin, ...]:
+        """The recorded directories and this node's own, as it reports them to its peers."""
+        return (*self._pins.all, Pin(self._identity.node_id, self._identity.incarnation, self.directory_id))
+
+    async def admit(self, hello: Hello, index: int = 0, configuration: Configuration = NO_GROUP) -> None:
+        """Accept a peer if its directory is the recorded one, or the first, and its incarnation is the present one.
+
+        ``configuration`` is the one in force here, from the entry ``index``. Raises ``NotAdmitted``, and
+        ``StorageFailed`` if the directory cannot be recorded, which ends the node.
+        """
+        shown = Pin(hello.source, hello.incarnation, hello.directory_id)
+        here = member_at(index, configuration, shown.node_id)
+        own = self._identity.incarnation
+        is_member = member_at(index, configuration, self._identity.node_id).incarnation == own
+        is_of_this_group = here.incarnation == shown.incarnation or hello.expects == own
+        async with self._one_at_a_time:
+            known = self._pins.directory_of(shown.node_id, shown.incarnation)
+            if known not in ("", shown.directory_id) or not shown.directory_id:
+                self._refuse(
+                    shown, "its data directory is not the one that is known here", REPLACE, known_directory_id=known
+                )
+            if is_member and hello.expects and not is_of_this_group:
+                why = "it knows another incarnation of this node"
+                self._refuse(shown, why, STOP_ONE, expected_incarnation=hello.expects)
+            self._compare(
+                MemberAt(hello.configuration_index if is_of_this_group else 0, shown.incarnation), shown, here
+            )
+            others = [pin for pin in hello.pins if pin.node_id != self._identity.node_id]
+            news = self._pins.news(shown, others)
+            if news:
+                await self._remember(shown, news)
+            if hello.has_accounts and not self.has_accounts and (is_of_this_group or not configuration.members):
+                await self._write(shown, self._note_accounts)
+                self.has_accounts = True
+        if is_of_this_group:
+            self.reported = max(self.reported, MemberAt(hello.configuration_index, hello.expects))
+        self._look_for_oneself(hello)
+
+    def _compare(self, shows: MemberAt, shown: Pin, here: MemberAt) -> None:
+        """Refuse a peer if a configuration as new as the one that it ``shows`` is known to name another incarnation."""
+        present = self._present.get(shown.node_id, UNKNOWN)
+        known = here if here.incarnation and here.configuration_index >= present.configuration_index else present
+        if known.incarnation not in (0, shown.incarnation) and shows.configuration_index <= known.configuration_index:
+            why = "another incarnation of the node is known here"
+            self._refuse(shown, why, REMOVE, known_incarnation=known.incarnation)
+        if shows.configuration_index >= present.configuration_index:
+            self._present[shown.node_id] = shows
+
+    async def _remember(self, shown: Pin, news: list[Pin]) -> None:
+        await self._write(shown, partial(self._pins.add, news))
+        for pin in news:
+            log.info("met", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
+
+    async def _write(self, shown: Pin, write: Callable[[], None]) -> None:
+        """Write down what a peer has shown. Raises ``NotAdmitted`` if there is no room for it."""
+        try:
+            await self._run_blocking(write)
+        except DiskFull as error:
+            log.warning("a peer is refused until its directory can be recorded", peer=shown.node_id, error=str(error))
+            raise NotAdmitted from error
+
+    def _refuse(self, shown: Pin, why: str, do: str, **known: str | int) -> NoReturn:
+        self._refused[shown.node_id] += 1
+        if shown not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
+            self._warned.add(shown)
+            log.error(
+                f"a peer is refused: {why}",
+                peer=shown.node_id,
+                incarnation=shown.incarnation,
+                directory_id=shown.directory_id,
+                **known,
+                do=do.format(node_id=shown.node_id),
+            )
+        raise NotAdmitted
+
+    def _look_for_oneself(self, hello: Hello) -> None:
+        own = self._identity.node_id, self._identity.incarnation
+        there = next((pin.directory_id for pin in hello.pins if pin[:2] == own), self.directory_id)
+        if there != self.directory_id and not self.superseded:
+            self.superseded = True
+            log.error(
+                "this data directory is refused: a peer knows another one in its place",
+                peer=hello.source,
+                incarnation=own[1],
+                directory_id=self.directory_id,
+                known=there,
+                do=REPLACE.format(node_id=own[0]),
+            )
+
+    def statistics(self) -> AdmissionStatistics:
+        return AdmissionStatistics(
+            pins=len(self._pins.all), refused=dict(sorted(self._refused.items())), superseded=self.superseded
+        )

@@ -1,0 +1,385 @@
+"""Requests from their arrival at this node to their outcome: carried out here, by the leader, or by the next leader.
+
+Theory of operation
+-------------------
+*To the leader.* A request that only the leader carries out, a write or a change of the group, has a ``RequestKind``. If
+this node leads, it carries the request out itself. Otherwise it sends the request over the peers' own link, and the
+leader's ``serve`` does the same there. Three outcomes cross the link as they are: done, certainly not done, unknown. A
+fourth, *overtaken*, says that the leader lost its leadership before it knew the outcome: the next leader has to be
+asked. A reply names the run of the process that asked, so that a process that was restarted meanwhile drops it.
+
+*Changes of leader.* A request that was overtaken by a change of leader, or by the loss of a link, is tried again until
+its time is up. That does no harm: every write carries a transaction id, so the state machine carries it out once
+however often it arrives, and a change of the group names the configuration that it changes.
+
+*Writes of other nodes* that arrive at the same time share one task of the leader, which waits for the outcomes of all.
+Each has an entry of the log. The writes that a client sends in one request share an entry
+(``impl.chat.commands.batch_entry``), and are a single request here, which counts as all the writes in it.
+
+*Outcomes.* A request that was refused, or never reached a log, is *not done*. One that may be in some log when its time
+is up, or when a later attempt is refused, is *unknown*. Queries have no effect and are never unknown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from functools import partial
+from typing import Any, Generic, NamedTuple, TypeVar
+
+import msgspec
+import trio
+
+from impl.chat.commands import UnknownSchema
+from impl.chat.commands.replies import hides_first_answer
+from impl.chat.service import NotDone, OutcomeUnknown
+from impl.node.driver import Driver
+from impl.node.futures import Overtaken, Slots, TimeIsUp, Tokens
+from impl.node.version_gate import EARLIER_RELEASE
+from impl.raft.events import Token
+from impl.raft.messages import NOBODY, NodeId
+from impl.runtime.event_loop import current_time
+from impl.transport.framing import BadFrame, Forward, ForwardReply, WireMessage
+
+MAX_OPEN_REQUESTS = 8192
+"""Requests in progress on one node. Each message of a batch counts, and 64 clients may send 100 at a time. A request
+holds a few hundred bytes, and a task if it came alone. Further ones are refused, not done."""
+
+LEADER_WAIT_S = 1.5
+"""The longest time that a request waits for a known leader: about two election timeouts with the default ticks."""
+
+RETRIED = frozenset({"no-leader", "not-leader", "lost-leadership", "transferring", "read-timeout", "not-ready"})
+"""Reasons in ``NotDone`` after which another attempt may succeed, at the next leader or at the same one."""
+
+RETRY_PAUSE_S = 0.02
+"""Time between attempts: within two ticks a node may learn of a new leader."""
+
+PRESENCE = 100
+"""The kind of a message that reports presence (``impl.chat.subscriptions.presence``): it is no request, and has no
+answer."""
+
+T = TypeVar("T")
+Q = TypeVar("Q")
+A = TypeVar("A")
+
+
+class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
+    """A kind of request that only the leader carries out, and how it and its answer cross the link between nodes."""
+
+    number: int
+    """On the link: the same in every release."""
+    carry_out: Callable[[Q, float], Awaitable[A]]
+    """At the leader, by a deadline (trio's time). Raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``."""
+    encode: Callable[[Q], bytes]
+    decode: Callable[[bytes], Q]
+    """Raises ``ValueError`` or ``msgspec.MsgspecError`` for bytes that are no request of this release."""
+    encode_answer: Callable[[A], bytes]
+    decode_answer: Callable[[bytes], A]
+    has_effect: bool = True
+    carry_out_all: Callable[[Sequence[tuple[Q, float]]], Awaitable[list[A | Exception]]] | None = None
+    """``carry_out`` for requests that arrive together, for frequent kinds. Takes each request with its deadline, and
+    returns the answer or the exception for each."""
+    count: Callable[[Q], int] | None = None
+    """The number of client requests that one request stands for; None: always one."""
+
+
+class _Taken(NamedTuple):
+    """Another node's request."""
+
+    message: Forward
+    kind: RequestKind[Any, Any]
+    request: Any
+    deadline: float
+    size: int  # as of ``RequestKind.count``
+
+
+class _Trials(msgspec.Struct):
+    """The failed attempts of one request."""
+
+    deadline: float
+    has_effect: bool
+    maybe_done: bool = False  # by an attempt that was overtaken
+
+    def end(self, error: Exception) -> NotDone | OutcomeUnknown | None:
+        """The outcome of the request after an attempt that has failed with ``NotDone``, ``OutcomeUnknown`` or
+        ``Overtaken``. None: try again."""
+        if isinstance(error, NotDone):
+            problem = error
+        elif isinstance(error, OutcomeUnknown):
+            if self.has_effect:
+                return error
+            problem = NotDone("read-timeout", error.detail)  # a query has no outcome to be unsure of
+        else:
+            self.maybe_done = self.maybe_done or self.has_effect
+            problem = NotDone("lost-leadership", "the leader lost its leadership before it answered")
+        if problem.reason in RETRIED and current_time() + RETRY_PAUSE_S < self.deadline:
+            return None
+        if self.maybe_done:
+            return OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {problem.detail}")
+        return problem
+
+
+class RequestsStatistics(msgspec.Struct, frozen=True):
+    """Counters since the start of the process."""
+
+    open: int  # in progress now, of clients and of other nodes
+    failed: int  # of clients, that ended as not done or unknown
+    repeated: int  # attempts after the first, because of a change of leader
+    forwarded: int  # attempts that were sent to a leader
+
+
+class Requests:
+    """The requests in progress on this node."""
+
+    def __init__(
+        self,
+        node_id: NodeId,
+        run_id: str,
+        driver: Driver,
+        tokens: Tokens,
+        send: Callable[[WireMessage], bool],
+        kinds: Iterable[RequestKind[Any, Any]],
+        group: int = 0,
+    ) -> None:
+        self._node_id = node_id
+        self._run_id = run_id
+        self._driver = driver
+        self._send = send
+        self._kinds = {kind.number: kind for kind in kinds}
+        self._group = group
+        self._slots: Slots[bytes] = Slots(tokens)
+        self._asked: dict[Token, NodeId] = {}  # the leaders to which open requests were sent
+        self._gathered: dict[int, list[_Taken]] = {}  # by kind: of other nodes, until a task serves them
+        self._failed = self._repeated = self._forwarded = 0
+        self.open = 0
+        """The requests in progress. ``Writes.execute`` counts its own here."""
+        self.most_open = MAX_OPEN_REQUESTS
+
+    # --- of clients --------------------------------------------------------------------------------------------------
+
+    def at_leader(
+        self, kind: RequestKind[Q, A], request: Q, deadline: float, failed: Exception | None = None
+    ) -> Coroutine[Any, Any, A]:
+        """Have the leader carry out a request, this node or another. Raises ``NotDone`` or ``OutcomeUnknown``.
+
+        ``failed`` is the exception of a first attempt that the caller has made."""
+        attempt = partial(self.ask, kind, request, deadline)
+        count = kind.count(request) if kind.count else 1
+        return self.until_done(attempt, deadline, has_effect=kind.has_effect, count=count, failed=failed)
+
+    async def until_done(
+        self,
+        attempt: Callable[[], Awaitable[T]],
+        deadline: float,
+        *,
+        has_effect: bool,
+        count: int = 1,
+        failed: Exception | None = None,
+    ) -> T:
+        """Make attempts until one succeeds, is refused for good, or the time is up.
+
+        An attempt raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``; ``has_effect`` says that one which was
+        overtaken may have been carried out. ``count``: how many requests of clients it stands for.
+        ``failed``: as in ``at_leader``.
+        """
+        # A request that has failed once was admitted before. It may be in a log, and must not be refused as not done.
+        if failed is None and self.open + count > self.most_open:
+            self._failed += count
+            raise self._overloaded()
+        self.open += count
+        trials: _Trials | None = None
+        try:
+            while True:
+                try:
+                    if failed is not None and trials is None:
+                        raise failed
+                    answer = await attempt()
+                except (NotDone, OutcomeUnknown, Overtaken) as error:
+                    trials = trials or _Trials(deadline, has_effect)
+                    if (end := trials.end(error)) is not None:
+                        self._failed += count
+                        raise end from None
+                else:
+                    if trials is not None and trials.maybe_done and hides_first_answer(answer):
+                        self._failed += count
+                        raise OutcomeUnknown("an earlier attempt may have succeeded, before the session ended")
+                    return answer
+                await trio.sleep(RETRY_PAUSE_S)
+                self._repeated += count
+        finally:
+            self.open -= count
+
+    def _begin(self, count: int = 1) -> None:
+        """Count requests as in progress. Raises ``NotDone`` if there are too many."""
+        if self.open + count > self.most_open:
+            raise self._overloaded()
+        self.open += count
+
+    def _overloaded(self) -> NotDone:
+        return NotDone("overloaded", f"node {self._node_id} has {self.open} requests in progress")
+
+    def overload(self, count: int) -> NotDone | None:
+        """The reason to refuse this number of requests now, before they are parsed; None to accept them."""
+        if self.open + count <= self.most_open:
+            return None
+        self._failed += count
+        return self._overloaded()
+
+    async def leader(self, deadline: float) -> NodeId:
+        """The leader as this node knows it. Waits up to ``LEADER_WAIT_S`` if none is known. Raises ``NotDone``."""
+        if not self._driver.leader_known.is_set():
+            with trio.move_on_at(min(deadline, current_time() + LEADER_WAIT_S)):
+                await self._driver.leader_known.wait()
+        if self._driver.core.leader_id == NOBODY:
+            raise NotDone("no-leader", f"node {self._node_id} knows of no leader: an election may be under way")
+        return self._driver.core.leader_id
+
+    # --- to the leader -----------------------------------------------------------------------------------------------
+
+    def ask(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> Awaitable[A]:
+        """One attempt. Raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``."""
+        if self._driver.core.leader_id == self._node_id:
+            return kind.carry_out(request, deadline)
+        return self._ask_leader(kind, request, deadline)
+
+    async def _ask_leader(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> A:
+        leader = self._driver.core.leader_id or await self.leader(deadline)
+        if leader == self._node_id:
+            return await kind.carry_out(request, deadline)
+        return await self._forward(leader, kind, request, deadline)
+
+    async def _forward(self, leader: NodeId, kind: RequestKind[Q, A], request: Q, deadline: float) -> A:
+        self._forwarded += 1
+        with self._slots.open(deadline) as slot:
+            self._asked[slot.token] = leader
+            timeout_ms = max(int((deadline - current_time()) * 1000), 1)
+            message = self._message(leader, kind.number, slot.token, kind.encode(request), timeout_ms)
+            try:
+                if not self._send(message):
+                    problem = f"node {self._node_id} has no connection to the leader, node {leader}"
+                    raise NotDone("no-leader", problem)
+                return kind.decode_answer(await slot.wait())
+            except TimeIsUp:
+                raise OutcomeUnknown(f"the leader, node {leader}, has not answered in time") from None
+            except (msgspec.MsgspecError, RecursionError) as error:
+                raise OutcomeUnknown(f"the reply of node {leader} is of another release: {error}") from error
+            finally:
+                del self._asked[slot.token]
+
+    def tell_presence(self, said: bytes) -> None:
+        """Send this to all other members. A member of an earlier release refuses it, which does no harm."""
+        for member in self._driver.core.configuration.members:
+            if member.node_id != self._node_id:
+                self._send(self._message(member.node_id, PRESENCE, 0, said, 0))
+
+    def _message(self, target: NodeId, kind: int, token: Token, body: bytes, timeout_ms: int) -> Forward:
+        return Forward(self._group, self._node_id, target, self._run_id, token, kind, body, timeout_ms)
+
+    def finish(self, message: ForwardReply) -> None:
+        """Take the answer to a forwarded request; dropped if the request has ended."""
+        if message.run_id != self._run_id:
+            return
+        outcome: bytes | Exception
+        match message.outcome:
+            case "ok":
+                outcome = message.reply
+            case "not-done":
+                outcome = NotDone(message.reason, message.detail)
+            case "overtaken":
+                outcome = Overtaken()
+            case _:
+                outcome = OutcomeUnknown(message.detail)
+        self._slots.put(message.request, outcome)
+
+    def lost(self, peer: NodeId) -> None:
+        """Something that was sent to this peer may have been lost."""
+        for token, asked in self._asked.items():
+            if asked == peer:
+                self._slots.put(token, Overtaken())
+
+    def overtake(self) -> None:
+        """Overtake all forwarded requests: there is another leader, or none."""
+        for slot in self._slots.values():
+            slot.put(Overtaken())
+
+    # --- of other nodes ----------------------------------------------------------------------------------------------
+
+    def take(self, message: Forward) -> Sequence[_Taken] | None:
+        """Take another node's request if this node leads, or refuse it. Returns the requests that a new task has to
+        serve; None if the request is refused, or joins those that arrived just before it."""
+        try:
+            if self._driver.core.role != "leader":
+                raise NotDone("not-leader", "the forwarded request found no leader")
+            if message.kind not in self._kinds:
+                raise ValueError(f"a request of kind {message.kind} is of another release")
+            kind = self._kinds[message.kind]
+            request = kind.decode(message.body)
+            size = kind.count(request) if kind.count else 1
+            self._begin(size)
+        except NotDone as error:
+            self._reply(message, "not-done", reason=error.reason, detail=error.detail)
+            return None
+        except UnknownSchema:
+            detail = f"node {self._node_id} leads, and runs an earlier release, which does not know this: upgrade it"
+            self._reply(message, "not-done", reason=EARLIER_RELEASE, detail=detail)
+            return None
+        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+            self._reply(message, "not-done", reason="bad-request", detail=str(error))
+            return None
+        taken = _Taken(message, kind, request, current_time() + message.timeout_ms / 1000, size)
+        if kind.carry_out_all is None:
+            return [taken]
+        gathered = self._gathered.setdefault(message.kind, [])
+        gathered.append(taken)
+        return gathered if len(gathered) == 1 else None
+
+    async def serve(self, requests: Sequence[_Taken]) -> None:
+        """Carry out requests of one kind for other nodes, and answer them."""
+        kind = requests[0].kind
+        self._gathered.pop(kind.number, None)  # those that arrive from now on are served by the next task
+        try:
+            if kind.carry_out_all is None:
+                outcomes = [await _outcome(kind.carry_out(requests[0].request, requests[0].deadline))]
+            else:
+                outcomes = await kind.carry_out_all([(taken.request, taken.deadline) for taken in requests])
+        finally:
+            self.open -= sum([taken.size for taken in requests])
+        for taken, outcome in zip(requests, outcomes, strict=True):
+            match outcome:
+                case NotDone():
+                    self._reply(taken.message, "not-done", reason=outcome.reason, detail=outcome.detail)
+                case OutcomeUnknown():
+                    self._reply(taken.message, "unknown", detail=outcome.detail)
+                case Overtaken():
+                    self._reply(taken.message, "overtaken")
+                case _:
+                    self._reply(taken.message, "ok", reply=kind.encode_answer(outcome))
+
+    def _reply(self, message: Forward, outcome: str, *, reply: bytes = b"", reason: str = "", detail: str = "") -> None:
+        answer = ForwardReply(
+            group=message.group,
+            source=self._node_id,
+            target=message.source,
+            run_id=message.run_id,
+            request=message.request,
+            outcome=outcome,
+            reply=reply,
+            reason=reason,
+            detail=detail,
+        )
+        try:
+            self._send(answer)
+        except BadFrame as error:  # one reply that does not fit a frame must not end the node
+            self._reply(message, "unknown", detail=f"the reply cannot be sent: {error}")
+
+    def statistics(self) -> RequestsStatistics:
+        return RequestsStatistics(
+            open=self.open, failed=self._failed, repeated=self._repeated, forwarded=self._forwarded
+        )
+
+
+async def _outcome(carried_out: Awaitable[A]) -> A | Exception:
+    """The result of an attempt, or the exception that it raises."""
+    try:
+        return await carried_out
+    except (NotDone, OutcomeUnknown, Overtaken) as error:
+        return error

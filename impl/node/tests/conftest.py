@@ -1,0 +1,30 @@
+"""What holds for all tests of whole nodes."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from impl.chat.out_of_process import connection
+from impl.chat.out_of_process.tests.in_thread import InThread
+from impl.chat.service import NotDone
+
+
+@pytest.fixture(params=["in the node", "apart"])
+def everywhere(request, monkeypatch):
+    """The same test with the state machine in the node, and as if it were in another process."""
+    monkeypatch.setenv("TELEGRAFT_CHAT_PROCESS", "none" if request.param == "in the node" else "child")
+    monkeypatch.setattr(connection, "Process", InThread)
+
+
+@pytest.fixture(autouse=True)
+def _every_refusal_has_a_word_for_its_reason(monkeypatch):
+    """Whatever refuses something in these tests: programs go by the word, people by the sentence beside it."""
+    make = NotDone.__init__
+
+    def check_and_make(self, reason, detail):
+        assert re.fullmatch(r"[a-z]+(-[a-z]+)*", reason), f"no word for a reason: {reason!r}"
+        make(self, reason, detail)
+
+    monkeypatch.setattr(NotDone, "__init__", check_and_make)

@@ -1,0 +1,150 @@
+"""What an overloaded leader refuses, in virtual time."""
+
+from __future__ import annotations
+
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from harness.simulation.memory_cluster import InPlace
+from impl.chat.commands import Posted, Send
+from impl.chat.service import NotDone, execute_each, execute_many, overload
+from impl.chat.snowflake import EPOCH_MS
+from impl.node import admission_control, driver, request_routing
+from impl.node.futures import Tokens
+from impl.node.tests.chatting import chatting
+from impl.node.writes import Writes
+
+
+def test_what_is_handed_to_the_core_together_is_bounded():
+    waiting = admission_control.BeforeLog()
+    for token in range(5):
+        waiting.add(token, b"x" * (admission_control.MAX_GROUP_BYTES // 2), 0.0)
+    waiting.withdraw(1)
+    waiting.withdraw(7)
+    assert [token for token, _ in waiting.take(5)] == [0, 2]
+    assert [token for token, _ in waiting.take(1)] == [3]
+    assert waiting.take(0) == ()
+    assert len(waiting) == 1
+
+
+async def test_a_late_write_is_withdrawn_while_others_that_came_with_it_still_wait(autojump_clock):
+    """Otherwise it could reach the log after its time, and its outcome would be unknown."""
+    waiting, tokens = admission_control.BeforeLog(), Tokens()
+    leader = SimpleNamespace(before_log=waiting, propose=waiting.add, withdraw=waiting.withdraw)
+    writes = Writes(leader, tokens, lambda: EPOCH_MS, lambda command: None)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(tokens.deadlines.run)
+        sends = [(Send(1, 2, f"{deadline}", "x"), trio.current_time() + deadline) for deadline in (1, 9)]
+        nursery.start_soon(writes.write_all, sends)
+        await trio.sleep(2)
+        assert len(waiting) == 1
+        nursery.cancel_scope.cancel()
+
+
+async def sent_at_once(chat, nodes, batches, size, send=execute_many):
+    """What becomes of messages that clients send together, each a batch to one of the nodes: kinds of outcomes, the
+    texts of those that were done, and how long the slowest client waited."""
+    outcomes, done, waited = Counter(), [], []
+
+    async def client(number):
+        began = trio.current_time()
+        sends = [Send(chat.user, chat.chat, f"{number}.{at}", f"{number}.{at}") for at in range(size)]
+        replies = await send(nodes[number % len(nodes)], sends, timeout_s=4.0)
+        for sent, outcome in zip(sends, replies, strict=True):
+            outcomes[getattr(outcome, "reason", type(outcome).__name__)] += 1
+            if isinstance(outcome, Posted):
+                done.append(sent.text)
+        waited.append(trio.current_time() - began)
+
+    async with trio.open_nursery() as nursery:
+        for number in range(batches):
+            nursery.start_soon(client, number)
+    return outcomes, done, max(waited)
+
+
+async def alone(node, sends, timeout_s):
+    """As ``execute_many``, but each message is a request of its own."""
+    outcomes = {}
+
+    async def send(command):
+        (outcomes[command],) = await execute_each(node, [command], timeout_s=timeout_s)
+
+    async with trio.open_nursery() as nursery:
+        for command in sends:
+            nursery.start_soon(send, command)
+    return [outcomes[command] for command in sends]
+
+
+@pytest.mark.parametrize("asked", ["leader", "all"])
+@pytest.mark.parametrize(
+    ("send", "limit", "room"),
+    [(alone, "MAX_IN_LOG", 10), (execute_many, "MAX_IN_LOG_BYTES", 400)],
+    ids=["each", "together"],
+)
+async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unknown(
+    asked, send, limit, room, tmp_path, autojump_clock, monkeypatch
+):
+    """It takes 0.4 s for 10 messages, so no more than 60 of 200 are done before others have waited for too long."""
+    monkeypatch.setattr(driver, limit, room)
+    async with chatting(tmp_path) as chat:
+        chat.leader._applying._is_quick = lambda queries: False
+        chat.leader._applying._run_blocking = InPlace(0.4)
+        nodes = [chat.leader] if asked == "leader" else list(chat.cluster.nodes.values())
+        refused_before = chat.leader.statistics().writes.refused
+        outcomes, done, waited = await sent_at_once(chat, nodes, 20, 10, send)
+        assert set(outcomes) == {"Posted", "overloaded"}
+        assert 30 <= outcomes["Posted"] <= 60
+        assert waited < 2.5
+        assert chat.leader.statistics().writes.refused - refused_before == outcomes["overloaded"]
+        assert sorted(await chat.texts(chat.leader)) == sorted(done)
+
+
+async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr(driver, "MAX_IN_LOG", 10)
+    async with chatting(tmp_path) as chat:
+        chat.leader._applying._is_quick = lambda queries: False
+        chat.leader._applying._run_blocking = InPlace(10.0)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(sent_at_once, chat, [chat.leader], 2, 10, alone)
+            await trio.sleep(admission_control.LONG_WAIT_S + 0.3)
+            began = trio.current_time()
+            with pytest.raises(NotDone, match="more writes waiting"):
+                await chat.send(chat.leader, "too much")
+            refused = chat.leader.statistics().writes.refused
+            assert overload(chat.leader, 5).reason == "overloaded"
+            assert chat.leader.statistics().writes.refused == refused + 5
+            assert trio.current_time() == began
+
+
+async def test_a_burst_that_can_be_done_in_time_is_not_refused(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr(driver, "MAX_IN_LOG", 10)
+    async with chatting(tmp_path) as chat:
+        chat.cluster.disk_speeds[chat.leader_id].delay_s = 0.02
+        outcomes, *_ = await sent_at_once(chat, list(chat.cluster.nodes.values()), 20, 10, alone)
+        assert outcomes == {"Posted": 200}
+
+
+async def test_a_node_with_many_requests_in_progress_takes_as_many_more_as_fit(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr(request_routing, "MAX_OPEN_REQUESTS", 20)
+    async with chatting(tmp_path, 1) as chat:
+        assert overload(chat.leader, 20) is None
+        assert overload(chat.leader, 21).reason == "overloaded"
+        assert (await chat.send(chat.leader, "one more")).seq == 2
+
+
+async def test_writes_before_the_log_of_a_lost_leader_are_done_by_the_next(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr(driver, "MAX_IN_LOG", 10)
+    async with chatting(tmp_path) as chat:
+        chat.cluster.isolate(chat.leader_id)
+        async with trio.open_nursery() as nursery:
+
+            @nursery.start_soon
+            async def heal():
+                await trio.sleep(1.0)
+                chat.cluster.cuts.clear()
+
+            outcomes, *_ = await sent_at_once(chat, [chat.leader], 2, 10, alone)
+        assert outcomes == {"Posted": 20}

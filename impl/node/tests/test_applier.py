@@ -1,0 +1,480 @@
+"""The state machine's task where its disk fails in ways that whole nodes do not reach."""
+
+from __future__ import annotations
+
+import errno
+import resource
+import sqlite3
+from collections.abc import Sequence
+
+import pytest
+import trio
+import trio.testing
+
+from harness.simulation.memory_cluster import InPlace
+from impl.chat.commands import (
+    Chats,
+    CreateUser,
+    FindUser,
+    ListChats,
+    ListMembers,
+    LookUpUsers,
+    Page,
+    Query,
+    ReadMessages,
+    Reply,
+    User,
+    UserCreated,
+    Users,
+    encode_command,
+)
+from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
+from impl.chat.rules.chats import Progress
+from impl.chat.service import NotDone
+from impl.chat.state_machine import ChatStateMachine
+from impl.node import disk_io
+from impl.node.applier import (
+    COMMIT_ENTRIES,
+    COMMIT_PERIOD_S,
+    MAX_APPLY_ENTRIES,
+    MAX_BATCH_DELAY_S,
+    MAX_ENTRIES_AT_ONCE,
+    MAX_ITEMS_IN_PLACE,
+    Applying,
+    is_short,
+)
+from impl.node.disk_io import HANGS_AFTER_S, DiskRoom, is_full
+from impl.node.futures import Tokens
+from impl.raft.events import DiskSpace, Event
+from impl.raft.messages import NO_OP, NORMAL, Base, Entry
+from impl.tests.cleanup import closed_after_test
+
+
+def sqlite_error(code: int) -> sqlite3.OperationalError:
+    error = sqlite3.OperationalError("database or disk is full")
+    error.sqlite_errorcode = code
+    return error
+
+
+class ShortOfRoom(ChatStateMachine):
+    """A state machine whose disk is full for a given number of batches, commits and queries."""
+
+    full_batches = 0
+    full_commits = 0
+    full_queries = 0
+
+    def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[Reply | None]:
+        if self.full_batches:
+            self.full_batches -= 1
+            raise sqlite_error(sqlite3.SQLITE_IOERR_SHMSIZE)
+        return super().apply(entries, commit=commit)
+
+    def _save(self, progress: Progress) -> None:
+        if self.full_commits:
+            self.full_commits -= 1
+            raise sqlite_error(sqlite3.SQLITE_FULL)
+        super()._save(progress)
+
+    def query(self, query: Query) -> Reply:
+        if self.full_queries:
+            self.full_queries -= 1
+            raise sqlite_error(sqlite3.SQLITE_FULL)
+        return super().query(query)
+
+
+def in_memory():
+    return closed_after_test(ShortOfRoom.open(":memory:"))
+
+
+@pytest.fixture(params=["in the node", "apart"])
+def places(request, tmp_path):
+    """Opens the state machine in this process, or as if it were in another one."""
+    if request.param == "in the node":
+        yield in_memory
+        return
+    path = tmp_path / "chat.db"
+    machine = opened(InThread(path, machine_class=ShortOfRoom), path)
+    yield lambda: machine
+    machine.close()
+
+
+class Task:
+    """The task, its machine, and what it said."""
+
+    def __init__(self, run_blocking=InPlace(), places=in_memory):  # noqa: B008
+        self.posted: list[Event] = []
+        self.replies: list[Reply | None] = []
+        self.room = DiskRoom(self.posted.append)
+        self.machine = places()
+        self.applying = Applying(
+            self.machine,
+            self._restore,
+            run_blocking,
+            self.room,
+            Tokens(),
+            lambda _, replies: self.replies.extend(replies),
+            lambda _: None,
+        )
+
+    def _restore(self, machine: ChatStateMachine, base: Base):
+        raise AssertionError("nobody has sent a snapshot")
+
+
+ANN = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)), NORMAL)
+
+
+async def test_a_batch_that_found_no_room_is_applied_once_when_there_is(places, autojump_clock):
+    task = Task(places=places)
+    served(task.machine).full_batches = 3
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        task.applying.take([ANN])
+        with pytest.raises(NotDone) as refused:
+            await task.applying.query(ListChats(1), 1)
+        assert refused.value.reason == "disk-full"
+        assert task.applying.lacks_room
+        await trio.sleep(10.0)
+        assert not task.applying.lacks_room
+        (created,) = task.replies
+        assert isinstance(created, UserCreated)
+        assert await task.applying.query(ListChats(created.user_id), 1) == Chats((), 1)
+        assert task.posted == [DiskSpace(True), DiskSpace(False)]
+        nursery.cancel_scope.cancel()
+
+
+async def test_entries_whose_commit_found_no_room_are_in_the_state_all_the_time(places, autojump_clock):
+    """Their replies have been given. Entries behind them wait for room."""
+    task = Task(places=places)
+    served(task.machine).full_commits = 3
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        task.applying.take([ANN])
+        await trio.sleep(COMMIT_PERIOD_S * 2)
+        assert task.posted == [DiskSpace(True)]
+        (ann,) = task.replies
+        assert await task.applying.query(FindUser("ann"), 1) == Users((User(ann.user_id, "ann"),), 1)
+        assert not task.applying.lacks_room, "nothing waits for it"
+        task.applying.take([Entry(2, 1, encode_command(CreateUser("t", "bob", proposed_id=2 << 22)), NORMAL)])
+        with pytest.raises(NotDone):
+            await task.applying.query(FindUser("bob"), 2)
+        assert task.applying.lacks_room
+        await trio.sleep(10.0)
+        assert task.posted == [DiskSpace(True), DiskSpace(False)]
+        assert [reply.as_of for reply in task.replies] == [1, 2]
+        assert (task.machine.applied_index, task.machine.uncommitted) == (2, 0)
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_query_that_finds_no_room_is_refused_and_its_batch_not_applied_again(places, autojump_clock):
+    task = Task(places=places)
+    served(task.machine).full_queries = 1
+    async with trio.open_nursery() as nursery:
+        task.applying.take([ANN])
+        nursery.start_soon(task.applying.run)
+        with pytest.raises(NotDone) as refused:
+            await task.applying.query(ListChats(1), 1)
+        assert refused.value.reason == "disk-full"
+        assert len(task.replies) == 1
+        assert task.applying.applied_index == 1
+        nursery.cancel_scope.cancel()
+
+
+class Worker(InPlace):
+    """Says which functions ran in it."""
+
+    def __init__(self):
+        super().__init__()
+        self.names = []
+
+    async def __call__(self, function, /, *arguments):
+        self.names.append(function.__name__)
+        return await super().__call__(function, *arguments)
+
+
+async def test_what_may_wait_for_the_disk_runs_in_a_worker(autojump_clock):
+    """Commits and long answers always; anything that reads the file, once the log waits for a disk that may hang."""
+    task = Task(worker := Worker())
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        task.applying.take([ANN])
+        await task.applying.query(FindUser("ann"), 1)
+        await task.applying.query(FindUser("ann"), 1)
+        assert worker.names == []
+        await trio.sleep(COMMIT_PERIOD_S * 2)
+        assert worker.names == ["commit"]
+        await task.applying.query(ListChats(1), 1)  # all of them, however many
+        task.room.log_writes_since_s = trio.current_time()
+        await task.applying.query(FindUser("ann"), 1)
+        assert worker.names == ["commit", "_apply_and_query"]
+        await trio.sleep(HANGS_AFTER_S * 2)
+        await task.applying.query(FindUser("ann"), 1)
+        task.applying.take([Entry(2, 1, NO_OP, NORMAL)])
+        await task.applying.query(FindUser("ann"), 2)
+        assert worker.names == ["commit", *["_apply_and_query"] * 3]
+        nursery.cancel_scope.cancel()
+
+
+async def test_many_entries_are_applied_in_pieces_without_a_worker(autojump_clock):
+    task = Task(worker := Worker())
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        task.applying.take([ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 3 * MAX_APPLY_ENTRIES + 1))])
+        await task.applying.query(FindUser("ann"), 3 * MAX_APPLY_ENTRIES)
+        assert task.machine.statistics().batches == 3
+        assert worker.names == []
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_few_entries_are_applied_at_once_and_more_when_the_task_has_its_turn(autojump_clock):
+    task = Task()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        await trio.testing.wait_all_tasks_blocked()
+        task.applying.take(no_ops(1, MAX_ENTRIES_AT_ONCE))
+        assert len(task.replies) == task.applying.applied_index == MAX_ENTRIES_AT_ONCE
+        task.applying.take(no_ops(MAX_ENTRIES_AT_ONCE + 1, 2 * MAX_ENTRIES_AT_ONCE + 1))
+        assert task.applying.statistics().backlog == MAX_ENTRIES_AT_ONCE + 1
+        await trio.testing.wait_all_tasks_blocked()
+        assert len(task.replies) == task.applying.applied_index == 2 * MAX_ENTRIES_AT_ONCE + 1
+        nursery.cancel_scope.cancel()
+
+
+async def test_entries_that_nobody_waits_for_are_applied_together(autojump_clock):
+    """After a moment, when there are many, when a query asks for them, or before others that somebody waits for."""
+    task = Task()
+    log = [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, MAX_APPLY_ENTRIES + 10))]
+
+    async def applied_after(seconds):
+        await trio.sleep(seconds)
+        await trio.testing.wait_all_tasks_blocked()
+        return task.machine.applied_index
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        await trio.testing.wait_all_tasks_blocked()
+        task.applying.take(log[:1], at_leisure=True)
+        task.applying.take(log[1:2], at_leisure=True)
+        assert [await applied_after(0.9 * MAX_BATCH_DELAY_S), await applied_after(0.2 * MAX_BATCH_DELAY_S)] == [0, 2]
+        task.applying.take(log[2:3], at_leisure=True)
+        assert await task.applying.query(FindUser("ann"), 3)
+        assert task.machine.applied_index == 3
+        task.applying.take(log[3:4], at_leisure=True)
+        task.applying.take(log[4:5])
+        assert await applied_after(0) == 5
+        task.applying.take(log[5 : 5 + MAX_APPLY_ENTRIES], at_leisure=True)
+        assert await applied_after(0) == 5 + MAX_APPLY_ENTRIES
+        assert task.machine.statistics().batches == 4
+        task.applying.take([Entry(6 + MAX_APPLY_ENTRIES, 1, NO_OP, NORMAL)], at_leisure=True)
+        assert await task.applying.query(FindUser("ann"), 0)
+        assert task.machine.applied_index == 6 + MAX_APPLY_ENTRIES, "a stale read ends the wait for a batch"
+        nursery.cancel_scope.cancel()
+
+
+async def test_entries_that_wait_when_a_snapshot_arrives_are_in_it_and_not_applied_again(
+    places, autojump_clock, monkeypatch
+):
+    task = Task(places=places)
+    log = [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 8))]
+    monkeypatch.setattr(task.applying, "_restore", lambda machine, base: machine.apply(log[: base.index]))
+    async with trio.open_nursery() as nursery:
+        task.applying.take(log[:3])
+        task.applying.take_snapshot(Base(5, 1))
+        task.applying.take(log[5:])
+        nursery.start_soon(task.applying.run)
+        assert await task.applying.query(ListChats(1), 7)
+        assert task.replies == [None, None], "of the two entries behind the snapshot"
+        nursery.cancel_scope.cancel()
+
+
+def no_ops(first, last):
+    return [Entry(index, 1, NO_OP, NORMAL) for index in range(first, last + 1)]
+
+
+async def until_answered(task, query, index, answered):
+    await task.applying.query(query, index)
+    answered.append((index, trio.current_time()))
+
+
+async def test_queries_are_answered_as_soon_as_their_entry_is_applied(places, autojump_clock):
+    """Whichever wait beside them, and when some of those are given up."""
+    task = Task(places=places)
+    answered = []
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        for index in (1, 5, 2, 7, 6, 3, 4):
+            nursery.start_soon(until_answered, task, FindUser("ann"), index, answered)
+            await trio.testing.wait_all_tasks_blocked()
+            if index == 1:
+                with trio.move_on_after(1.0):  # a client that leaves
+                    await task.applying.query(FindUser("ann"), 1)
+        assert task.applying.statistics().waiting_queries == 7
+        for index in range(1, 8):
+            task.applying.take(no_ops(index, index))
+            await trio.testing.wait_all_tasks_blocked()
+            await trio.sleep(COMMIT_PERIOD_S / 100)
+        assert answered == [(index, pytest.approx(1.0 + (index - 1) * COMMIT_PERIOD_S / 100)) for index in range(1, 8)]
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_client_that_leaves_takes_its_query_along_and_no_other(places, autojump_clock):
+    task = Task(places=places)
+    answered = []
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        async with trio.open_nursery() as clients:
+            for index in (1, 5, 2, 6, 7, 3):
+                clients.start_soon(until_answered, task, FindUser("ann"), index, answered)
+                await trio.testing.wait_all_tasks_blocked()
+            clients.cancel_scope.cancel()
+        assert (answered, task.applying.statistics().waiting_queries) == ([], 0)
+        nursery.cancel_scope.cancel()
+
+
+class AloneInTheWorker(InPlace):
+    """Work takes a while here, and nobody else may touch the state machine meanwhile: SQLite would refuse it."""
+
+    def __init__(self):
+        super().__init__(0.01)
+        self.busy = False
+
+    async def __call__(self, function, /, *arguments):
+        def alone(*arguments):
+            self.busy = False
+            result = function(*arguments)
+            self.busy = True
+            return result
+
+        assert not self.busy
+        self.busy = True
+        try:
+            return await super().__call__(alone, *arguments)
+        finally:
+            self.busy = False
+
+    def unless_busy(self, method):
+        def checked(*arguments, **named):
+            assert not self.busy
+            return method(*arguments, **named)
+
+        return checked
+
+
+async def test_nobody_touches_the_state_machine_while_a_worker_has_it(autojump_clock, monkeypatch):
+    task = Task(worker := AloneInTheWorker())
+    for name in ("apply", "query", "commit"):
+        monkeypatch.setattr(task.machine, name, worker.unless_busy(getattr(task.machine, name)))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        async with trio.open_nursery() as clients:
+            for index in range(1, 60):
+                task.applying.take(no_ops(index, index))
+                clients.start_soon(task.applying.query, FindUser("ann"), 0)
+                clients.start_soon(task.applying.query, FindUser("ann"), index)
+                clients.start_soon(task.applying.query, LookUpUsers(1, tuple(range(1, 200))), index - 1)
+                if index % 10 == 0:
+                    clients.start_soon(task.applying.between_batches, lambda machine: machine.applied_index)
+                await trio.sleep(0.004)
+        assert task.applying.statistics().queries == 3 * 59
+        nursery.cancel_scope.cancel()
+
+
+async def test_many_entries_are_committed_without_waiting_for_the_time_to_come(places, autojump_clock):
+    task = Task(places=places)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        task.applying.take(no_ops(1, COMMIT_ENTRIES))
+        await trio.testing.wait_all_tasks_blocked()
+        await trio.sleep(COMMIT_PERIOD_S / 2)
+        assert (task.machine.applied_index, task.machine.uncommitted) == (COMMIT_ENTRIES, 0)
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_snapshot_for_which_there_is_no_room_is_restored_once_there_is(autojump_clock, monkeypatch):
+    task = Task()
+    restored = []
+
+    def restore(machine, base):
+        if trio.current_time() < 2.0:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        machine.apply(no_ops(1, base.index))
+
+    monkeypatch.setattr(task.applying, "_restore", restore)
+    monkeypatch.setattr(task.applying, "_tell_restored", restored.append)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applying.run)
+        task.applying.take_snapshot(Base(5, 1))
+        await trio.sleep(1.0)
+        assert task.applying.lacks_room
+        assert restored == []
+        await trio.sleep(2.0)
+        assert not task.applying.lacks_room
+        task.applying.take_snapshot(Base(5, 1))  # the machine holds that much already
+        await trio.sleep(1.0)
+        assert restored == [Base(5, 1)]
+        assert task.applying.statistics().restored == 1
+        nursery.cancel_scope.cancel()
+
+
+MANY = MAX_ITEMS_IN_PLACE + 1
+
+
+@pytest.mark.parametrize(
+    ("short", "long"),
+    [
+        (ReadMessages(1, 1, 0, MANY - 1), ReadMessages(1, 1, 0, MANY)),
+        (ListMembers(1, 1, Page(0, MANY - 1)), ListMembers(1, 1, Page(0, MANY))),
+        (ListChats(1, Page(0, MANY - 1)), ListChats(1, Page(0, MANY))),
+        (ListChats(1, Page(0, 1)), ListChats(1)),
+        (LookUpUsers(1, tuple(range(1, MANY))), LookUpUsers(1, tuple(range(1, MANY + 1)))),
+    ],
+    ids=lambda query: type(query).__name__,
+)
+def test_what_is_worked_out_in_place_is_short(short, long):
+    assert is_short(short)
+    assert not is_short(long)
+
+
+@pytest.mark.parametrize(
+    ("error", "full"),
+    [
+        (sqlite_error(sqlite3.SQLITE_FULL), True),
+        (sqlite_error(sqlite3.SQLITE_IOERR_SHMSIZE), True),
+        (sqlite_error(sqlite3.SQLITE_IOERR), False),
+        (sqlite_error(sqlite3.SQLITE_IOERR_WRITE), False),
+        (sqlite3.OperationalError("no such table: users"), False),
+        (OSError(errno.ENOSPC, "No space left on device"), True),
+        (OSError(errno.EDQUOT, "Disk quota exceeded"), True),
+        (OSError(errno.EFBIG, "File too large"), True),
+        (OSError(errno.EIO, "Input/output error"), False),
+    ],
+    ids=str,
+)
+def test_a_full_disk_is_told_from_a_broken_one(error, full):
+    assert is_full(error) is full
+
+
+def test_a_file_that_may_not_grow_is_told_from_a_broken_disk(tmp_path, monkeypatch):
+    """SQLite says the same of both, and of an exhausted quota."""
+    machine = ChatStateMachine.open(tmp_path / "chat.db")
+    soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, ((tmp_path / "chat.db-wal").stat().st_size, hard))
+    try:
+        with pytest.raises(sqlite3.OperationalError) as failed:
+            machine.apply([ANN])
+        assert failed.value.sqlite_errorcode == sqlite3.SQLITE_IOERR_WRITE
+        assert is_full(failed.value, machine.path)
+        assert is_full(sqlite_error(sqlite3.SQLITE_CANTOPEN), machine.path)
+        assert not is_full(sqlite_error(sqlite3.SQLITE_CORRUPT), machine.path), "room would not help"
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
+    assert not is_full(failed.value, machine.path), "there is room, so the disk is broken"
+    assert not list(tmp_path.glob("*.probe"))
+
+    def sync(_):
+        raise OSError(errno.EDQUOT, "Disk quota exceeded")
+
+    with monkeypatch.context() as late:
+        late.setattr(disk_io.os, "fsync", sync)
+        assert is_full(failed.value, machine.path), "some file systems say so at the sync"
+    assert isinstance(machine.apply([ANN])[0], UserCreated)
+    machine.close()

@@ -1,0 +1,136 @@
+"""What a new group believes, and which commands a group of two releases carries out."""
+
+import pytest
+import trio
+from msgspec.structs import replace
+from structlog.testing import capture_logs
+
+from harness.simulation.memory_cluster import MemoryCluster, ask
+from impl.chat.commands import (
+    ClaimAdministration,
+    CreateUser,
+    Done,
+    LogIn,
+    Register,
+    Rejected,
+    UserCreated,
+    WriteInSession,
+)
+from impl.chat.secrets import digest_of
+from impl.chat.service import NotDone
+from impl.node import auth_bootstrap
+from impl.node.auth_bootstrap import CLAIM_FILE, is_loopback
+from impl.node.node import Node
+
+
+class Reachable(MemoryCluster):
+    """Of nodes that serve clients of other machines. The third does not stand for election."""
+
+    def config(self, node_id):
+        more = {"http": "10.0.0.1:8101", "priority": 0 if node_id == 3 else 2}
+        return super().config(node_id).model_copy(update=more)
+
+
+async def test_a_new_group_that_others_can_reach_asks_everybody_to_log_in(tmp_path, autojump_clock):
+    async with Reachable(tmp_path, 3, seed=1).running() as cluster:
+        leader = await cluster.leader()
+        assert await ask(leader, CreateUser("t", "eve")) == Rejected("session-needed", 0)
+        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
+        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
+        claim = cluster.disks[leader.config.node_id].read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
+        claim = ClaimAdministration(ann, digest_of(claim))
+        assert await ask(leader, WriteInSession(session, claim)) == Done()
+        assert await ask(leader, WriteInSession(session, claim)) == Rejected("wrong-claim", 0)  # it serves once
+        await cluster.settled()
+        assert all(node.status().needs_sessions for node in cluster.nodes.values())
+        await cluster.stop(3)
+        assert (await cluster.start(3)).status().needs_sessions  # it has not met the others yet
+
+
+async def test_the_secret_in_the_file_counts_however_often_it_takes_to_found_the_group(
+    tmp_path, autojump_clock, monkeypatch
+):
+    monkeypatch.setattr(auth_bootstrap, "FOUNDING_TIMEOUT_S", 0.05)
+    async with Reachable(tmp_path, 3, seed=1).running() as cluster:
+        leader = await cluster.leader()
+        with capture_logs() as logs:
+            for delay_s in (0.2, 0.0):  # at first each attempt ends before its outcome is known
+                for node_id in set(cluster.nodes) - {leader.config.node_id}:
+                    cluster.disk_speeds[node_id].delay_s = delay_s
+                await trio.sleep(1)
+        assert [str(leader.config.data_dir / CLAIM_FILE) in line["do"] for line in logs if "do" in line] == [True]
+        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
+        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
+        claim = cluster.disks[leader.config.node_id].read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
+        assert await ask(leader, WriteInSession(session, ClaimAdministration(ann, digest_of(claim)))) == Done()
+
+
+async def test_the_founder_names_the_secret_at_each_start_until_it_has_served(tmp_path, autojump_clock):
+    async with Reachable(tmp_path, 1, seed=1).running() as cluster:
+        await cluster.leader()
+
+        async def named_at_start():
+            await cluster.crash(1)
+            with capture_logs() as logs:
+                await cluster.start(1)
+                leader = await cluster.leader()
+                await trio.sleep(1)
+            return leader, [line["do"] for line in logs if "first administrator" in line["event"]]
+
+        leader, named = await named_at_start()
+        (steps,) = named
+        assert steps.endswith(f"telegraft auth claim {leader.config.data_dir / CLAIM_FILE}")
+        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
+        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
+        claim = cluster.disks[1].read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
+        assert await ask(leader, WriteInSession(session, ClaimAdministration(ann, digest_of(claim)))) == Done()
+        _, named = await named_at_start()
+        assert named == []
+
+
+async def test_a_group_of_trial_believes_everybody(tmp_path, autojump_clock):
+    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+        leader = await cluster.leader()
+        assert isinstance(await ask(leader, CreateUser("t", "ann")), UserCreated)
+        assert not leader.status().needs_sessions
+
+
+async def test_accounts_and_shared_entries_wait_until_all_members_know_them(tmp_path, autojump_clock, monkeypatch):
+    introduce = Node.introduce
+
+    def as_before(node, peer):
+        hello = introduce(node, peer)
+        return hello if node.config.node_id != 3 or upgraded else replace(hello, schema=1, has_program=False)
+
+    upgraded = False
+    monkeypatch.setattr(Node, "introduce", as_before)
+    async with Reachable(tmp_path, 3, seed=1).running() as cluster:
+        leader = await cluster.leader()
+        assert isinstance(await ask(leader, CreateUser("t", "ann")), UserCreated)  # it is as it was
+        with pytest.raises(NotDone, match="node 3 runs an earlier release"):
+            await ask(leader, Register("t", "bob", "hash"))
+        assert await entries_of_three(leader, "before") == 3
+        upgraded = True
+        await cluster.stop(3)
+        await cluster.start(3)
+        await cluster.settled()
+        leader = await cluster.leader()
+        assert isinstance(await ask(leader, Register("t", "bob", "hash")), UserCreated)
+        assert await entries_of_three(leader, "after") == 1
+
+
+async def entries_of_three(leader, name):
+    """The entries of the log that three writes take which come in one batch."""
+    before = leader.status().applied_index
+    users = [CreateUser("t", f"{name}-{number}") for number in range(3)]
+    outcomes = await leader.execute_many(users, timeout_s=3.0)
+    assert {type(outcome) for outcome in outcomes} == {UserCreated}
+    return leader.status().applied_index - before
+
+
+@pytest.mark.parametrize(
+    ("address", "is_one"),
+    [("127.0.0.1:1", True), ("[::1]:1", True), ("localhost:1", True), ("0.0.0.0:1", False), ("chat.corp:1", False)],
+)
+def test_only_the_loopback_is_out_of_reach(address, is_one):
+    assert is_loopback(address) is is_one

@@ -1,0 +1,72 @@
+"""Backups and searches that are cancelled at any moment leave no read transaction open."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import suppress
+
+import pytest
+import trio
+
+from impl.chat.search_index import Question, words_in
+from impl.chat.service import NotDone
+from impl.chat.state_machine import ChatStateMachine
+from impl.http.wire import ID_MAX
+from impl.node.tests.chatting import chatting
+from impl.node.tests.test_applier import Task
+
+
+async def backup(chat, timeout_s):
+    async with chat.leader.backup(fresh=True, timeout_s=timeout_s):
+        pass
+
+
+async def search(chat, timeout_s):
+    await chat.leader.search(Question(chat.user, words_in("tea"), ID_MAX, 9), timeout_s=timeout_s)
+
+
+@pytest.mark.parametrize("request_", [backup, search])
+async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path, autojump_clock, monkeypatch):
+    opened, open_snapshot, read_beside = [], ChatStateMachine.open_snapshot, ChatStateMachine.read_beside
+
+    def recorded(method):
+        return lambda machine: opened.append(method(machine)) or opened[-1]
+
+    monkeypatch.setattr(ChatStateMachine, "open_snapshot", recorded(open_snapshot))
+    monkeypatch.setattr(ChatStateMachine, "read_beside", recorded(read_beside))
+    async with chatting(tmp_path, 1) as chat:
+        chat.cluster.disk_speeds[1].delay_s = 0.1
+        for step in range(8):
+            await chat.send(chat.leader, f"tea {step}")
+            with suppress(NotDone):
+                await request_(chat, step * 0.04)
+            await trio.sleep(1)
+        assert opened
+        for reader in opened:
+            with pytest.raises(sqlite3.ProgrammingError, match="closed database"):
+                getattr(reader, "_connection", reader).execute("SELECT 1")
+
+
+@pytest.mark.parametrize("turns", range(8))
+async def test_the_result_of_a_job_is_returned_or_released_whenever_it_is_cancelled(turns):
+    task, made, settled = Task(), [], []
+
+    def job(_):
+        made.append(object())
+        return made[-1]
+
+    async def ask():
+        with scope:
+            settled.append(await task.applying.between_batches(job, settled.append))
+
+    async with trio.open_nursery() as nursery:
+        scope = trio.CancelScope()
+        nursery.start_soon(task.applying.run)
+        nursery.start_soon(ask)
+        for _ in range(turns):
+            await trio.lowlevel.checkpoint()
+        scope.cancel()
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    task.machine.close()
+    assert settled == made

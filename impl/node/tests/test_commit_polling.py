@@ -1,0 +1,36 @@
+"""Listeners at a follower hear of a message before the leader's next heartbeat; without any, nobody asks for it."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from impl.node.applier import MAX_BATCH_DELAY_S
+from impl.node.tests.chatting import chatting
+
+HEARTBEAT = {"heartbeat_ticks": 50, "election_ticks": 150}
+"""Two a second."""
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_a_listener_at_a_follower_does_not_wait_for_a_heartbeat(tmp_path, autojump_clock):
+    async with chatting(tmp_path, **HEARTBEAT) as chat:
+        node = chat.cluster.nodes[chat.followers[0]]
+        listener = node.feed.listen(chat.user, position=node.feed.last_id)
+        await listener.read()
+        for number in range(5):
+            await chat.send(chat.leader, f"{number}")
+            acknowledged = trio.current_time()
+            await listener.wait()
+            assert trio.current_time() - acknowledged < MAX_BATCH_DELAY_S, "it waits for no batch either"
+            assert [event.message.text for event in await listener.read()] == [f"{number}"]
+        listener.close()
+
+
+async def test_a_follower_without_listeners_asks_nothing(tmp_path, autojump_clock):
+    async with chatting(tmp_path, **HEARTBEAT) as chat:
+        followers = [chat.cluster.nodes[node_id] for node_id in chat.followers]
+        before = [node.statistics().reads for node in followers]
+        await chat.send_many(chat.leader, "", 5)
+        await chat.cluster.settled()
+        assert [node.statistics().reads for node in followers] == before

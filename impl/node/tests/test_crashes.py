@@ -1,0 +1,62 @@
+"""No crash of a command exits with 0 or 1, which mean valid and invalid."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from impl import __main__ as entry
+from impl.cli import app, members, node_process
+
+
+class Panic(BaseException):
+    """As raised by extension modules written in Rust."""
+
+
+def exit_code(monkeypatch, main, *words):
+    monkeypatch.setattr(sys, "argv", ["telegraft", *words])
+    monkeypatch.setattr(sys, "excepthook", sys.__excepthook__)
+    with pytest.raises(SystemExit) as ended:
+        main()
+    return ended.value.code
+
+
+@pytest.mark.parametrize(
+    ("error", "message"),
+    [
+        (MemoryError(), "out of memory"),
+        (KeyError("a bug"), "internal error"),
+        (ExceptionGroup("nursery", [RecursionError()]), "internal error"),
+        (Panic(), "internal error"),
+    ],
+)
+def test_a_crash_of_a_command_is_unknown(monkeypatch, capsys, error, message):
+    async def look(group):
+        raise error
+
+    monkeypatch.setattr(members.Group, "look", look)
+    assert exit_code(monkeypatch, app.main, "member", "list") == 3
+    printed = capsys.readouterr().err
+    assert type(error).__name__ in printed
+    assert f"telegraft: {message}" in printed
+
+
+def test_a_crash_of_a_node_is_unknown(monkeypatch):
+    monkeypatch.setattr(entry, "run_node", lambda config: node_process.explain(KeyError(), (), ()))
+    assert exit_code(monkeypatch, entry.main, "node", "--config", "node.toml") == 3
+
+
+def test_a_failed_import_is_unknown(monkeypatch):
+    monkeypatch.setitem(sys.modules, "impl.cli.app", None)
+    monkeypatch.delattr("impl.cli.app")
+    assert exit_code(monkeypatch, entry.main, "check", "history.jsonl") == 3
+
+
+def test_a_closed_pipe_is_not_a_verdict():
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as closed:
+        assert (
+            subprocess.run([sys.executable, "-P", "-m", "impl", "--help"], stdout=closed, check=False).returncode == 2
+        )

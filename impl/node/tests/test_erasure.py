@@ -1,0 +1,105 @@
+"""What was deleted leaves the files of all nodes in time, whether anybody writes or not."""
+
+import pytest
+import trio
+
+from harness.simulation.memory_cluster import ask
+from impl.chat.commands import Send, SendAbout
+from impl.node.erasure import HOUR_MS
+from impl.node.tests.chatting import chatting
+from impl.storage.errors import DiskFull
+
+LIMIT_H = 16
+
+
+def kept(cluster, words):
+    """The files of log and snapshots, of all nodes, that have these words."""
+    found = []
+    for node_id, node in cluster.nodes.items():
+        disk, folder = cluster.disks[node_id], node.config.data_dir
+        names = [name for name in disk.list_directory(folder) if name.endswith(".segment")]
+        if "snapshots" in disk.list_directory(folder):
+            names += [f"snapshots/{name}" for name in disk.list_directory(folder / "snapshots")]
+        found += [folder / name for name in names if words in disk.read_file(folder / name)]
+    return found
+
+
+async def pass_time(cluster, hours):
+    """Hours pass while nobody writes, and each node looks at its log as often as it would."""
+    for _ in range(hours):
+        for node_id, node in cluster.nodes.items():
+            cluster.clocks_ahead_ms[node_id] = cluster.clocks_ahead_ms.get(node_id, 0) + HOUR_MS
+            await node._erasure.look()
+        await trio.sleep(0.1)
+
+
+async def deleted(chat, text):
+    """Send a message, delete it, and say something else."""
+    posted = await ask(chat.leader, Send(chat.user, chat.chat, "t-send", text))
+    await ask(chat.leader, SendAbout(chat.user, chat.chat, "t-delete", "delete", posted.seq, ""))
+    await chat.send(chat.leader, "nothing")
+    await chat.cluster.settled()
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_in_a_quiet_group_a_deleted_text_is_gone_in_time(tmp_path, autojump_clock):
+    async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
+        await deleted(chat, "a secret")
+        await pass_time(chat.cluster, LIMIT_H // 4)
+        assert len(kept(chat.cluster, b"a secret")) == 3
+        await pass_time(chat.cluster, LIMIT_H - LIMIT_H // 4)
+        assert kept(chat.cluster, b"a secret") == []
+        taken = [node.statistics().snapshots.taken for node in chat.cluster.nodes.values()]
+        await pass_time(chat.cluster, LIMIT_H)  # then there is nothing left to do
+        assert [node.statistics().snapshots.taken for node in chat.cluster.nodes.values()] == taken == [1, 1, 1]
+        assert await chat.texts(chat.leader) == ["", "2 ", "nothing"]
+
+
+async def test_so_it_is_where_somebody_writes_now_and_then_and_nodes_start_again(tmp_path, autojump_clock):
+    async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
+        await deleted(chat, "a secret")
+        for hour in range(LIMIT_H):
+            await pass_time(chat.cluster, 1)
+            await chat.send(await chat.cluster.leader(), f"at {hour}")
+            if hour == 5:
+                node_id = chat.followers[0]
+                await chat.cluster.stop(node_id)
+                await chat.cluster.start(node_id)
+        await chat.cluster.settled()
+        assert kept(chat.cluster, b"a secret") == []
+        assert len(await chat.texts(await chat.cluster.leader())) == 3 + LIMIT_H
+        assert max(node.statistics().persistence.log.segments for node in chat.cluster.nodes.values()) <= 2
+
+
+async def test_without_a_limit_everything_stays_until_the_log_is_long(tmp_path, autojump_clock):
+    async with chatting(tmp_path, 1, erase_hours=0) as chat:
+        await deleted(chat, "a secret")
+        with trio.move_on_after(10):
+            await chat.leader._erasure.run()
+        assert trio.current_time() < 10  # it ends at once
+        assert kept(chat.cluster, b"a secret")
+
+
+async def test_without_room_for_another_file_the_log_goes_on_in_the_old_one(tmp_path, autojump_clock, monkeypatch):
+    async with chatting(tmp_path, 1, erase_hours=LIMIT_H) as chat:
+        await deleted(chat, "a secret")
+        wal = chat.leader._persistence._wal
+
+        def has_no_room():
+            raise DiskFull(tmp_path, 1, OSError())
+
+        with monkeypatch.context() as patch:
+            patch.setattr(wal, "begin_file", has_no_room)
+            await pass_time(chat.cluster, LIMIT_H)
+        assert kept(chat.cluster, b"a secret")
+        await pass_time(chat.cluster, LIMIT_H)
+        assert kept(chat.cluster, b"a secret") == []
+        assert await chat.texts(chat.leader) == ["", "2 ", "nothing"]
+
+
+async def test_a_log_that_is_empty_already_does_not_keep_the_file(tmp_path, autojump_clock):
+    async with chatting(tmp_path, 1, erase_hours=LIMIT_H, keep_entries=0) as chat:
+        await deleted(chat, "a secret")
+        await chat.leader._snapshotting.take()
+        await pass_time(chat.cluster, 2)
+        assert kept(chat.cluster, b"a secret") == []

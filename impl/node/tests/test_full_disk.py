@@ -1,0 +1,121 @@
+"""Whole nodes on disks without room, in virtual time: writes are refused or wait, reads go on, and with room again
+everything goes on by itself."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from impl.chat.out_of_process.tests.in_thread import served
+from impl.chat.service import NotDone, OutcomeUnknown
+from impl.chat.store import cache
+from impl.node.tests.chatting import chatting
+
+
+def refused_for_want_of_room():
+    return pytest.RaisesExc(NotDone, check=lambda error: error.reason == "disk-full")
+
+
+async def test_a_log_without_room(tmp_path, autojump_clock):
+    async with chatting(tmp_path, 1) as chat:
+        cluster, node = chat.cluster, chat.leader
+        cluster.disks[1].capacity_bytes = 0
+        acknowledged = []
+        for number in range(40):
+            try:
+                await chat.send(node, f"{number} " + "x" * 3000, timeout_s=0.5)
+                acknowledged.append(number)
+            except (NotDone, OutcomeUnknown):
+                pass
+        assert len(acknowledged) < 40
+        assert len(await chat.texts(node)) >= len(acknowledged)
+        assert node.statistics().disk_full
+        assert node.status().refuses_reads == ""
+        cluster.disks[1].capacity_bytes = None
+        await trio.sleep(2.0)
+        await chat.send(node, "room again")
+        read = await chat.texts(node)
+        assert read[-1] == "room again"
+        assert set(acknowledged) <= {int(text.split()[0]) for text in read[:-1]}
+        await cluster.crash(1)
+        await cluster.start(1)
+        assert await chat.texts(await cluster.leader()) == read
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_a_database_without_room_beside_a_log_that_has_some(tmp_path, autojump_clock, monkeypatch):
+    """What is applied can be read, what is not is refused."""
+    monkeypatch.setattr(cache, "MAX_UNWRITTEN", 1)  # each entry meets the limit by itself
+    async with chatting(tmp_path, 1) as chat:
+        node = chat.leader
+        database = served(node._applying.machine).database.conn
+        database.execute("PRAGMA max_page_count = 1")  # as many as it has now: SQLite itself says that it is full
+        acknowledged = []
+
+        async def fill():
+            while True:
+                await chat.send(node, f"{len(acknowledged)} " + "x" * 3000, timeout_s=0.5)
+                acknowledged.append(f"{len(acknowledged)} " + "x" * 3000)
+
+        with pytest.raises(OutcomeUnknown):
+            await fill()
+        read = []
+
+        async def read_stale():
+            read.append(await chat.texts(node, 0.5, "stale"))
+
+        for _ in range(3):
+            async with trio.open_nursery() as nursery:  # while some are answered, others come
+                for _ in range(5):
+                    nursery.start_soon(read_stale)
+                    await trio.lowlevel.checkpoint()
+            with refused_for_want_of_room():
+                await chat.texts(node, 0.5)
+            with refused_for_want_of_room():
+                await chat.send(node, "more", timeout_s=0.5)
+            with refused_for_want_of_room():
+                await node.backup(fresh=True, timeout_s=0.5).__aenter__()
+        assert read == [acknowledged] * 15
+        database.execute(f"PRAGMA max_page_count = {2**32 - 2}")
+        await trio.sleep(2.0)
+        await chat.send(node, "room again")
+        assert await chat.texts(node) == [*acknowledged, f"{len(acknowledged)} " + "x" * 3000, "room again"]
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_answered_messages_whose_rows_find_no_room_are_neither_lost_nor_left_out(tmp_path, autojump_clock):
+    async with chatting(tmp_path, 1) as chat:
+        node, texts = chat.leader, [f"{number} " + "x" * 3000 for number in range(5)]
+        await chat.texts(node)
+        database = served(node._applying.machine).database.conn
+        database.execute("PRAGMA max_page_count = 1")
+        for text in texts:
+            await chat.send(node, text, timeout_s=0.5)
+        for consistency in ("stale", "linearizable"):
+            with refused_for_want_of_room():
+                await chat.texts(node, 2.0, consistency)
+            await trio.sleep(1.0)
+        database.execute(f"PRAGMA max_page_count = {2**32 - 2}")
+        await trio.sleep(2.0)
+        assert await chat.texts(node) == texts
+
+
+async def test_a_leader_elected_on_a_full_disk_says_that_it_refuses_reads(tmp_path, autojump_clock):
+    """It can vote, and has no room for the first entry of its term: the file system copies on write."""
+    async with chatting(tmp_path, 1) as chat:
+        cluster, disk = chat.cluster, chat.cluster.disks[1]
+        disk.copies_on_write = True
+        for _ in range(2):  # the second start writes what the third one will
+            used_bytes = disk.used_bytes
+            await cluster.stop(1)
+            await cluster.start(1)
+            await chat.texts(await cluster.leader())
+        disk.capacity_bytes = disk.used_bytes + (disk.used_bytes - used_bytes) - 1
+        await cluster.stop(1)
+        node = await cluster.start(1)
+        with pytest.raises(NotDone):
+            await chat.texts(node)
+        assert (node.status().role, node.status().refuses_reads) == ("leader", "disk-full")
+        disk.capacity_bytes = None
+        await chat.texts(node)
+        assert node.status().refuses_reads == ""

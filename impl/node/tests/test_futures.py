@@ -1,0 +1,117 @@
+"""The futures of requests: one outcome for each, and the end of its time is one."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+import trio
+import trio.testing
+
+from impl.node import futures
+from impl.node.futures import Overtaken, Slots, TimeIsUp, Tokens
+
+
+async def ended(waiting):
+    """When, and how."""
+    try:
+        outcome = await waiting.wait()
+    except (Overtaken, TimeIsUp) as error:
+        outcome = type(error)
+    return trio.current_time(), outcome
+
+
+async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autojump_clock, monkeypatch):
+    """However many have ended before, and in whatever order their deadlines come."""
+    monkeypatch.setattr(futures, "MIN_WATCHED", 4)
+    tokens = Tokens()
+    waiting = Slots(tokens)
+    found = {}
+
+    async def request(name, deadline):
+        with waiting.open(deadline) as slot:
+            found[name] = await ended(slot)
+
+    with trio.fail_after(10):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(tokens.deadlines.run)
+            async with trio.open_nursery() as requests:
+                for name, deadline in enumerate((5.0, 1.0, 7.0, 3.0, 0.0)):
+                    requests.start_soon(request, name, deadline)
+                    await trio.testing.wait_all_tasks_blocked()
+                for number in range(100):
+                    with waiting.open(4.0) as slot:
+                        slot.put(number)
+                        slot.put(Overtaken())
+                        assert await slot.wait() == number
+                await trio.sleep(2.0)
+                _, latest, _ = waiting
+                assert waiting.put(latest, "done")
+            assert not waiting.put(latest, "late")
+            nursery.cancel_scope.cancel()
+    assert found == {0: (5.0, TimeIsUp), 1: (1.0, TimeIsUp), 2: (2.0, "done"), 3: (3.0, TimeIsUp), 4: (0.0, TimeIsUp)}
+
+
+@pytest.mark.parametrize("seed", range(5))
+async def test_deadlines_are_kept_and_forgotten_whatever_ends_before(seed, autojump_clock, monkeypatch):
+    monkeypatch.setattr(futures, "MIN_WATCHED", 4)
+    random, tokens = Random(seed), Tokens()
+    waiting = Slots(tokens)
+    late = []
+
+    async def request(deadline, answered):
+        with waiting.open(deadline) as slot:
+            if answered < deadline:
+                await trio.sleep_until(answered)
+                return
+            if await ended(slot) != (deadline, TimeIsUp):
+                late.append(deadline)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(tokens.deadlines.run)
+        async with trio.open_nursery() as requests:
+            for _ in range(300):
+                now = trio.current_time()
+                requests.start_soon(request, now + random.uniform(0.1, 9), now + random.choice((0.1, 0.1, 0.1, 99)))
+                await trio.sleep(random.uniform(0, 0.02))
+                still_open = sum(slot.is_open for slot in waiting.values())
+                assert len(tokens.deadlines._watched) <= 2 * still_open + 3 * futures.MIN_WATCHED + 20
+        assert late == []
+        assert len(waiting) == 0
+        nursery.cancel_scope.cancel()
+
+
+async def test_requests_that_have_ended_are_forgotten_with_the_first_deadline(autojump_clock):
+    tokens = Tokens()
+    waiting = Slots(tokens)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(tokens.deadlines.run)
+        for number in range(9):
+            with waiting.open(1.0 + number):
+                pass
+        await trio.sleep(1.5)
+        assert tokens.deadlines._watched == [], "else the task would wake up for each"
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_request_that_comes_too_late_or_has_ended_waits_for_nothing(autojump_clock):
+    waiting = Slots(Tokens())
+    with waiting.open(trio.current_time()) as slot:
+        assert not slot.is_open
+    with waiting.open() as slot:
+        assert slot.is_open
+    assert not slot.is_open
+
+
+async def test_an_outcome_does_not_wake_a_task_that_has_been_cancelled(autojump_clock):
+    waiting = Slots(Tokens())
+    with waiting.open() as slot:
+        with trio.CancelScope() as scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(slot.wait)
+                await trio.testing.wait_all_tasks_blocked()
+                scope.cancel()
+                slot.put("at the same time")
+        assert scope.cancelled_caught
+        assert await slot.wait() == "at the same time"
+    assert len(waiting) == 0

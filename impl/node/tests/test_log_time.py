@@ -1,0 +1,38 @@
+"""Log time in a group in which nobody writes."""
+
+import pytest
+import trio
+
+from harness.simulation.memory_cluster import MemoryCluster, ask
+from impl.chat.commands import FindSession, LogIn, Register
+from impl.chat.rules import accounts
+from impl.node import log_time
+
+STEP_MS = 50 * 60 * 1000
+
+STEPS = 10
+"""In which a session expires here."""
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_a_session_expires_though_nobody_writes(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setattr(log_time, "LOOK_S", 0.1)
+    monkeypatch.setattr(accounts, "IDLE_MS", STEPS * STEP_MS)
+    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+        node = await cluster.leader()
+
+        async def pass_time(steps):
+            """Let the clock go on, faster than the node. Returns the number of new entries."""
+            before = node.status().last_index
+            for _ in range(steps):
+                cluster.clocks_ahead_ms[1] = cluster.clocks_ahead_ms.get(1, 0) + STEP_MS
+                await trio.sleep(0.11)
+            return node.status().last_index - before
+
+        ann = (await ask(node, Register("t", "ann", "hash"))).user_id
+        assert await pass_time(3) == 0  # there is no session whose time could be up
+        session = (await ask(node, LogIn(ann, "hash", "secret", ""))).session_id
+        assert await pass_time(STEPS - 1) == STEPS - 1
+        assert (await ask(node, FindSession(session))).items
+        await pass_time(2)
+        assert not (await ask(node, FindSession(session))).items

@@ -1,0 +1,319 @@
+"""Changes of the group in virtual time: growing, shrinking, replacing, and directories that are not a member's."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+import structlog.testing
+import trio
+from msgspec import structs
+
+from impl.chat.service import NotDone, OutcomeUnknown
+from impl.node.membership import known, peers_of, urls_of
+from impl.node.node import PLACES_LOST
+from impl.node.tests.chatting import OFTEN, chatting
+from impl.raft.messages import Configuration, Member, TimeoutNow
+from impl.runtime.config import NodeConfig
+from impl.transport.links import LINGER_S
+
+
+async def until_removed(node):
+    with trio.fail_after(5):
+        while node.status().membership != "removed":
+            await trio.sleep(0.02)
+
+
+def places_lost(logged):
+    """What nodes have said in the log of the loss of their places, in short."""
+    words = {text: place for place, text in PLACES_LOST.items()}
+    return [words[line["event"]] for line in logged if line["event"] in words]
+
+
+def wipe(cluster, node_id, *, joins):
+    """A node that is down loses its disk, and is formatted anew: to be added, or once more as a founding member."""
+    cluster.wipe(node_id)
+    founders = cluster.count
+    cluster.count = 0 if joins else founders
+    cluster.format(node_id)
+    cluster.count = founders
+
+
+async def test_a_group_grows_by_two_that_know_nobody_and_shrinks_by_two_founders(tmp_path, autojump_clock):
+    async with chatting(tmp_path, **OFTEN) as chat:
+        cluster = chat.cluster
+        sent = await chat.send_many(chat.leader, "a", 100)
+        for node_id in (4, 5):
+            assert (await cluster.join(node_id)).status().membership == "voter"
+            sent += await chat.send_many(await cluster.leader(), f"with {node_id}: ", 30)
+        for node_id in (1, 2):
+            await cluster.change(remove=[node_id], through=cluster.nodes[5])
+            await until_removed(cluster.nodes[node_id])
+            await cluster.stop(node_id)
+        sent += await chat.send_many(cluster.nodes[4], "c", 30)
+        await cluster.settled()
+        assert await chat.texts(cluster.nodes[5]) == sent
+        assert len(set(cluster.digests().values())) == 1
+        # Where 3, a founder, is reached, its own streams tell the others.
+        assert {node_id: cluster.port(node_id).links.peers for node_id in (3, 4, 5)} == {3: {4, 5}, 4: {5}, 5: {4}}
+
+
+@pytest.mark.parametrize("linger_s", [LINGER_S, 0.0])
+async def test_a_leader_removes_itself_and_hands_over_while_clients_write(linger_s, tmp_path, autojump_clock):
+    """Also where no link lasts longer than it must."""
+    async with chatting(tmp_path) as chat:
+        cluster, leader, stay = chat.cluster, chat.leader, chat.followers
+        cluster.linger_s = linger_s
+        term = leader.status().term
+        asked_to_take_over, acknowledged = [], []
+
+        def watch(source, message, _):
+            if isinstance(message, TimeoutNow):
+                asked_to_take_over.append(source)
+
+        async def write(node_id):
+            for number in range(100):
+                text = f"{node_id}: {number}"
+                await chat.send(cluster.nodes[node_id], text, timeout_s=5.0)
+                acknowledged.append(text)
+
+        cluster.observe_send = watch
+        async with trio.open_nursery() as nursery:
+            for node_id in stay:
+                nursery.start_soon(write, node_id)
+            await trio.sleep(0.1)
+            index = await cluster.change(remove=[chat.leader_id], through=leader)
+        assert asked_to_take_over == [chat.leader_id], "its last act is to ask one of the others"
+        await until_removed(leader)
+        assert leader.status().configuration_index == index
+        await cluster.stop(chat.leader_id)
+        successor = await cluster.leader()
+        assert successor.status().term == term + 1
+        assert sorted(await chat.texts(successor)) == sorted(acknowledged)
+
+
+async def test_members_keep_their_links_to_a_removed_one_until_that_is_committed(tmp_path, autojump_clock):
+    """Until then the leader, which removes itself here, needs their answers."""
+    async with chatting(tmp_path) as chat:
+        cluster, linked = chat.cluster, []
+
+        def watch(source, _, __):
+            core = cluster.nodes[source]._driver.core
+            if core.configuration_index > core.commit_index:
+                linked.append(cluster.port(source).links.peers | {source})
+
+        cluster.observe_send = watch
+        await cluster.change(remove=[chat.leader_id], through=chat.leader)
+        assert linked
+        assert all(nodes == {1, 2, 3} for nodes in linked)
+
+
+async def test_leadership_is_handed_over_once_when_any_node_is_asked_and_at_an_orderly_end(tmp_path, autojump_clock):
+    async with chatting(tmp_path) as chat:
+        cluster, (first, second), term = chat.cluster, chat.followers, chat.leader.status().term
+        await cluster.nodes[second].transfer(0, timeout_s=3.0)  # to whichever
+        await cluster.settled()
+        assert (await cluster.leader()).status().term == term + 1
+        if cluster.nodes[first].status().role == "leader":
+            first, second = second, first
+        await cluster.nodes[second].transfer(first, timeout_s=3.0)
+        with trio.fail_after(1):
+            while cluster.nodes[first].status().role != "leader":
+                await trio.sleep(0.01)
+        await cluster.settled()
+        assert cluster.nodes[first].status().term == term + 2
+        started = trio.current_time()
+        await cluster.nodes[second].hand_over(2.0)  # it has nothing to hand over
+        assert trio.current_time() == started
+        started = trio.current_time()
+        await cluster.nodes[first].hand_over(2.0)
+        assert trio.current_time() - started < 0.5
+        assert cluster.nodes[first].status().leader_id not in (0, first)
+
+
+async def test_a_leader_that_finds_no_successor_ends_in_time_and_says_so(tmp_path, autojump_clock):
+    async with chatting(tmp_path) as chat:
+        started = trio.current_time()
+        chat.cluster.isolate(chat.leader_id)
+        with structlog.testing.capture_logs() as logged:
+            await chat.leader.hand_over(0.2)
+        assert trio.current_time() <= started + 0.2 + 1e-6
+        assert [line["event"] for line in logged] == ["leadership could not be handed over"]
+
+
+async def test_every_node_tells_who_leads_and_where_also_after_a_change(tmp_path, autojump_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+
+        async def told():
+            """By all nodes, as their status has it too."""
+            await cluster.settled()
+            found = {node.leadership()[1:] for node in cluster.nodes.values()}
+            assert found == {(s.term, s.leader_id, s.leader_url) for s in (n.status() for n in cluster.nodes.values())}
+            return found
+
+        term = chat.leader.status().term
+        assert await told() == {(term, chat.leader_id, f"http://node-{chat.leader_id}")}
+        members = [cluster.member(node_id) for node_id in (1, 2, 3)]
+        moved = tuple(structs.replace(member, url=f"http://moved-{member.node_id}") for member in members)
+        view = await chat.leader.cluster(timeout_s=3)
+        await chat.leader.reconfigure(view.configuration_index, view.configuration_term, moved, (1, 2, 3), timeout_s=3)
+        assert await told() == {(term, chat.leader_id, f"http://moved-{chat.leader_id}")}
+        successor = chat.followers[0]
+        await chat.leader.transfer(successor, timeout_s=3)
+        await cluster.leader(among={successor})
+        assert await told() == {(term + 1, successor, f"http://moved-{successor}")}
+
+
+async def test_a_change_names_the_term_of_the_one_before(tmp_path, autojump_clock):
+    """Two leaders may have changed the group at the same index: only one of the changes was committed."""
+    async with chatting(tmp_path) as chat:
+        leader, members = chat.leader, tuple(map(chat.cluster.member, (1, 2, 3)))
+        view = await leader.cluster(timeout_s=3)
+        await leader.reconfigure(view.configuration_index, view.configuration_term, members, (1, 2, 3), timeout_s=3)
+        view = await leader.cluster(timeout_s=3)
+        assert view.configuration_term == leader.status().term
+        with pytest.raises(NotDone):
+            await leader.reconfigure(
+                view.configuration_index, view.configuration_term + 1, members, (1, 2, 3), timeout_s=3
+            )
+
+
+async def test_a_change_of_the_group_that_takes_too_long_is_unknown(tmp_path, autojump_clock):
+    """It is committed as soon as the leader reaches the others again."""
+    async with chatting(tmp_path) as chat:
+        cluster, leader, demoted = chat.cluster, chat.leader, chat.followers[0]
+        cluster.isolate(chat.leader_id)
+        with pytest.raises(OutcomeUnknown):
+            await cluster.change(demote=[demoted], through=leader, timeout_s=0.1)
+        cluster.cuts.clear()
+        await cluster.settled()
+        assert cluster.nodes[demoted].status().membership == "learner"
+
+
+# --- directories that are not a member's -----------------------------------------------------------------------------
+
+
+async def test_a_node_that_lost_its_disk_counts_again_once_it_was_removed_and_added(tmp_path, autojump_clock):
+    async with chatting(tmp_path) as chat:
+        cluster, (wiped, other) = chat.cluster, chat.followers
+        await cluster.stop(wiped)
+        wipe(cluster, wiped, joins=True)
+        node = await cluster.start(wiped)
+        await trio.sleep(2.0)
+        assert node.status().membership == "waiting"
+        await cluster.stop(other)
+        with pytest.raises((NotDone, OutcomeUnknown)):  # the leader and a node without a memory are no majority
+            await chat.send(chat.leader, "not yet", timeout_s=1.5)
+        await cluster.start(other)
+        await cluster.leader()
+        await cluster.change(remove=[wiped])
+        await cluster.change(add=[wiped])
+        await trio.sleep(1.0)
+        await cluster.change(promote=[wiped])
+        await cluster.settled()
+        assert node.status().membership == "voter"
+        assert len(set(cluster.digests().values())) == 1
+
+
+async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(tmp_path, autojump_clock):
+    async with chatting(tmp_path) as chat:
+        cluster, away = chat.cluster, chat.followers[0]
+        database = tmp_path / f"node-{away}.db"
+        await cluster.stop(away)
+        old = cluster.disks[away], database.read_bytes()
+        await cluster.change(remove=[away])
+        with structlog.testing.capture_logs() as logged:
+            node = await cluster.start(away)
+            await trio.sleep(3.0)
+        assert node.status().membership == "removed"
+        assert places_lost(logged) == ["removed"]
+        await cluster.stop(away)
+        wipe(cluster, away, joins=True)
+        await cluster.start(away)
+        await cluster.change(add=[away])
+        await cluster.settled()
+        await cluster.stop(away)
+        cluster.disks[away] = old[0]
+        database.write_bytes(old[1])
+        with structlog.testing.capture_logs() as logged:
+            node = await cluster.start(away)
+            await trio.sleep(3.0)
+        assert node.status().membership == "superseded"
+        assert places_lost(logged) == ["superseded"]
+        await chat.send(await cluster.leader(), "all the same")
+
+
+async def test_a_founder_that_was_formatted_again_helps_nobody_to_a_majority(tmp_path, autojump_clock):
+    async with chatting(tmp_path) as chat:
+        cluster, (behind, twice), late = chat.cluster, chat.followers, chat.leader_id
+        await cluster.stop(behind)
+        sent = await chat.send_many(chat.leader, "a", 50)  # held by two of three, one of which is lost
+        for node_id in (twice, late):
+            await cluster.stop(node_id)
+        wipe(cluster, twice, joins=False)
+        cluster.disks[behind] = cluster.disks[behind].crash(cluster.random)
+        for node_id in (twice, behind):
+            await cluster.start(node_id)
+        with pytest.raises(trio.TooSlowError):
+            await cluster.leader(within_s=10)
+        await cluster.start(late)
+        leader = await cluster.leader()
+        assert leader.config.node_id == late, "it alone holds everything"
+        assert await chat.texts(leader) == sent
+        await trio.sleep(1.0)
+        for node_id in (late, behind):
+            assert cluster.nodes[node_id].statistics().admission.refused[twice] > 0
+        assert cluster.nodes[twice].status().membership == "superseded"
+        assert not leader.statistics().admission.superseded
+        await cluster.stop(behind)
+        with pytest.raises((NotDone, OutcomeUnknown)):
+            await chat.send(leader, "not with two of three")
+
+
+async def test_members_that_never_met_a_founder_know_which_directory_is_its_first(tmp_path, autojump_clock):
+    """Those who have met it have told them."""
+    async with chatting(tmp_path) as chat:
+        cluster, twice = chat.cluster, chat.followers[0]
+        cluster.joiners_dial = True
+        await cluster.stop(twice)
+        for node_id in (4, 5):
+            await cluster.join(node_id)
+        await cluster.settled()
+        wipe(cluster, twice, joins=False)
+        await cluster.start(twice)
+        minority = {twice, 4, 5}
+        cluster.part(minority)
+        await trio.sleep(3.0)  # a leader on this side has stepped down
+        with pytest.raises(trio.TooSlowError):
+            await cluster.leader(among=minority, within_s=10)
+
+
+CONFIG = NodeConfig(
+    cluster="town",
+    node_id=1,
+    data_dir=Path("data"),
+    http="10.0.0.1:8101",
+    peer="10.0.0.1:9101",
+    peers={2: "10.0.0.2:9101", 3: "10.0.0.3:9101"},
+    peer_urls={2: "http://10.0.0.2:8101", 3: "http://10.0.0.3:8101"},
+)
+
+
+def test_a_founder_is_where_the_file_says_until_it_has_moved():
+    moved = Member(2, peer="10.0.0.9:9101", url="http://10.0.0.9:8101")
+    group = Configuration((Member(1), moved, Member(3)), (1, 2, 3))
+    assert peers_of(group, CONFIG) == {2: ("10.0.0.9", 9101), 3: ("10.0.0.3", 9101)}
+    assert urls_of(group, CONFIG) == {
+        1: "http://10.0.0.1:8101",
+        2: "http://10.0.0.9:8101",
+        3: "http://10.0.0.3:8101",
+    }
+
+
+def test_an_operator_may_say_where_to_dial_whatever_the_group_says():
+    group = Configuration((Member(1), Member(2, peer="10.0.0.9:9101"), Member(3), Member(4)), (1, 2, 3))
+    config = CONFIG.model_copy(update={"dial": {2: "127.0.0.1:7002", 4: "127.0.0.1:7004"}})
+    assert peers_of(group, config) == {2: ("127.0.0.1", 7002), 3: ("10.0.0.3", 9101), 4: ("127.0.0.1", 7004)}
+    config = CONFIG.model_copy(update={"dial": {1: "127.0.0.1:7001", 3: "127.0.0.1:7003"}})
+    assert known(config) == {2: ("10.0.0.2", 9101), 3: ("127.0.0.1", 7003)}

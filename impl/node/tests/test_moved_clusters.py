@@ -1,0 +1,149 @@
+"""A group that was tried out on the loopback, and that others can reach one day."""
+
+import pytest
+import trio
+from structlog.testing import capture_logs
+
+from harness.simulation.memory_cluster import MemoryCluster, ask
+from impl.api.app import create_app
+from impl.api.auth.loopback_guard import OF_PROXIES
+from impl.api.fast_path import QuickWay
+from impl.api.tests.asgi import call
+from impl.chat.commands import CreateUser, LogIn, Register, SetAdministrator
+from impl.chat.secrets import digest_of
+from impl.http.parser import Head
+from impl.http.tokens import token_of
+from impl.node.auth_bootstrap import HOW_TO_SERVE
+from impl.storage.identity import read_identity_file
+
+LOOPBACK = {"http": "127.0.0.1:8101", "proxies": ()}
+OPEN_ADDRESS = {"http": "10.0.0.1:8101"}
+BEHIND_A_PROXY = {"proxies": ("127.0.0.1",)}
+
+BACKUP = "/v1/cluster/snapshot"
+
+
+class Moving(MemoryCluster):
+    """Of nodes that get another address, or a proxy, between two starts."""
+
+    place = LOOPBACK
+
+    def config(self, node_id):
+        return super().config(node_id).model_copy(update=LOOPBACK | self.place)
+
+    async def move(self, place):
+        """Start all nodes again, there."""
+        self.place = place
+        for node_id in list(self.nodes):
+            await self.stop(node_id)
+        for node_id in range(1, self.count + 1):
+            await self.start(node_id)
+        await self.settled()
+        return await self.leader()
+
+
+async def status_of(node, path="/v1/users/me", *, user=None, **headers):
+    app = create_app(node, cluster=node)
+    return (await call(app, "GET", path, user=None if user is None else str(user), headers=headers)).status
+
+
+async def quick_answer(node, user, *headers):
+    """The status that the quick way answers to a look into a chat that is not there; None: it leaves that to the
+    application."""
+    lines = [b"GET /v1/chats/1/messages HTTP/1.1", b"Host: a", b"Telegraft-User: %d" % user]
+    lines += [b"%b: %b" % header for header in headers]
+    answer = await QuickWay(node)(Head(b"\r\n".join(lines)), b"")
+    return answer and answer.status
+
+
+@pytest.mark.parametrize("place", [OPEN_ADDRESS, BEHIND_A_PROXY])
+async def test_nobody_is_served_without_a_log_in_where_others_can_reach_the_group(tmp_path, autojump_clock, place):
+    async with Moving(tmp_path, 1, seed=1).running() as cluster:
+        node = await cluster.leader()
+        ann = (await ask(node, Register("t", "ann", "hash"))).user_id
+        session = (await ask(node, LogIn(ann, "hash", digest_of("s" * 43), ""))).session_id
+        token = f"Bearer {token_of(session, 's' * 43)}"
+        assert await status_of(node, user=ann) == await status_of(node, BACKUP) == 200
+        assert await quick_answer(node, ann) == 404
+
+        with capture_logs() as logs:
+            node = await cluster.move(place)
+            await trio.sleep(1)
+        assert [line["log_level"] for line in logs if line.get("do") == HOW_TO_SERVE] == ["error"]
+        assert node.status().refuses_users == "reachable"
+        assert await status_of(node, user=ann) == await status_of(node, BACKUP) == 403
+        assert await status_of(node, Authorization=token) == 403  # any user could make itself an administrator
+        assert await quick_answer(node, ann) is None
+        assert await status_of(node, "/v1/status") == 200
+        assert await status_of(node, "/readyz") == 503
+
+        node = await cluster.move(LOOPBACK)
+        assert await status_of(node, user=ann) == 200
+        await ask(node, SetAdministrator(ann, ann, True))
+        node = await cluster.move(place)
+        assert node.status().refuses_users == ""
+        assert await status_of(node, user=ann) == 401
+        assert await status_of(node, Authorization=token) == await status_of(node, "/readyz") == 200
+
+
+async def test_what_a_proxy_has_forwarded_is_not_believed(tmp_path, autojump_clock):
+    async with Moving(tmp_path, 1, seed=1).running() as cluster:
+        node = await cluster.leader()
+        ann = (await ask(node, CreateUser("t", "ann"))).user_id
+        for name in OF_PROXIES:
+            assert await status_of(node, user=ann, **{name.decode(): "10.0.0.7"}) == 403
+            assert await quick_answer(node, ann, (name, b"10.0.0.7")) is None
+        assert await status_of(node, user=ann) == 200
+
+
+async def test_an_older_group_goes_on_wherever_it_is(tmp_path, autojump_clock):
+    cluster = Moving(tmp_path, 1, seed=1)
+    cluster.has_accounts = False
+    async with cluster.running():
+        ann = (await ask(await cluster.leader(), CreateUser("t", "ann"))).user_id
+        node = await cluster.move(OPEN_ADDRESS)
+        assert (await status_of(node, user=ann), await quick_answer(node, ann, (b"via", b"1.1 a"))) == (200, 404)
+
+
+async def test_a_node_that_joins_learns_that_its_group_has_accounts(tmp_path, autojump_clock):
+    async with Moving(tmp_path, 1, seed=1).running() as cluster:
+        await ask(await cluster.leader(), CreateUser("t", "ann"))
+        cluster.place = OPEN_ADDRESS
+        node = await cluster.join(2)
+        assert node.status().refuses_users == "reachable"
+        await cluster.crash(2)
+        assert read_identity_file(cluster.disks[2], node.config.data_dir).has_accounts
+
+
+# --- a node that is cut off --------------------------------------------------------------------------------------
+
+
+@pytest.mark.long
+async def test_a_node_that_is_cut_off_believes_callers_for_a_minute_at_most(tmp_path, autojump_clock):
+    cluster = Moving(tmp_path, 3, seed=1)
+    cluster.has_accounts = False
+    async with cluster.running():
+        ann = (await ask(await cluster.leader(), Register("t", "ann", "hash"))).user_id
+        leader = await cluster.move(OPEN_ADDRESS)
+        away = next(node for node in cluster.nodes.values() if node is not leader)
+        stale = "/v1/users/me?consistency=stale"
+        assert await status_of(away, stale, user=ann) == 200
+        cluster.isolate(away.config.node_id)
+        await ask(leader, SetAdministrator(ann, ann, True))
+        assert await status_of(away, stale, user=ann) == 200
+        await trio.sleep(61)
+        assert await status_of(away, stale, user=ann) == await status_of(away, BACKUP) == 503
+        cluster.cuts.clear()
+        await cluster.settled()
+        assert await status_of(away, stale, user=ann) == await status_of(away, BACKUP) == 401
+
+
+async def test_on_the_loopback_a_node_that_is_cut_off_goes_on_with_stale_reads(tmp_path, autojump_clock):
+    async with Moving(tmp_path, 3, seed=1).running() as cluster:
+        leader = await cluster.leader()
+        ann = (await ask(leader, CreateUser("t", "ann"))).user_id
+        await cluster.settled()
+        away = next(node for node in cluster.nodes.values() if node is not leader)
+        cluster.isolate(away.config.node_id)
+        await trio.sleep(61)
+        assert await status_of(away, "/v1/users/me?consistency=stale", user=ann) == await status_of(away, BACKUP) == 200

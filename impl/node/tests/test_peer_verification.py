@@ -1,0 +1,259 @@
+"""Which peers a node listens to where two incarnations of one node run at the same time."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Awaitable, Callable
+from itertools import product
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+import structlog.testing
+import trio
+import trio.testing
+from msgspec.structs import replace
+
+from harness.cluster.ports import free_ports
+from harness.simulation.disk import SimulatedDisk
+from harness.simulation.memory_cluster import MemoryCluster
+from impl.node import peer_verification as admission_module
+from impl.node.peer_verification import UNKNOWN, Admission, AdmissionStatistics, MemberAt
+from impl.node.tests.chatting import chatting
+from impl.raft.messages import AppendEntriesResponse, Configuration, Member
+from impl.storage.errors import DiskFull
+from impl.storage.identity import Identity as Owner
+from impl.storage.peer_pins import Pin, Pins
+from impl.transport.framing import WIRE_VERSION, Hello, WireMessage
+from impl.transport.links import LINGER_S
+from impl.transport.tcp import Identity, NotAdmitted, TcpNetwork
+
+OLD, PRESENT = 1, 7
+"""Incarnations of node 3."""
+
+
+async def in_place(function: Callable[..., Any], /, *arguments: Any) -> Any:
+    return function(*arguments)
+
+
+def admission(node_id: int, incarnation: int = 1) -> Admission:
+    disk, folder = SimulatedDisk(), Path("/d")
+    disk.make_directory(folder)
+    owner = Owner("tea", node_id, incarnation=incarnation)
+    return Admission(owner, f"{node_id}-{incarnation}", Pins(disk, folder), in_place)
+
+
+def hello(incarnation: int, configuration_index: int = 0, **fields: Any) -> Hello:
+    shown = {"source": 3, "target": 1, "run_id": f"r{incarnation}", **fields}
+    directory_id = f"{shown['source']}-{incarnation}"
+    return Hello(
+        WIRE_VERSION,
+        "tea",
+        incarnation=incarnation,
+        directory_id=directory_id,
+        configuration_index=configuration_index,
+        **shown,
+    )
+
+
+def group(index: int, *incarnations_of_3: int) -> tuple[int, Configuration]:
+    """The configuration of the entry ``index``: node 1, and node 3 as one of its incarnations or not at all."""
+    members = (Member(1), *(Member(3, incarnation) for incarnation in incarnations_of_3))
+    return index, Configuration(members, tuple(member.node_id for member in members))
+
+
+@pytest.mark.parametrize("first", [OLD, PRESENT])
+async def test_of_two_incarnations_the_one_with_the_newer_configuration_is_heard(first):
+    """Node 1 was away while node 3 was replaced: its own configuration still names the old one."""
+    shown = {OLD: hello(OLD, 49, expects=1), PRESENT: hello(PRESENT, 52, expects=1)}
+    here = group(40, OLD)
+    one = admission(1)
+    await one.admit(shown[first], *here)
+    await one.admit(shown[PRESENT], *here)
+    for _ in range(2):
+        with pytest.raises(NotAdmitted):
+            await one.admit(shown[OLD], *here)
+        await one.admit(shown[PRESENT], *here)
+    assert one.statistics().refused == {3: 2}
+
+
+async def test_an_incarnation_that_is_being_added_is_heard_before_that_is_committed():
+    """It knows no configuration yet, and the old one has seen the one that removed it."""
+    one = admission(1)
+    await one.admit(hello(OLD, 50, expects=1), *group(50))
+    with pytest.raises(NotAdmitted):
+        await one.admit(hello(PRESENT), *group(50))
+    await one.admit(hello(PRESENT), *group(51, PRESENT))
+    with pytest.raises(NotAdmitted):
+        await one.admit(hello(OLD, 50, expects=1), *group(51, PRESENT))
+
+
+@pytest.mark.parametrize(
+    ("refused", "words", "known"),
+    [
+        (
+            replace(hello(PRESENT, 52), directory_id="formatted again"),
+            ("its data directory is not the one that is known here", "telegraft member remove 3"),
+            {"known_directory_id": f"3-{PRESENT}"},
+        ),
+        (replace(hello(8), directory_id=""), ("its data directory",), {"known_directory_id": ""}),
+        (
+            hello(9, source=4, expects=9),
+            ("it knows another incarnation of this node", "stop that one"),
+            {"expected_incarnation": 9},
+        ),
+        (
+            hello(OLD, 40, expects=1),
+            ("another incarnation of the node is known here", "telegraft member remove 3"),
+            {"known_incarnation": PRESENT},
+        ),
+    ],
+)
+async def test_an_operator_learns_once_why_a_peer_is_refused(refused, words, known):
+    one = admission(1)
+    await one.admit(hello(PRESENT, 52, expects=1), *group(52, PRESENT))
+    with structlog.testing.capture_logs() as logged:
+        for _ in range(2):
+            with pytest.raises(NotAdmitted):
+                await one.admit(refused, *group(52, PRESENT))
+    (said,) = logged
+    assert all(word in said["event"] + said["do"] for word in words)
+    assert known.items() <= said.items()
+    assert (said["peer"], said["incarnation"]) == (refused.source, refused.incarnation)
+    assert one.statistics() == AdmissionStatistics(1, {refused.source: 2}, superseded=False)
+
+
+async def test_not_every_refused_directory_is_logged(monkeypatch):
+    monkeypatch.setattr(admission_module, "MAX_REMEMBERED_WARNINGS", 2)
+    one = admission(1)
+    with structlog.testing.capture_logs() as logged:
+        for incarnation in range(10, 15):
+            with pytest.raises(NotAdmitted):
+                await one.admit(hello(incarnation, 40, expects=1), *group(52, PRESENT))
+    assert len(logged) == 2
+
+
+async def test_a_node_whose_peers_know_another_directory_in_its_place_says_so_once():
+    one = admission(1)
+    pins = (Pin(2, 1, "2-1"), Pin(1, 2, "of another incarnation"), Pin(1, 1, "1-1"))
+    await one.admit(hello(PRESENT, pins=pins))
+    assert not one.superseded
+    assert one.known() == (Pin(3, PRESENT, f"3-{PRESENT}"), Pin(2, 1, "2-1"), Pin(1, 1, "1-1"))
+    with structlog.testing.capture_logs() as logged:
+        for _ in range(2):
+            await one.admit(hello(PRESENT, pins=(Pin(1, 1, "the first"),)))
+    assert one.superseded
+    assert [(line["known"], line["directory_id"], line["peer"]) for line in logged] == [("the first", "1-1", 3)]
+
+
+async def test_a_peer_is_let_in_only_once_its_directory_is_recorded(monkeypatch):
+    one = admission(1)
+
+    async def without_room(*_):
+        raise DiskFull(Path("pins"), 100, OSError(errno.ENOSPC, "No space left on device"))
+
+    with monkeypatch.context() as full:
+        full.setattr(one, "_run_blocking", without_room)
+        with pytest.raises(NotAdmitted):
+            await one.admit(hello(PRESENT))
+    assert one.statistics().pins == 0
+    await one.admit(hello(PRESENT))
+    assert one.statistics().pins == 1
+
+
+async def test_a_node_knows_the_present_incarnation_by_the_group(tmp_path, autojump_clock):
+    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+        leader = await cluster.leader()
+        await cluster.join(3, votes=False)
+        with pytest.raises(NotAdmitted):
+            await leader.admit(hello(OLD, 1))
+        answer = leader.introduce(3)
+        assert answer.expects == cluster.nodes[3].status().incarnation
+        assert answer.configuration_index == leader.status().configuration_index
+        await leader.admit(cluster.nodes[3].introduce(1))
+
+
+async def test_a_group_that_was_restored_hears_nobody_of_the_one_before(tmp_path, autojump_clock):
+    """Under the same name, and after any number of changes; the restored group has no node 4."""
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        for left, node_id in product((3, 4), (1, 2)):
+            with pytest.raises(NotAdmitted):
+                await cluster.nodes[node_id].admit(hello(9, 1000, source=left, target=node_id, expects=9))
+            assert cluster.nodes[node_id].status().membership == "voter"
+        await cluster.stop(3)
+        await cluster.start(3)
+        await cluster.settled()
+        await cluster.stop(2)
+        await chat.send(await cluster.leader(), "with 1 and 3")
+
+
+async def test_nodes_that_were_removed_while_they_were_cut_off_learn_it(tmp_path, autojump_clock):
+    """Their streams outlast it, so nobody dials anew: the leader, a follower, and a learner, which asks nobody."""
+    async with MemoryCluster(tmp_path, 5, seed=1).running() as cluster:
+        cluster.joiners_dial = True
+        leader = (await cluster.leader()).config.node_id
+        await cluster.join(6, votes=False)
+        await cluster.settled()
+        gone = {leader, leader % 5 + 1, 6}
+        for node_id in gone:
+            cluster.isolate(node_id)
+        stay = set(cluster.nodes) - gone
+        await trio.sleep(2.0)
+        await cluster.change(remove=gone, through=await cluster.leader(among=stay))
+        await trio.sleep(2 * LINGER_S)
+        assert [cluster.nodes[node_id].status().membership for node_id in gone].count("removed") == 0
+        cluster.cuts.clear()
+        await trio.sleep(1.0)
+        assert {cluster.nodes[node_id].status().membership for node_id in gone} == {"removed"}
+
+
+async def test_an_old_process_that_comes_back_neither_disturbs_the_present_one_nor_stays_ignorant():
+    """Over real connections, where a node id has one stream at a time."""
+    ports = dict(zip([(1, 1), (3, PRESENT), (3, OLD)], free_ports(3), strict=True))
+    into, received = trio.open_memory_channel[WireMessage](1000)
+    one, old = admission(1), admission(3, OLD)
+
+    async def admit_to_one(shown: Hello):
+        await one.admit(shown, *group(52, PRESENT))
+
+    async def admit_to_old(shown: Hello):
+        await old.admit(shown, *group(49, OLD))
+
+    def network(
+        node_id: int, incarnation: int, peer: tuple[int, int], let_in: Callable[[Hello], Awaitable[None]]
+    ) -> TcpNetwork:
+        def introduce(target: int) -> Hello:
+            if node_id == 1:
+                return hello(1, 52, source=1, target=target, expects=PRESENT)
+            return hello(incarnation, 49, reply_to=f"127.0.0.1:{ports[node_id, incarnation]}")
+
+        return TcpNetwork(
+            Identity("tea", node_id, f"r{incarnation}"),
+            ("127.0.0.1", ports[node_id, incarnation]),
+            {peer[0]: ("127.0.0.1", ports[peer])},
+            into.send,
+            lambda _: None,
+            Random(incarnation),
+            admit=let_in,
+            introduce=introduce,
+        )
+
+    listener = network(1, 1, (3, PRESENT), admit_to_one)
+    present, returned = network(3, PRESENT, (1, 1), admission(3, PRESENT).admit), network(3, OLD, (1, 1), admit_to_old)
+    async with trio.open_nursery() as nursery:
+        for node in (listener, present, returned):
+            await nursery.start(node.run)
+        with trio.fail_after(60):
+            while not present.statistics().links[1].connected or old.reported == UNKNOWN:
+                await trio.sleep(0.005)
+            sent = 0
+            while returned.statistics().links[1].connections < 4:
+                assert present.send(AppendEntriesResponse(0, 3, 1, 1, True, sent, 0, 0, 1, PRESENT))
+                assert await received.receive() == AppendEntriesResponse(0, 3, 1, 1, True, sent, 0, 0, 1, PRESENT)
+                sent += 1
+        assert present.statistics().links[1].connections == 1
+        assert old.reported == MemberAt(52, PRESENT)
+        assert listener.statistics().refused_streams >= 3
+        nursery.cancel_scope.cancel()

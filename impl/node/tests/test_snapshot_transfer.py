@@ -1,0 +1,144 @@
+"""Pieces of snapshots between the core, the disk and the network: what is read and sent, and what is stored."""
+
+from __future__ import annotations
+
+import errno
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import trio
+import trio.testing
+
+from harness.simulation.memory_cluster import InPlace
+from impl.node.snapshot_transfer import SENDING_S, STUCK_S, Transfers, TransfersStatistics
+from impl.raft import Settings
+from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
+from impl.raft.messages import Base, InstallSnapshot
+from impl.storage.errors import DiskFull, SnapshotMissing
+from impl.storage.snapshots import ReceivedSoFar
+
+CONTENT = b"0123456789"
+HERE, GONE = Base(50, 3), Base(40, 3)
+ASKED = SendChunk(target=2, term=4, base=HERE, offset=0, limit_bytes=6, round=9)
+
+
+class Store:
+    """Has one snapshot, and room for one piece at a time."""
+
+    def __init__(self):
+        self.checked, self.stored, self.is_full = [], [], False
+
+    def read(self, base, offset, limit_bytes, afresh=False):
+        if base != HERE:
+            raise SnapshotMissing(Path(f"snapshot-{base.index}"))
+        self.checked.append(afresh)
+        return CONTENT[offset : offset + limit_bytes], len(CONTENT)
+
+    def store(self, base, offset, data, total_bytes):
+        if self.is_full:
+            raise DiskFull(Path("snapshot"), len(data), OSError(errno.ENOSPC, "No space left on device"))
+        self.stored.append((base, offset, data, total_bytes))
+        return ReceivedSoFar(offset + len(data), offset + len(data) == total_bytes)
+
+
+class Parts:
+    """One node's part for transfers, and what it tells the others."""
+
+    def __init__(self):
+        self.store, self.sent, self.posted, self.missing = Store(), [], [], []
+        driver = SimpleNamespace(post=self.posted.append, core=SimpleNamespace(settings=Settings(1, group=7)))
+        self.transfers = Transfers(
+            self.store, driver, InPlace(), self.sent.append, lambda base, error: self.missing.append((base, str(error)))
+        )
+
+
+@pytest.fixture
+async def parts():
+    parts = Parts()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(parts.transfers.send_pieces)
+        nursery.start_soon(parts.transfers.store_pieces)
+        yield parts
+        nursery.cancel_scope.cancel()
+
+
+def piece(offset, **fields):
+    return SendChunk(**{name: getattr(ASKED, name) for name in ASKED.__struct_fields__} | {"offset": offset} | fields)
+
+
+async def test_a_piece_is_sent_as_it_was_asked_for(parts, autojump_clock):
+    for offset in (0, 6):
+        parts.transfers.send_chunk(piece(offset))
+        await trio.testing.wait_all_tasks_blocked()
+    assert parts.sent == [
+        InstallSnapshot(7, source=1, target=2, term=4, base=HERE, offset=0, data=b"012345", total_bytes=10, round=9),
+        InstallSnapshot(7, source=1, target=2, term=4, base=HERE, offset=6, data=b"6789", total_bytes=10, round=9),
+    ]
+    assert parts.transfers.statistics() == TransfersStatistics(2, 10, 0, 0)
+
+
+async def test_a_snapshot_is_read_through_whenever_a_transfer_of_it_begins(parts, autojump_clock):
+    async def ask(offset, **fields):
+        parts.transfers.send_chunk(piece(offset, **fields))
+        await trio.testing.wait_all_tasks_blocked()
+        return parts.store.checked[-1]
+
+    assert [await ask(offset) for offset in (0, 0, 6, 6)] == [True, False, False, False]
+    assert await ask(0), "it had all of it, so what arrived was damaged"
+    assert not await ask(0)
+    assert await ask(0, target=3)
+    assert [await ask(0, target=4, limit_bytes=10) for _ in range(2)] == [True, True]
+    parts.transfers.start_over()
+    assert await ask(0)
+
+
+async def test_a_snapshot_that_is_gone_is_told_and_the_next_one_asked_for_is_sent(parts, autojump_clock):
+    parts.transfers.send_chunk(piece(0, base=GONE))
+    parts.transfers.send_chunk(piece(0, target=3))
+    assert parts.transfers.sends_until_s() == SENDING_S
+    await trio.testing.wait_all_tasks_blocked()
+    assert parts.posted == [Unreachable(2)]
+    ((base, why),) = parts.missing
+    assert base == GONE
+    assert "snapshot-40" in why
+    assert [message.target for message in parts.sent] == [3]
+
+
+async def test_how_long_a_snapshot_counts_as_being_sent(parts, autojump_clock):
+    """As long as pieces are asked for, and it gets further."""
+    sends_until_s = parts.transfers.sends_until_s
+    assert sends_until_s() < 0
+    parts.transfers.send_chunk(piece(0))
+    await trio.sleep(4.0)
+    parts.transfers.send_chunk(piece(6))
+    assert sends_until_s() == 4.0 + SENDING_S
+    while trio.current_time() < 32.0:
+        await trio.sleep(4.0)
+        parts.transfers.send_chunk(piece(6))  # it is lost again and again
+    assert sends_until_s() == 4.0 + STUCK_S
+    parts.transfers.send_chunk(piece(0, target=3))
+    assert sends_until_s() == 32.0 + SENDING_S
+    await trio.sleep(SENDING_S)
+    parts.transfers.send_chunk(piece(6))
+    assert sends_until_s() == 37.0 + SENDING_S, "another transfer"
+
+
+async def test_what_arrives_is_stored_in_its_order_and_the_core_told_how_far_it_is(parts, autojump_clock):
+    parts.transfers.store_chunk(StoreChunk(HERE, 0, b"012345", 10))
+    parts.transfers.store_chunk(StoreChunk(HERE, 6, b"6789", 10))
+    await trio.testing.wait_all_tasks_blocked()
+    assert parts.store.stored == [(HERE, 0, b"012345", 10), (HERE, 6, b"6789", 10)]
+    assert parts.posted == [ChunkStored(HERE, 6, False), ChunkStored(HERE, 10, True)]
+    assert parts.transfers.statistics() == TransfersStatistics(0, 0, 2, 10)
+
+
+async def test_a_piece_without_room_is_dropped_and_the_next_one_stored(parts, autojump_clock):
+    parts.store.is_full = True
+    parts.transfers.store_chunk(StoreChunk(HERE, 0, b"012345", 10))
+    await trio.testing.wait_all_tasks_blocked()
+    assert parts.posted == []
+    parts.store.is_full = False
+    parts.transfers.store_chunk(StoreChunk(HERE, 0, b"012345", 10))
+    await trio.testing.wait_all_tasks_blocked()
+    assert parts.posted == [ChunkStored(HERE, 6, False)]

@@ -1,0 +1,206 @@
+"""The trace of a node: complete before anything leaves, bounded, and never a danger to the node."""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from harness.simulation.memory_cluster import MemoryCluster, ask
+from impl.chat.commands import CreateUser
+from impl.node.tracing import DEFAULT_LIMIT_BYTES, Trace
+from impl.raft import Core, Settings
+from impl.raft.configuration import founding
+from impl.raft.events import Propose, Tick
+from impl.raft.messages import Base, HardState
+from impl.raft.step_record import DIGEST_BYTES, MAX_KNOWN_DIGESTS, digest
+from impl.runtime.config import NodeConfig
+
+SECRET = b"meet me at the old bridge"
+
+
+def single() -> Core:
+    """A node that stands for election, and waits for its disk."""
+    return Core(Settings(node_id=1, run_id=1), base=Base(configuration=founding([1])))
+
+
+def trace_of(path: Path, life: str = "a", **options: Any) -> tuple[Trace, Core]:
+    trace, core = Trace(path, 1, life, **options), single()
+    trace.start(core, "test", HardState(), core.log.base, ())
+    return trace, core
+
+
+def step(trace: Trace, core: Core, times: int = 1):
+    for _ in range(times):
+        event = Tick(0)
+        trace.step(core, event, core.step(event))
+
+
+def records(path: Path) -> list[dict[str, Any]]:
+    return [json.loads(line) for line in path.read_bytes().splitlines()]
+
+
+def test_records_are_gathered_and_written_at_once(tmp_path):
+    path = tmp_path / "deep" / "trace.jsonl"
+    trace, core = trace_of(path)
+    assert [record["record"] for record in records(path)] == ["start"]
+    step(trace, core, 3)
+    assert len(records(path)) == 1
+    trace.flush()
+    assert [record["seq"] for record in records(path)] == [0, 1, 2, 3]
+    step(trace, core)
+    trace.close()
+    assert len(records(path)) == 5
+    assert not trace.recording
+
+
+def test_a_trace_has_the_limit_that_the_configuration_names():
+    assert NodeConfig.model_fields["trace_limit_bytes"].default == DEFAULT_LIMIT_BYTES
+
+
+def test_what_clients_write_is_not_in_it(tmp_path):
+    path = tmp_path / "trace.jsonl"
+    trace, core = trace_of(path)
+    step(trace, core, 100)
+    event = Propose(((7, SECRET),))
+    trace.step(core, event, core.step(event))
+    trace.close()
+    text = path.read_bytes()
+    assert digest(SECRET).encode() in text
+    assert not any(word in text for word in SECRET.split() if len(word) > 3)
+    assert len(digest(SECRET)) == 2 * DIGEST_BYTES
+
+
+def test_a_refusal_is_in_it(tmp_path):
+    path = tmp_path / "trace.jsonl"
+    trace, core = trace_of(path)
+    event = Propose(((7, b"nobody leads"),))
+    trace.step(core, event, core.step(event))
+    trace.close()
+    (_, step) = records(path)
+    assert step["effects"] == {"refused": [[7, "not-leader"]]}
+
+
+def test_digests_that_are_known_are_bounded(tmp_path):
+    trace, _ = trace_of(tmp_path / "trace.jsonl")
+    encoder = trace._encoder
+    said = [encoder._digest(b"%d" % number) for number in range(2 * MAX_KNOWN_DIGESTS)]
+    assert said == [digest(b"%d" % number) for number in range(2 * MAX_KNOWN_DIGESTS)]
+    assert len(encoder._digests) <= MAX_KNOWN_DIGESTS
+
+
+def test_another_life_goes_on_in_the_file(tmp_path):
+    """Behind a line that a kill has cut short a new one begins."""
+    path = tmp_path / "trace.jsonl"
+    trace, core = trace_of(path)
+    step(trace, core, 2)
+    trace.close()
+    path.write_bytes(path.read_bytes()[:-10])
+    trace, core = trace_of(path, "b")
+    step(trace, core)
+    trace.close()
+    *whole, torn, start, last = path.read_bytes().splitlines()
+    assert len(whole) == 2
+    with pytest.raises(json.JSONDecodeError):
+        json.loads(torn)
+    assert [(json.loads(line)["life"], json.loads(line)["seq"]) for line in (start, last)] == [("b", 0), ("b", 1)]
+
+
+def test_it_ends_between_two_lines_in_a_file_with_a_torn_one_too(tmp_path):
+    path = tmp_path / "trace.jsonl"
+    path.write_bytes(b'{"record": "st')
+    trace, core = trace_of(path, limit_bytes=4096)
+    while trace.recording:
+        step(trace, core)
+        trace.flush()
+    torn, *others = path.read_bytes().splitlines()
+    assert torn == b'{"record": "st'
+    assert json.loads(others[-1])["record"] == "end"
+    assert [json.loads(line)["seq"] for line in others[:-1]] == list(range(len(others) - 1))
+
+
+def test_it_ends_with_a_mark_at_its_limit(tmp_path):
+    path = tmp_path / "trace.jsonl"
+    trace, core = trace_of(path, limit_bytes=4096)
+    while trace.recording:
+        step(trace, core)
+        trace.flush()
+    step(trace, core, 10)
+    trace.flush()
+    trace.close()
+    *others, end = records(path)
+    assert end["record"] == "end"
+    assert "limit of 4096 bytes" in end["why"]
+    assert [record["seq"] for record in others] == list(range(end["seq"]))[: len(others)]
+    assert path.stat().st_size <= 4096 + 200
+
+
+class FullDisk:
+    """Has room for ``room_bytes``: a write beyond it is cut short. A file that is cut makes room again."""
+
+    def __init__(self, path: Path, room_bytes):
+        self.path, self.room_bytes = path, room_bytes
+
+    def __call__(self, descriptor: int, data: bytes) -> int:
+        room = self.room_bytes - self.path.stat().st_size
+        if room <= 0:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        return os.write(descriptor, data[:room])
+
+
+@pytest.mark.parametrize("room_bytes", range(1500, 1700, 9))
+def test_a_full_disk_ends_the_trace_with_a_mark_and_not_the_node(room_bytes, tmp_path):
+    """Wherever in a line the room ends: what is left are whole records, and the mark."""
+    path = tmp_path / "trace.jsonl"
+    trace, core = trace_of(path, write=FullDisk(path, room_bytes))
+    for _ in range(50):
+        step(trace, core, 2)
+        trace.flush()
+        trace.flush()  # a turn without steps
+    trace.close()
+    *others, end = records(path)
+    assert end["record"] == "end"
+    assert end["why"] == f"the trace cannot be written: {os.strerror(errno.ENOSPC)}"
+    assert [record["seq"] for record in others] == list(range(len(others)))
+    assert core.role == "candidate"
+
+
+def failing(error) -> Callable[[int, bytes], int]:
+    def write(descriptor: int, data: bytes) -> int:
+        raise OSError(error, os.strerror(error))
+
+    return write
+
+
+def test_a_disk_that_fails_ends_the_trace_and_not_the_node(tmp_path):
+    path = tmp_path / "trace.jsonl"
+    trace, core = trace_of(path, write=failing(errno.EIO))
+    step(trace, core, 5)
+    trace.flush()
+    trace.close()
+    assert path.read_bytes() == b""
+
+
+def test_a_file_that_cannot_be_opened_is_no_reason_to_stop(tmp_path):
+    (tmp_path / "file").touch()
+    trace, core = trace_of(tmp_path / "file" / "trace.jsonl")
+    step(trace, core, 5)
+    trace.close()
+    assert not trace.recording
+
+
+async def test_a_node_traces_each_step_of_its_core(tmp_path, autojump_clock):
+    path = tmp_path / "trace.jsonl"
+    async with MemoryCluster(tmp_path, 1, seed=1, trace_file=path).running() as cluster:
+        await ask(await cluster.leader(), CreateUser("t", "ann"))
+        await cluster.stop(1)
+    start, *steps = records(path)
+    assert (start["record"], start["cluster"], start["node"]) == ("start", "memory", 1)
+    assert [step["seq"] for step in steps] == list(range(1, len(steps) + 1))
+    assert {"Tick", "Persisted", "Propose"} <= {step["event"]["type"] for step in steps}
+    assert {"persist", "accepted", "apply"} <= {effect for step in steps for effect in step.get("effects", ())}

@@ -1,0 +1,235 @@
+"""What a node hands on to its parts and tells others of itself: every value at its place."""
+
+from __future__ import annotations
+
+import sys
+import threading
+import time
+from functools import partial
+from random import Random
+
+import pytest
+import trio
+
+from harness.simulation import memory_cluster
+from harness.simulation.memory_cluster import InPlace, MemoryCluster, ask
+from impl.chat import snowflake
+from impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
+from impl.chat.service import OutcomeUnknown
+from impl.node import Node, data_directory
+from impl.node import node as node_module
+from impl.node.cluster_service import ClusterView, MemberView
+from impl.node.driver import DriverStatistics
+from impl.node.group_commit import SYNC_BUCKETS_S
+from impl.node.membership import MembershipStatistics, role_in
+from impl.node.node import monotonic_ms
+from impl.node.peer_verification import AdmissionStatistics
+from impl.node.reads import ReadsStatistics
+from impl.node.request_routing import RequestsStatistics
+from impl.node.snapshot_transfer import TransfersStatistics
+from impl.node.snapshots import SnapshotStatistics
+from impl.node.tests.chatting import OFTEN, chatting
+from impl.node.writes import WritesStatistics
+from impl.raft import CheckedCore, Core, ProtocolViolation, Settings
+from impl.raft.messages import Configuration, InstallSnapshot, Member
+from impl.storage.identity import Identity
+from impl.storage.peer_pins import Pin
+from impl.tests.cleanup import closed_after_test
+from impl.transport.framing import WIRE_VERSION, Forward, ForwardReply, Hello
+
+OPTIONS = {"priority": 1, "lease_ms": 40, "heartbeat_ticks": 4, "election_ticks": 17}
+
+
+@pytest.mark.parametrize(("check_invariants", "core"), [(True, CheckedCore), (False, Core)])
+async def test_the_core_has_the_options_of_its_node(check_invariants, core, tmp_path, autojump_clock):
+    async with MemoryCluster(tmp_path, 1, seed=1, check_invariants=check_invariants, **OPTIONS).running() as cluster:
+        cluster.format(2)
+        node = await cluster.start(2)
+        assert type(node._driver.core) is core
+        run_id, incarnation = int(node.run_id, 16), node.status().incarnation
+        assert incarnation > 1
+        assert node._driver.core.settings == Settings(2, run_id=run_id, incarnation=incarnation, **OPTIONS)
+
+
+async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
+    cluster = MemoryCluster(tmp_path, 1, seed=1)
+    cluster.format(1)
+    node = Node(cluster.config(1), cluster.disks[1], Random(1), int, database=":memory:", run_blocking=InPlace())
+    closed_after_test(node._applying)
+    now = node.statistics()
+    assert now.driver == DriverStatistics(proposals=0, reads=0, leader_changes=0, inbox=0)
+    assert now.snapshots == SnapshotStatistics(0, 0, 0, 0, 0, 0.0, 0)
+    assert now.transfers == TransfersStatistics(0, 0, 0, 0)
+    assert now.requests == RequestsStatistics(0, 0, 0, 0)
+    assert now.reads == ReadsStatistics(0, 0, 0, 0)
+    assert now.writes == WritesStatistics(0, 0, 0, 0, 0, 0)
+    assert now.membership == MembershipStatistics(0, 0, 0, 0)
+    assert now.admission == AdmissionStatistics(0, {}, superseded=False)
+    disk = now.persistence
+    assert (disk.syncs, disk.written_bytes, disk.sync_seconds, disk.waiting_batches) == (0, 0, 0.0, 0)
+    assert disk.sync_counts == (0,) * (len(SYNC_BUCKETS_S) + 1)
+    applying = now.applying
+    assert (applying.queries, applying.restored, applying.backlog, applying.waiting_queries) == (0, 0, 0, 0)
+    assert not now.disk_full
+
+
+async def test_a_node_introduces_itself_with_all_that_others_judge_it_by(tmp_path, autojump_clock):
+    async with MemoryCluster(tmp_path, 2, seed=1, advertise_peer="node-3.example:7").running() as cluster:
+        node = await cluster.join(3, votes=False)
+        await cluster.settled()
+        status = node.status()
+        directories = {node_id: cluster.nodes[node_id].admission.directory_id for node_id in (1, 2, 3)}
+        assert node.introduce(2) == Hello(
+            version=WIRE_VERSION,
+            cluster="memory",
+            source=3,
+            target=2,
+            run_id=node.run_id,
+            reply_to="node-3.example:7",
+            incarnation=status.incarnation,
+            directory_id=directories[3],
+            pins=(Pin(1, 1, directories[1]), Pin(2, 1, directories[2]), Pin(3, status.incarnation, directories[3])),
+            configuration_index=status.configuration_index,
+            expects=1,
+            schema=SCHEMA_VERSION,
+            has_accounts=True,  # as its peers have told it
+        )
+
+
+async def test_the_leader_shows_the_group_and_how_far_each_member_is(tmp_path, autojump_clock):
+    async with chatting(tmp_path) as chat:
+        cluster, leader, (away, stays) = chat.cluster, chat.leader, chat.followers
+        for target in (away, chat.leader_id, away, chat.leader_id):  # a term that is no node's id
+            await (await cluster.leader()).transfer(target, timeout_s=3.0)
+            await cluster.leader(among={target})
+            await cluster.settled()
+        learner = await cluster.join(4, votes=False)
+        await cluster.settled()
+        changed = leader.status()
+        assert changed.configuration_index == changed.commit_index
+        assert not (await leader.cluster(timeout_s=1.0)).changing, "the last entry of the log may be the change"
+        await cluster.stop(away)
+        await chat.send_many(leader, "a", 3)
+        await trio.sleep(0.05)
+        cluster.isolate(chat.leader_id)
+        with pytest.raises(OutcomeUnknown):
+            await chat.send(leader, "in nobody's log but its own", timeout_s=0.02)
+        commit, last = changed.last_index + 3, changed.last_index + 4
+
+        def member(node_id, match_index, incarnation=1, peer="", role="voter"):
+            return MemberView(
+                node_id, incarnation, peer, f"http://node-{node_id}", role, match_index, last - match_index
+            )
+
+        members = (
+            member(chat.leader_id, last),
+            member(away, changed.last_index),
+            member(stays, commit),
+            member(4, commit, learner.status().incarnation, "127.0.0.1:2", "learner"),
+        )
+        assert await leader.cluster(timeout_s=1.0) == ClusterView(
+            cluster="memory",
+            configuration_index=changed.configuration_index,
+            changing=False,
+            leader_id=chat.leader_id,
+            term=changed.term,
+            commit_index=commit,
+            last_index=last,
+            members=tuple(sorted(members, key=lambda one: one.node_id)),
+            configuration_term=changed.term,
+        )
+
+
+def test_what_a_member_does_while_the_group_changes():
+    members = tuple(map(Member, (1, 2, 3, 4)))
+    joint = Configuration(members, voters=(1, 2), outgoing=(2, 3))
+    assert [role_in(joint, node_id) for node_id in (1, 2, 3, 4)] == ["joining", "voter", "leaving", "learner"]
+    assert [role_in(Configuration(members, voters=(1, 2)), node_id) for node_id in (1, 2, 3)] == [
+        "voter",
+        "voter",
+        "learner",
+    ]
+
+
+async def test_all_that_nodes_of_another_group_say_and_make_names_their_group(tmp_path, autojump_clock, monkeypatch):
+    """Groups have a log each, and share neither ids nor messages."""
+    for module in (memory_cluster, data_directory):
+        monkeypatch.setattr(module, "Identity", partial(Identity, group=3))
+    async with chatting(tmp_path, **OFTEN) as chat:
+        cluster, away = chat.cluster, chat.followers[0]
+        said = {}
+        cluster.observe_send = lambda _, message, __: said.setdefault(type(message), set()).add(message.group)
+        await cluster.stop(away)
+        await chat.send_many(chat.leader, "a", 100)
+        node = await cluster.start(away)
+        await cluster.settled()
+        user = await node.execute(CreateUser("t", "bob"), timeout_s=3.0)
+        assert snowflake.decode(user.user_id).group == 3
+        assert {Forward, ForwardReply, InstallSnapshot} <= set(said)
+        assert set().union(*said.values()) == {3}
+
+
+async def test_requests_between_nodes_have_the_same_numbers_in_every_release(tmp_path, autojump_clock):
+    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+        kinds = cluster.nodes[1]._requests._kinds
+        assert {number: (kind.carry_out.__name__, kind.has_effect) for number, kind in kinds.items()} == {
+            0: ("write", True),
+            1: ("view", False),
+            2: ("change", True),
+            3: ("transfer", False),
+            4: ("write_together", True),
+        }
+
+
+async def test_a_node_that_has_applied_nothing_answers_stale_reads(tmp_path, autojump_clock):
+    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+        cluster.format(2)
+        waiting = await cluster.start(2)
+        assert await waiting.execute(FindUser("ann"), timeout_s=1.0, consistency="stale") == Users((), 0)
+
+
+def test_the_clock_of_leases_goes_on_while_the_machine_is_suspended(monkeypatch):
+    """Where the system has such a clock."""
+    clocks = {time.CLOCK_MONOTONIC: 5_000_000, getattr(time, "CLOCK_BOOTTIME", 7): 7_999_999}
+    monkeypatch.setattr(time, "clock_gettime_ns", clocks.get)
+    assert monotonic_ms() == (7 if sys.platform == "linux" else 5)
+
+
+def test_the_lease_clock_works_without_clock_boottime(monkeypatch):
+    before = monotonic_ms()
+    monkeypatch.delattr(time, "CLOCK_BOOTTIME", raising=False)
+    assert monotonic_ms() >= before
+
+
+async def test_a_node_works_on_threads_of_its_own_and_leaves_none_behind(tmp_path):
+    """On the real clock, because threads know no other."""
+    cluster = MemoryCluster(tmp_path, 1, seed=1)
+    cluster.disk_speeds[1] = None
+    async with cluster.running():
+        node = await cluster.leader(within_s=60.0)
+        await ask(node, CreateUser("t", "ann"), timeout_s=60.0)
+        async with node.backup(fresh=True, timeout_s=60.0) as reader:
+            assert reader.view.index == node.status().applied_index
+        own = [thread for thread in threading.enumerate() if thread.name in ("log", "state machine")]
+        assert len(own) == 2
+        assert trio.to_thread.current_default_thread_limiter().borrowed_tokens == 0
+        await cluster.stop(1)
+        for thread in own:
+            thread.join(60.0)
+            assert not thread.is_alive()
+
+
+async def test_a_node_that_cannot_be_made_lets_its_directory_go(tmp_path, monkeypatch):
+    def fail(*_):
+        raise ProtocolViolation("the log is not one")
+
+    cluster = MemoryCluster(tmp_path, 1, seed=1)
+    cluster.format(1)
+    node = partial(Node, cluster.config(1), cluster.disks[1], Random(1), int, database=tmp_path / "chat.db")
+    with monkeypatch.context() as broken:
+        broken.setattr(node_module, "CheckedCore", fail)
+        with pytest.raises(ProtocolViolation, match="the log is not one"):
+            node()
+    second = node(run_id=7)
+    closed_after_test(second._applying)
+    assert second.run_id == "0000000000000007"

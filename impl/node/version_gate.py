@@ -1,0 +1,73 @@
+"""The commands that all members of the group can carry out, while nodes are upgraded one after the other.
+
+A node stops at a committed entry that its release does not know, and at a command for a custom state machine if it has
+none. So a leader proposes no such command while it knows of a member that cannot carry it out: each member says in its
+``Hello`` which schema versions it knows. A command's version covers its kind and its arguments, too
+(``impl.chat.commands.versions``). A member that has not connected since this process began does not count: it is
+assumed to be down for its upgrade.
+"""
+
+from __future__ import annotations
+
+from impl.chat.commands import SCHEMA_VERSION, CustomCommand, Send, Write, in_session, schema_of
+from impl.chat.commands.batch_entry import TOGETHER_SCHEMA, Together
+from impl.chat.service import NotDone
+from impl.node.driver import Driver
+from impl.raft.messages import NodeId
+from impl.transport.framing import Hello
+
+EARLIER_RELEASE = "earlier-release"
+"""The reason in ``NotDone`` for a command that a member does not know."""
+
+
+class Releases:
+    """The releases of the members, as far as one node knows them."""
+
+    def __init__(self, driver: Driver, node_id: NodeId, *, has_program: bool) -> None:
+        self._driver = driver
+        self._without_program = set() if has_program else {node_id}
+        self._earlier: dict[NodeId, int] = {}
+        """The newest schema of each node that knows less than this one."""
+
+    def met(self, hello: Hello) -> None:
+        (self._without_program.discard if hello.has_program else self._without_program.add)(hello.source)
+        if hello.schema < SCHEMA_VERSION:
+            self._earlier[hello.source] = hello.schema
+        else:
+            self._earlier.pop(hello.source, None)
+
+    def check(self, command: Write | Together) -> None:
+        """Raises ``NotDone`` for a command that a member does not know."""
+        if type(command) is Send:
+            return  # every release knows it
+        if isinstance(command, Together):
+            if self._earlier:
+                self.check_schema(max([TOGETHER_SCHEMA, *map(schema_of, command.commands)]))
+            return
+        schema = schema_of(command)
+        if self._earlier or schema > SCHEMA_VERSION:
+            self.check_schema(schema)
+        if self._without_program and isinstance(in_session(command)[1], CustomCommand):
+            self._check_program()
+
+    def _check_program(self) -> None:
+        for member in self._driver.core.configuration.members:
+            if member.node_id in self._without_program:
+                raise NotDone(
+                    "no-state-machine",
+                    f"node {member.node_id} has no state machine for it: name the program in its option state_machine",
+                )
+
+    def check_schema(self, schema: int) -> None:
+        """Raises ``NotDone`` if a member does not know all commands of this schema version. No member is taken to know
+        more than this release does."""
+        if schema > SCHEMA_VERSION:
+            raise NotDone(
+                EARLIER_RELEASE, "no release knows this command yet: it has no version in impl.chat.commands.versions"
+            )
+        for member in self._driver.core.configuration.members:
+            if self._earlier.get(member.node_id, SCHEMA_VERSION) < schema:
+                raise NotDone(
+                    EARLIER_RELEASE,
+                    f"node {member.node_id} runs an earlier release, which does not know this: upgrade all nodes first",
+                )

@@ -1,0 +1,128 @@
+"""A thread for a part of the node whose blocking calls follow one another.
+
+Theory of operation
+-------------------
+``trio.to_thread.run_sync`` takes some 300 us of processor time for each call on the machine where this was measured; a
+permanent thread that answers through a pipe takes some 80 us. Each batch of the log makes such a call.
+
+*Begun, then awaited.* Any task can begin work, without ``await``: the thread has it at once, whereas a task that was
+woken up to hand it over would first wait for its turn. One task awaits the results.
+
+*The end.* A call that is cancelled still waits for its work, but no longer than ``patience_s`` if that is given: a disk
+that hangs must not keep the node from ending. After that time the thread is abandoned. It may still be running, so
+nothing that it uses may be touched from then on.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import threading
+from collections.abc import Callable
+from functools import partial
+from queue import SimpleQueue
+from typing import Any, Protocol, TypeVar, cast
+
+import trio
+
+from impl.node.disk_io import RunBlocking
+from impl.runtime.event_loop import Readable
+
+T = TypeVar("T")
+
+
+class Worker(Protocol):
+    """Does one piece of work at a time."""
+
+    def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
+        """Begin this piece of work. The result of the last one must have been taken before."""
+        ...
+
+    async def result(self) -> Any:
+        """Wait for the work, which may not have begun yet, and return its result or raise its exception."""
+        ...
+
+
+class OwnThread:
+    """Runs blocking functions, one at a time; a ``Worker``, and a ``RunBlocking``. The thread starts with the first."""
+
+    def __init__(self, name: str, patience_s: float = math.inf) -> None:
+        self._name = name
+        self._patience_s = patience_s
+        self._work: SimpleQueue[Callable[[], Any] | None] = SimpleQueue()
+        self._is_busy = False
+        self._result: Any = None
+        self._error: BaseException | None = None
+        self._done, self._tell_done = -1, -1  # the ends of the pipe
+        self._is_done: Readable | None = None  # the first of them
+
+    async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
+        self.begin(function, *arguments)
+        return cast("T", await self.result())
+
+    def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
+        self._start()
+        self._is_busy = True
+        self._work.put(partial(function, *arguments))
+
+    async def result(self) -> Any:
+        done = self._start()
+        try:
+            await done.wait()
+        except trio.Cancelled:
+            if self._is_busy:
+                with trio.move_on_after(self._patience_s, shield=True):
+                    await done.wait()
+                    self._take_report()
+            raise
+        self._take_report()
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
+        result, self._result = self._result, None
+        return result
+
+    def _take_report(self) -> None:
+        os.read(self._done, 1)
+        self._is_busy = False
+
+    def _start(self) -> Readable:
+        if self._is_done is None:
+            self._done, self._tell_done = os.pipe()
+            self._is_done = Readable(self._done)
+            threading.Thread(target=self._run, name=self._name, daemon=True).start()
+        return self._is_done
+
+    def _run(self) -> None:
+        while (work := self._work.get()) is not None:
+            try:
+                self._result = work()
+            except BaseException as error:  # it belongs to the caller
+                self._error = error
+            os.write(self._tell_done, b".")
+        os.close(self._done)
+        os.close(self._tell_done)
+
+    def close(self) -> None:
+        """End the thread once it has finished its work. Nothing may be called afterwards."""
+        if self._is_done is not None:
+            self._work.put(None)
+
+
+class WithoutThread:
+    """A ``Worker`` whose work is done by a ``RunBlocking``, in the task that awaits the result: for simulations."""
+
+    def __init__(self, run_blocking: RunBlocking) -> None:
+        self._run_blocking = run_blocking
+        self._work: Callable[[], object] | None = None
+        self._begun = trio.Event()
+
+    def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
+        self._work = partial(function, *arguments)
+        self._begun.set()
+
+    async def result(self) -> Any:
+        await self._begun.wait()
+        self._begun = trio.Event()
+        assert self._work is not None
+        return await self._run_blocking(self._work)

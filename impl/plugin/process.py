@@ -1,0 +1,233 @@
+"""The process of a custom state machine, and the protocol between the node and the process.
+
+Theory of operation
+-------------------
+The process has no state of its own: it reads and changes rows (``impl.plugin.rows``) by asking the node. So it may end
+at any moment. It is then started again, and the caller repeats the command from the rows as they were before it.
+
+Both sides write lines of JSON, the node to the standard input of the process and the process to its standard output.
+The process first says that it is ready. Then the node sends one command or query at a time. The process sends any
+number of requests for rows, of which the node answers only those that read, and ends with a reply or an error.
+
+A process that is silent for ``SILENCE_S``, or breaks the protocol, has failed, and is killed. If a process sends too
+much, it is killed as well, but its command ends with an error: that depends on the command and the rows alone, so it is
+the same at all replicas.
+
+The process ends with the node, however that ends (``launch``).
+
+One thread at a time, except for ``give_up``.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import sys
+import threading
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+import structlog
+
+from impl.plugin.rows import Rows
+
+SILENCE_S: Final = 10.0
+"""The longest time between two lines of a working process, on an overloaded machine."""
+
+START_S: Final = 20.0
+"""The longest time until a process is ready: it may import a lot, on a machine that starts many."""
+
+MAX_LINE_BYTES: Final = 1024 * 1024
+"""Limit for a line of the process: the answer to a query, for example."""
+
+MAX_LINES: Final = 10_000
+"""Lines that a process may write for one command: some seconds, during which no other entry is applied."""
+
+LAUNCH: Final = Path(__file__).with_name("launch.py")
+
+ENVIRONMENT: Final = {"PYTHONHASHSEED": "0"}
+"""With this, Python's sets of strings have the same order in all processes."""
+
+log = structlog.get_logger()
+
+
+class ProcessFailed(Exception):
+    """The process did not finish its command. The message says what happened to the process, which is its subject."""
+
+
+class ProcessSilent(ProcessFailed):
+    """The process may be in an endless loop."""
+
+
+class Outcome(NamedTuple):
+    """The outcome of a command or query: a reply, as JSON, or an error in words."""
+
+    reply: str
+    error: str = ""
+
+
+class _Line(msgspec.Struct, forbid_unknown_fields=True):
+    """A line of the process: one request or result, with its arguments."""
+
+    ready: int = 0
+    get: str | None = None
+    scan: str | None = None
+    after: str | None = None
+    put: str | None = None
+    value: msgspec.Raw = msgspec.Raw()
+    delete: str | None = None
+    reply: msgspec.Raw = msgspec.Raw()
+    error: str | None = None
+
+
+_lines = msgspec.json.Decoder(_Line)
+_quoted = msgspec.json.encode
+
+
+class CustomProcess:
+    """A program, and the process that runs it."""
+
+    def __init__(self, program: Path) -> None:
+        """``program`` is run by this Python if its name ends in ``.py``, and by the system otherwise."""
+        self.program: Final = program
+        self._process: subprocess.Popen[bytes] | None = None
+        self._socket: socket.socket
+        self._is_given_up = False
+        self._lock = threading.Lock()  # between the start of a process and ``give_up``
+
+    def start(self) -> None:
+        """Start the process, and wait until it is ready. It ends with the calling thread. Raises ``ProcessFailed``."""
+        command = [sys.executable] * (self.program.suffix == ".py") + [str(self.program)]
+        ours, theirs = socket.socketpair()
+        with theirs, self._lock:
+            if self._is_given_up:
+                ours.close()
+                raise ProcessFailed("was not started, because the node ends")
+            # A session of its own: Ctrl-C is for the node, which ends the process.
+            self._process = subprocess.Popen(
+                [sys.executable, "-I", "-S", str(LAUNCH), str(os.getpid()), *command],
+                stdin=theirs.fileno(),
+                stdout=theirs.fileno(),
+                start_new_session=True,
+                env={**os.environ, **ENVIRONMENT},
+            )
+        self._socket = ours
+        self._input = ours.makefile("rb")
+        ours.settimeout(START_S)
+        try:
+            line = self._next()
+            if line.error is not None:
+                raise ProcessFailed(f"cannot be run: {line.error}")
+            if line.ready != 1:
+                raise ProcessFailed('did not begin with {"ready": 1}')
+        except BaseException as error:
+            self._end()
+            if isinstance(error, _LineTooLong):
+                raise ProcessFailed("began with a line that is too long") from None
+            raise
+        ours.settimeout(SILENCE_S)
+
+    def ask(self, question: bytes, rows: Rows) -> Outcome:
+        """Have a command or a query carried out. Raises ``ProcessFailed``, and as ``rows`` do."""
+        try:
+            if self._process is None:
+                self.start()
+            self._say(question)
+            for _ in range(MAX_LINES):
+                line = self._next()
+                if line.error is not None:
+                    return Outcome("", line.error or "error")
+                if reply := _text(line.reply):
+                    return Outcome("", rows.refusal) if rows.refusal else Outcome(reply)
+                self._serve(line, rows)
+            problem = f"it takes more than {MAX_LINES:,} lines of the state machine's process"
+        except _LineTooLong:
+            problem = f"it takes a line of the state machine's process with more than {MAX_LINE_BYTES:,} bytes"
+        except BaseException as error:
+            self._end()
+            if isinstance(error, ProcessFailed):
+                log.warning("the state machine's process has failed", program=str(self.program), why=str(error))
+            raise
+        self._end()  # it is in the middle of its output
+        return Outcome("", problem)
+
+    def _serve(self, line: _Line, rows: Rows) -> None:
+        if line.get is not None:
+            value = rows.get(line.get)
+            self._say(b"{}" if value is None else b'{"value":%b}' % value.encode())
+        elif line.put is not None and (value := _text(line.value)):
+            rows.put(line.put, value)
+        elif line.delete is not None:
+            rows.delete(line.delete)
+        elif line.scan is not None:
+            found = [b"[%b,%b]" % (_quoted(key), value.encode()) for key, value in rows.scan(line.scan, line.after)]
+            self._say(b'{"rows":[%b]}' % b",".join(found))
+        else:
+            raise ProcessFailed("said a line that asks for nothing")
+
+    def _say(self, line: bytes) -> None:
+        try:
+            self._socket.sendall(line + b"\n")
+        except TimeoutError:
+            raise ProcessSilent(f"has read nothing for {SILENCE_S:g} s") from None
+        except OSError:
+            raise ProcessFailed(self._how_it_ended()) from None
+
+    def _next(self) -> _Line:
+        try:
+            line = self._input.readline(MAX_LINE_BYTES + 1)
+        except TimeoutError:
+            raise ProcessSilent(f"has said nothing for {self._socket.gettimeout():g} s") from None
+        except OSError:
+            line = b""
+        if len(line) > MAX_LINE_BYTES:
+            raise _LineTooLong
+        if not line.endswith(b"\n"):
+            raise ProcessFailed(self._how_it_ended())
+        try:
+            return _lines.decode(line)
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+            raise ProcessFailed(f"said {line[:100]!r}, which it should not: {error}") from error
+
+    def _how_it_ended(self) -> str:
+        assert self._process is not None
+        try:
+            status = self._process.wait(1.0)
+        except subprocess.TimeoutExpired:
+            return "has closed its standard output"
+        return f"was killed by signal {-status}" if status < 0 else f"ended with status {status}"
+
+    def _end(self) -> None:
+        with self._lock:
+            process, self._process = self._process, None
+        if process is not None:
+            process.kill()
+            process.wait()
+            self._input.close()
+            self._socket.close()
+
+    def give_up(self) -> None:
+        """Make the present command or query, and any later one, fail soon. For any thread."""
+        with self._lock:
+            self._is_given_up = True
+            if self._process is not None:
+                self._process.kill()
+
+    def close(self) -> None:
+        """End the process. Closing twice is harmless."""
+        self.give_up()
+        self._end()
+
+
+class _LineTooLong(Exception):
+    """A line of the process is too long: the rest of its output cannot be parsed any more."""
+
+
+def _text(raw: msgspec.Raw) -> str:
+    """JSON as it was written; empty if there is none. Raises ``ProcessFailed``."""
+    try:
+        return bytes(raw).decode()
+    except UnicodeDecodeError as error:
+        raise ProcessFailed(f"said something that is not UTF-8: {error}") from error

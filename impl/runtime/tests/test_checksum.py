@@ -1,0 +1,25 @@
+"""Where checksums are computed in Python, nodes and commands that need many say so once, with a remedy."""
+
+import google_crc32c
+from structlog.testing import capture_logs
+
+from impl.cli import node_process
+from impl.cli.doctor import report
+from impl.runtime.checksum import crc32c, extend_crc32c, slowness
+
+
+def test_the_checksum_is_that_of_the_standard():
+    """RFC 3720, B.4."""
+    assert crc32c(bytes(32)) == 0x8A9136AA
+    assert extend_crc32c(crc32c(bytes(20)), bytes(12)) == 0x8A9136AA
+
+
+def test_slow_checksums_are_said_by_a_node_and_by_doctor(tmp_path, capsys, monkeypatch):
+    assert slowness() == ""
+    for implementation, times in (("c", 0), ("python", 1)):
+        monkeypatch.setattr(google_crc32c, "implementation", implementation)
+        with capture_logs() as logged:
+            node_process.say_if_checksums_are_slow()
+        assert [("1,000 times slower" in one["event"], one["log_level"]) for one in logged] == [(True, "error")] * times
+        report.main(tmp_path)
+        assert capsys.readouterr().err.count("install google-crc32c with its compiled part") == times

@@ -1,0 +1,75 @@
+"""What is said where it cannot be heard: nothing happens, and what comes later is whole."""
+
+import os
+import resource
+import signal
+from contextlib import contextmanager
+
+from impl.runtime.output import ERROR, EXIT_UNHEARD, OUT, Stream, answer, done
+
+
+@contextmanager
+def room_for(size_bytes):
+    """Let no file of this process become longer: writes beyond fail as they do on a full disk, with another number."""
+    before = resource.getrlimit(resource.RLIMIT_FSIZE)
+    handler = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (size_bytes, before[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, before)
+        signal.signal(signal.SIGXFSZ, handler)
+
+
+def test_a_line_that_was_cut_short_is_ended_before_the_next(tmp_path):
+    path = tmp_path / "node.log"
+    with path.open("a") as file:
+        stream = Stream("stderr", file)
+        with room_for(10):
+            stream.say("first")
+            stream.say("second")
+            stream.say("third")
+        assert stream.lost == 2
+        stream.say("fourth")
+        stream.say("fifth")
+    assert path.read_text() == "first\nseco\nfourth\nfifth\n"
+
+
+def test_a_pipe_that_nobody_reads_is_no_error():
+    reader, writer = os.pipe()
+    os.close(reader)
+    with os.fdopen(writer, "w") as pipe:
+        stream = Stream("stdout", pipe)
+        stream.say("ready")
+    assert stream.lost == 1
+
+
+def test_a_closed_stream_is_no_error(tmp_path):
+    with (tmp_path / "log").open("w") as file:
+        stream = Stream("stderr", file)
+    stream.say("too late")
+    assert stream.lost == 1
+
+
+def test_the_standard_streams_are_those_of_the_moment(capsys):
+    OUT.say("out")
+    ERROR.say("error")
+    assert capsys.readouterr() == ("out\n", "error\n")
+
+
+def test_what_cannot_be_encoded_is_said_in_other_characters(tmp_path):
+    with (tmp_path / "log").open("w") as file:
+        Stream("stderr", file).say("a lone surrogate \ud800")
+    assert (tmp_path / "log").read_text() == "a lone surrogate \\ud800\n"
+
+
+def test_an_answer_that_cannot_be_written_is_no_success_and_no_verdict(monkeypatch, capsys):
+    """``doctor`` ends with 1 where it has found damage: not here. What a command has done is said elsewhere."""
+    reader, writer = os.pipe()
+    os.close(reader)
+    with os.fdopen(writer, "w") as pipe:
+        monkeypatch.setattr("impl.runtime.output.OUT", Stream("stdout", pipe))
+        assert answer("healthy", 1) == EXIT_UNHEARD
+        done("formatted")
+    said = "telegraft: the answer cannot be written to standard output: Broken pipe\nformatted\n"
+    assert capsys.readouterr().err == said

@@ -1,0 +1,55 @@
+"""SIGTERM ends a command as Ctrl-C does, wherever it runs."""
+
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+import trio
+
+from impl.runtime.shutdown import ended_in_order
+
+
+@pytest.fixture(params=[signal.default_int_handler, signal.SIG_IGN], ids=["terminal", "background"])
+def ctrl_c(request):
+    before = signal.signal(signal.SIGINT, request.param)
+    yield request.param
+    signal.signal(signal.SIGINT, before)
+
+
+def test_tasks_end_in_order_at_sigterm(ctrl_c):
+    ended = []
+
+    async def work():
+        try:
+            os.kill(os.getpid(), signal.SIGTERM)
+            await trio.sleep_forever()
+        finally:
+            ended.append("in order")
+
+    before = signal.getsignal(signal.SIGTERM)
+    with pytest.raises(KeyboardInterrupt), ended_in_order():
+        trio.run(work)
+    assert ended == ["in order"]
+    assert signal.getsignal(signal.SIGTERM) == before
+    assert signal.getsignal(signal.SIGINT) == ctrl_c
+
+
+IGNORING = """
+import os, signal
+from impl.runtime.shutdown import ended_in_order
+
+signal.signal(signal.SIGINT, signal.SIG_IGN)
+with ended_in_order():
+    os.kill(os.getpid(), signal.SIGINT)
+assert signal.getsignal(signal.SIGINT) is signal.SIG_IGN
+assert signal.SIGINT not in signal.pthread_sigmask(signal.SIG_BLOCK, ())
+print("goes on")
+"""
+
+
+def test_what_ignores_ctrl_c_goes_on_ignoring_it():
+    """In a process of its own: threads that were there before, such as those of a test run, would take the signal."""
+    done = subprocess.run([sys.executable, "-P", "-c", IGNORING], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (0, "goes on\n", "")

@@ -1,0 +1,69 @@
+"""Small files that are replaced whole: one line of JSON, for people, and one with its checksum.
+
+New content is written to a draft, which is synced and then renamed: after a crash the file has the old content or the
+new one.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from impl.runtime.checksum import crc32c
+from impl.storage.disk import Disk
+from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, StorageFailed, disk_operation
+from impl.storage.segments import make_draft, name_draft, remove_draft
+
+T = TypeVar("T", bound=msgspec.Struct)
+
+
+class _FormatOnly(msgspec.Struct, frozen=True):
+    format: int
+
+
+def encode_line(value: msgspec.Struct) -> bytes:
+    """The content of a file that holds ``value``, a struct with a field ``format``."""
+    line = msgspec.json.encode(value)
+    return line + b"\n" + _checksum_line(line)
+
+
+def decode_line(file: Path, content: bytes, kind: type[T], what: str, *, oldest: int, newest: int) -> T:
+    """The value in the content of a file. Raises ``FormatTooNew``, ``FormatTooOld``, or ``LogDamaged``, naming
+    ``what``."""
+    line, _, checksum_line = content.partition(b"\n")
+    if checksum_line != _checksum_line(line):
+        raise LogDamaged(file, 0, f"{what} does not match its checksum")
+    try:
+        found = msgspec.json.decode(line, type=_FormatOnly).format
+        if found > newest:
+            raise FormatTooNew(file, found, newest)
+        if found < oldest:
+            raise FormatTooOld(file, found, oldest)
+        return msgspec.json.decode(line, type=kind)
+    except ValueError as error:  # msgspec's errors are ValueErrors too
+        raise LogDamaged(file, 0, f"{what} cannot be read: {error}") from error
+
+
+def read_if_there(disk: Disk, file: Path) -> bytes | None:
+    """The content of a file; None if there is none. Raises ``StorageFailed``."""
+    try:
+        return disk.read_file(file)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise StorageFailed("read", file, error) from error
+
+
+def replace_file(disk: Disk, file: Path, draft: Path, content: bytes) -> None:
+    """Give a file this content, durably. Raises ``StorageFailed``, or ``DiskFull``, which leaves the file unchanged."""
+    remove_draft(disk, draft)
+    make_draft(disk, draft, content, len(content)).close()
+    name_draft(disk, draft, file)
+    with disk_operation("sync", file.parent):
+        disk.sync_directory(file.parent)
+
+
+def _checksum_line(line: bytes) -> bytes:
+    return b"crc32c %08x\n" % crc32c(line)

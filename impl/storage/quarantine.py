@@ -1,0 +1,118 @@
+"""Replacing a damaged directory: its files are moved into a subfolder, and the node joins its group anew.
+
+Theory of operation
+-------------------
+The other members have the entries that a damaged log has lost, but the log cannot be repaired in place: this node might
+vote a second time in a term, or be counted for entries that it no longer has. So the directory is formatted for another
+*incarnation* of the node, which has neither voted nor acknowledged anything. The group does not count it until the node
+has been removed and added again; then it receives everything from its peers.
+
+Everything that belongs to the node moves into a folder ``damaged-<n>``: state, segments, oldest first, snapshots, and
+the file ``identity`` last. If a crash or a full disk interrupts this, it is done again: until ``identity`` is moved the
+directory is refused as damaged; after that, only the formatting is left to do. Such a directory is formatted to join a
+group, never as a founding member.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+from impl.raft.messages import Base
+from impl.storage.codec import (
+    MAX_SEGMENT_BODY_BYTES,
+    SEGMENT_PREAMBLE_BYTES,
+    NotRecognised,
+    OtherFormat,
+    decode_segment_header,
+    first_sequence_of,
+)
+from impl.storage.disk import Disk
+from impl.storage.errors import LogDamaged, SetAsideCutShort, disk_operation
+from impl.storage.identity import IDENTITY_FILE, Identity, lock_directory, new_incarnation, read_identity
+from impl.storage.initialization import (
+    DEFAULT_SEGMENT_BYTES,
+    MADE_BY_RUNNING,
+    check_formatted,
+    format_directory,
+    last_aside,
+)
+
+OURS = ("log-", "log.", IDENTITY_FILE, *MADE_BY_RUNNING)
+"""The beginnings of the names of a node's files in its directory."""
+
+_HEADER_BYTES = SEGMENT_PREAMBLE_BYTES + MAX_SEGMENT_BODY_BYTES + 8
+
+
+class SetAside(msgspec.Struct, frozen=True):
+    """The result of ``set_aside``."""
+
+    folder: Path  # where everything is now
+    before: Identity
+    after: Identity  # the same node, another incarnation
+
+
+def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_SEGMENT_BYTES) -> SetAside:
+    """Move the node's files into a subfolder, and format the directory for a node that is to join its group.
+
+    Raises ``NotFormatted`` (nothing is there), ``RemainsOfANode``, ``LogDamaged`` (neither identity nor segments say
+    whose it is), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.
+    """
+    lock = lock_directory(disk, directory)
+    try:
+        with disk_operation("list", directory):
+            names = disk.list_directory(directory)
+        try:
+            before = _whose(disk, directory, names)
+        except SetAsideCutShort as cut:
+            folder = cut.folder
+            before = _whose(disk, folder, disk.list_directory(folder))
+        else:
+            folder = directory / f"damaged-{last_aside(names) + 1}"
+            _move(disk, directory, names, folder)
+    finally:
+        lock.release()
+    after = replace_incarnation(before)
+    format_directory(disk, directory, after, Base(), segment_bytes=segment_bytes)
+    return SetAside(folder, before, after)
+
+
+def _move(disk: Disk, directory: Path, names: list[str], folder: Path) -> None:
+    """Move the node's files into a new folder, ``identity`` last."""
+    with disk_operation("make", folder):
+        disk.make_directory(folder)
+        disk.sync_directory(directory)
+    moving = [name for name in names if name.startswith(OURS)]
+    for name in sorted(moving, key=lambda name: (name == IDENTITY_FILE, name)):
+        with disk_operation("move", directory / name):
+            disk.rename(directory / name, folder / name)
+    with disk_operation("sync", folder):
+        disk.sync_directory(folder)
+        disk.sync_directory(directory)
+
+
+def replace_incarnation(identity: Identity) -> Identity:
+    return Identity(identity.cluster, identity.node_id, identity.group, new_incarnation())
+
+
+def _whose(disk: Disk, directory: Path, names: list[str]) -> Identity:
+    """The identity in the identity file, or else in any segment that can be read."""
+    unreadable: LogDamaged | None = None
+    try:
+        found = read_identity(disk, directory)
+    except LogDamaged as error:
+        found, unreadable = None, error
+    if found is not None:
+        return found
+    segments = [name for name in names if first_sequence_of(name) is not None]
+    for name in segments:
+        with disk_operation("read", directory / name):
+            beginning = disk.read_at(directory / name, 0, _HEADER_BYTES)
+        try:
+            return decode_segment_header(beginning)[0].identity
+        except (NotRecognised, OtherFormat):
+            continue
+    if unreadable is None and not segments:
+        check_formatted(disk, directory)  # it is not: the error says what is there instead
+    raise unreadable or LogDamaged(directory / IDENTITY_FILE, 0, "neither it nor a segment says whose directory it is")

@@ -1,0 +1,125 @@
+"""TLS between nodes: each shows the other a certificate with its own name.
+
+Theory of operation
+-------------------
+The name of a node is ``node-ID.CLUSTER.telegraft``, a DNS name (subject alternative name) in its certificate. A node
+that dials another expects the other's name; a node that is dialled compares the name with the ``Hello``. So a node's
+certificate is valid for this node only, and a certificate of another CA for none.
+
+*From plain TCP to TLS.* A group that changes to TLS while it runs has nodes of both kinds for a while. With
+``allow_plain`` a node accepts both, and dials with TLS first: if that fails, the stream is in clear, and the log says
+why. In TLS 1.3, a peer checks this node's certificate when the handshake has already ended here: if it refuses the
+certificate, the stream breaks, and the next one is in clear.
+"""
+
+from __future__ import annotations
+
+import math
+import ssl
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TypeAlias
+
+import trio
+
+from impl.raft.messages import NodeId
+from impl.transport.framing import BadFrame
+from impl.transport.tls.certificates import CertificateFiles, Certificates, for_peers, words_of
+from impl.transport.tls.error_log import Faults
+from impl.transport.tls.streams import SecureListener, SecureStream, fault_of
+
+CLEAR_S = 60.0
+"""Time for which a peer is dialled in clear after a TLS error, if that is allowed."""
+
+PeerStream: TypeAlias = trio.SocketStream | SecureStream
+
+
+def node_name(cluster: str, node_id: NodeId) -> str:
+    """The DNS name that a node's certificate has to hold."""
+    return f"node-{node_id}.{cluster}.telegraft".lower()
+
+
+class PeerSecurity:
+    """TLS for all streams of one node to and from its peers."""
+
+    def __init__(self, files: CertificateFiles, cluster: str, node_id: NodeId, *, allow_plain: bool) -> None:
+        """Raises ``CertificateUnusable``."""
+        self._cluster = cluster
+        self._allow_plain = allow_plain
+        self.certificates = Certificates(files, partial(for_peers, name=node_name(cluster, node_id)))
+        self._clear_until: dict[NodeId, float] = {}
+        self._faults = Faults("no TLS with a peer")
+
+    def listeners(self, listeners: Sequence[trio.SocketListener]) -> list[SecureListener]:
+        return [SecureListener(listener, self.accepted) for listener in listeners]
+
+    def accepted(self, stream: trio.SocketStream) -> SecureStream:
+        """A stream that a peer has dialled; its handshake is a part of its first use."""
+        try:
+            address = str(stream.socket.getpeername()[0])
+        except OSError:
+            address = "which has left"
+        who = f"a node at {address}"
+        return SecureStream(
+            stream,
+            self.certificates.present.accepting,
+            partial(self._on_fault, who),
+            in_clear=partial(self._in_clear, who),
+        )
+
+    async def dial(self, peer: NodeId, host: str, port: int) -> PeerStream:
+        """A stream to a peer. Raises ``OSError`` or ``trio.BrokenResourceError``."""
+        if not self._allow_plain:
+            return await self._dial_securely(peer, host, port)
+        if trio.current_time() >= self._clear_until.get(peer, -math.inf):
+            with suppress(trio.BrokenResourceError):
+                return await self._dial_securely(peer, host, port)
+        return await trio.open_tcp_stream(host, port)
+
+    async def _dial_securely(self, peer: NodeId, host: str, port: int) -> SecureStream:
+        stream = SecureStream(
+            await trio.open_tcp_stream(host, port),
+            self.certificates.present.dialling,
+            partial(self._on_fault_of, peer),
+            dialled=node_name(self._cluster, peer),
+        )
+        try:
+            await stream.shake_hands()
+            self.check(stream, peer)
+        except BaseException as error:
+            await trio.aclose_forcefully(stream)
+            if isinstance(error, BadFrame):
+                self._faults.say(f"node {peer}", str(error))
+                raise trio.BrokenResourceError(str(error)) from error
+            if isinstance(error, trio.BrokenResourceError) and fault_of(error) is None:
+                self._faults.say(
+                    f"node {peer}", "it ends the stream instead of a handshake: it may speak in clear only"
+                )
+            raise
+        return stream
+
+    def check(self, stream: PeerStream, claimed: NodeId) -> None:
+        """Compare the node that the other side says it is with its certificate. Raises ``BadFrame``."""
+        if isinstance(stream, SecureStream) and stream.is_encrypted:
+            expected, names = node_name(self._cluster, claimed), stream.names()
+            if expected not in names:
+                shown = ", ".join(sorted(names)) or "no name"
+                raise BadFrame(f"its certificate is for {shown}, and not for {expected}, which it says it is")
+
+    async def _in_clear(self, who: str, stream: trio.SocketStream) -> None:
+        if not self._allow_plain:
+            self._faults.say(who, "it speaks in clear: give it a certificate, or set peer_allow_plain here for a while")
+            raise trio.BrokenResourceError("a peer speaks in clear")
+
+    def _on_fault_of(self, peer: NodeId, fault: ssl.SSLError) -> None:
+        self._clear_until[peer] = trio.current_time() + CLEAR_S
+        self._on_fault(f"node {peer}", fault)
+
+    def _on_fault(self, who: str, fault: ssl.SSLError) -> None:
+        if isinstance(fault, ssl.SSLCertVerificationError):
+            self._faults.say(who, f"its certificate is refused: {words_of(fault)}")
+        elif "ALERT" in (fault.reason or ""):
+            self._faults.say(who, f"it refuses the certificate of this node: {words_of(fault)}")
+        else:
+            self._faults.say(who, words_of(fault))

@@ -1,0 +1,581 @@
+"""Messages between nodes over TCP.
+
+Theory of operation
+-------------------
+Each node dials every peer and sends on the streams that it dialled; it listens, and receives on the streams that its
+peers dialled. So each direction has a stream of its own, and one can fail while the other works. A peer that cannot be
+reached is tried again after growing pauses, and at once when it dials this node: it has just been started, and is about
+to ask for votes, which this node can answer only on a stream of its own.
+
+``send`` never waits: it queues a message, or drops it if the queue is full or no stream is up. Raft expects loss, but
+has to know of it: ``on_loss`` is called when a stream breaks or a queue overflows, and Raft goes back to probing. Three
+limits close a stream to a silent peer: the kernel's limit on unacknowledged bytes, if the link drops everything that is
+sent; its keepalive, if nothing is being sent; ``SEND_TIMEOUT_S``, if the peer's kernel acknowledges but its process no
+longer reads, which shows only once the buffers in between are full.
+
+*Sending.* ``set_peers`` says which nodes are dialled, and changes with the group (see ``links``). Streams are accepted
+from every node of the cluster: a node that is new to the group, or was away while it changed, learns of the others by
+their streams. To answer such a *stranger*, a node needs its address: the one configured for it, or else the one that it
+names in its ``Hello``. The link back lasts as long as its stream.
+
+*Receiving.* Before anything else is done for a stream, ``admit`` decides whether its node is accepted, which may take
+time: a node that is refused disturbs neither the stream nor the link of the node whose id it uses.
+
+*A listener writes* only its own ``Hello``: to a node that it refuses, before it closes the stream, and to a node that
+has just left the peers. The other side treats it like the ``Hello`` of a node that has dialled it. It could not learn
+in any other way that it was replaced or removed: the group may have forgotten its address, and the streams of a node
+that was frozen meanwhile are still up, so that no peer has a reason to dial it.
+
+The receiving side waits for ``deliver`` before it reads on, so a slow node slows down its peers' queues. It holds one
+stream per peer: a node that dials again has given up its earlier stream, whether or not its end has arrived.
+
+Names are looked up at every connection, because addresses change. A lookup cannot be cancelled and may never return, so
+each link has a thread of its own for it, and starts no lookup before the last one has returned.
+"""
+
+from __future__ import annotations
+
+import errno
+import ipaddress
+import os
+import socket
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from random import Random
+from typing import NamedTuple
+
+import msgspec
+import structlog
+import trio
+
+from impl.raft.messages import NodeId
+from impl.runtime.event_loop import Bell, Readable
+from impl.runtime.node_ids import MAX_NODE_ID
+from impl.runtime.ports import holder
+from impl.transport.framing import WIRE_VERSION, BadFrame, FrameReader, Hello, WireMessage, encode
+from impl.transport.links import LINGER_S, Address, Links
+from impl.transport.peer_tls import PeerSecurity, PeerStream
+
+CONNECT_TIMEOUT_S = 1.0
+"""Time to connect to each address of a peer."""
+
+SECURE_CONNECT_TIMEOUT_S = 3.0
+"""The same with TLS: not only the peer's kernel has to answer, but also its process, which may be busy."""
+
+SEND_TIMEOUT_S = 2.0
+HELLO_TIMEOUT_S = 5.0
+
+ACKNOWLEDGE_TIMEOUT_MS = 2500
+"""Time for the peer to acknowledge bytes: by default, the kernel sends them again for a quarter of an hour. A few
+retransmissions fit, so a lost packet does not cost the stream. Linux ends its keepalive by this limit too: it lies past
+the second probe, so a lost probe does not cost an idle stream either."""
+
+KEEPALIVE_IDLE_S = 1
+KEEPALIVE_INTERVAL_S = 1
+KEEPALIVE_PROBES = 2
+"""A peer that has vanished is noticed within about three seconds, in the whole seconds that the kernel counts. Its own
+defaults take two hours."""
+
+WATCHES = (
+    (socket.SOL_SOCKET, "SO_KEEPALIVE", 1),
+    (socket.IPPROTO_TCP, "TCP_KEEPIDLE", KEEPALIVE_IDLE_S),
+    (socket.IPPROTO_TCP, "TCP_KEEPINTVL", KEEPALIVE_INTERVAL_S),
+    (socket.IPPROTO_TCP, "TCP_KEEPCNT", KEEPALIVE_PROBES),
+    (socket.IPPROTO_TCP, "TCP_USER_TIMEOUT", ACKNOWLEDGE_TIMEOUT_MS),
+)
+"""Socket options by name, because not every system has them all. (trio itself sets ``TCP_NODELAY`` and
+``TCP_NOTSENT_LOWAT``.)"""
+
+RECONNECT_MIN_S = 0.02
+RECONNECT_MAX_S = 0.5
+"""Short enough that a healed link is used again well within an election timeout of its healing."""
+
+REFUSAL_TIMEOUT_S = 1.0
+"""Time for a refused node to read the reason, and to close its stream."""
+
+MAX_QUEUED_BYTES = 8 * 1024 * 1024
+"""Per peer: more than a full window of appends; beyond it a message is better lost than late."""
+
+RECEIVE_BYTES = 64 * 1024
+
+log = structlog.get_logger()
+
+
+class NotAdmitted(Exception):
+    """A peer is not accepted. The reason was logged where this was raised."""
+
+
+class AddressUnusable(OSError):
+    """The address cannot be listened on; the message says why and what to do."""
+
+
+class Identity(msgspec.Struct, frozen=True):
+    """How this node introduces itself to its peers."""
+
+    cluster: str
+    node_id: NodeId
+    run_id: str
+    reply_to: str = ""
+    """host:port at which it receives, for nodes whose configuration does not have it."""
+
+    def hello(self, peer: NodeId) -> Hello:
+        return Hello(WIRE_VERSION, self.cluster, self.node_id, peer, self.run_id, self.reply_to)
+
+
+class LinkStatistics(msgspec.Struct, frozen=True):
+    """One peer; counters since the link was made."""
+
+    connected: bool
+    connections: int  # streams that were up
+    sent_messages: int
+    sent_bytes: int
+    dropped_messages: int  # no stream was up, or the queue was full
+    queued_bytes: int  # now
+
+
+class NetworkStatistics(msgspec.Struct, frozen=True):
+    """All links, and the bytes received since the start of the process."""
+
+    links: dict[NodeId, LinkStatistics]
+    received_bytes: dict[NodeId, int]
+    refused_streams: int
+
+
+class _Inbound(NamedTuple):
+    """A stream that a peer has dialled."""
+
+    life: trio.CancelScope
+    stream: PeerStream
+
+
+class _Link:
+    """The sending side of one direction: a bounded queue and the task that empties it."""
+
+    def __init__(
+        self,
+        introduce: Callable[[NodeId], Hello],
+        peer: NodeId,
+        host: str,
+        port: int,
+        on_loss: Callable[[NodeId], None],
+        on_hello: Callable[[WireMessage | Hello], Awaitable[None]],
+        security: PeerSecurity | None,
+    ) -> None:
+        self.life = trio.CancelScope()
+        self._introduce = introduce
+        self._peer = peer
+        self._host = host
+        self._port = port
+        self._on_loss = on_loss
+        self._on_hello = on_hello
+        self._security = security
+        self._frames: deque[bytes] = deque()
+        self._queued_bytes = 0
+        self._wake = Bell()
+        self._idle: trio.SocketStream | None = None  # a stream that is up, while nothing waits to be sent on it
+        self._up = False
+        self._lookup = trio.CapacityLimiter(1)
+        self._peer_turned_up = trio.Event()  # since the last attempt to connect began
+        self._connections = self._sent = self._sent_bytes = self._dropped = 0
+
+    def send(self, message: WireMessage) -> bool:
+        """Send a message soon, with others that come until then. False if it was dropped, certainly unsent."""
+        queued = self.queue(message)
+        if queued:
+            self._wake.ring()
+        return queued
+
+    def queue(self, message: WireMessage) -> bool:
+        """Keep a message for ``push``. False if it was dropped, certainly unsent."""
+        if not self._up:
+            self._dropped += 1
+            return False
+        frame = encode(message)
+        if self._queued_bytes + len(frame) > MAX_QUEUED_BYTES:
+            self._dropped += 1
+            self._on_loss(self._peer)
+            return False
+        self._frames.append(frame)
+        self._queued_bytes += len(frame)
+        self._sent += 1
+        self._sent_bytes += len(frame)
+        return True
+
+    def push(self) -> None:
+        """Send the queued messages at once, as far as the kernel takes them without waiting. The link's task sends the
+        rest, which costs a turn of the scheduler, and handles any error of the stream."""
+        if not self._write_at_once():
+            self._wake.ring()
+
+    def _write_at_once(self) -> bool:
+        """Write as much of the queue as the kernel takes, if the stream is idle. Returns whether the queue is empty."""
+        if self._idle is not None and self._frames:
+            data = b"".join(self._frames)
+            try:
+                sent = os.write(self._idle.socket.fileno(), data)
+            except OSError:
+                sent = 0
+            self._frames.clear()
+            self._queued_bytes = len(data) - sent
+            if self._queued_bytes:
+                self._frames.append(data[sent:])
+        return not self._frames
+
+    def statistics(self) -> LinkStatistics:
+        return LinkStatistics(
+            self._up, self._connections, self._sent, self._sent_bytes, self._dropped, self._queued_bytes
+        )
+
+    async def run(self, random: Random) -> None:
+        """Connect, send, connect again, until ``life`` is cancelled."""
+        with self.life:
+            try:
+                await self._run(random)
+            finally:
+                self._up = False
+
+    async def _run(self, random: Random) -> None:
+        pause_s = RECONNECT_MIN_S
+        while True:
+            self._peer_turned_up = trio.Event()
+            stream = await self._connect()
+            if stream is not None:
+                started = trio.current_time()
+                await self._use(stream)
+                self._peer_turned_up = trio.Event()
+                if trio.current_time() - started > RECONNECT_MAX_S:
+                    pause_s = RECONNECT_MIN_S
+            with trio.move_on_after(pause_s * (0.5 + random.random())) as pause:
+                await self._peer_turned_up.wait()
+            pause_s = min(pause_s * 2, RECONNECT_MAX_S) if pause.cancelled_caught else RECONNECT_MIN_S
+
+    def peer_turned_up(self) -> None:
+        """The peer has dialled this node: try it at once, without waiting for the end of the pause."""
+        self._peer_turned_up.set()
+
+    async def _connect(self) -> PeerStream | None:
+        """A stream to the first of the peer's addresses that answers, or None."""
+        timeout_s = CONNECT_TIMEOUT_S if self._security is None else SECURE_CONNECT_TIMEOUT_S
+        for address in await self._addresses():
+            with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(timeout_s):
+                if self._security is not None:
+                    return await self._security.dial(self._peer, address, self._port)
+                return await trio.open_tcp_stream(address, self._port)
+        return None
+
+    async def _addresses(self) -> list[str]:
+        """The peer's numeric addresses; none if its name is unknown. Takes as long as the resolver does."""
+        with suppress(ValueError):
+            ipaddress.ip_address(self._host)
+            return [self._host]
+        try:
+            found = await trio.to_thread.run_sync(
+                partial(socket.getaddrinfo, self._host, self._port, type=socket.SOCK_STREAM),
+                abandon_on_cancel=True,  # the end of the node does not wait for a resolver
+                limiter=self._lookup,
+            )
+        except (OSError, UnicodeError):
+            return []
+        return [str(address[0]) for *_, address in found]
+
+    async def _use(self, stream: PeerStream) -> None:
+        """Send on one stream until it breaks."""
+        async with stream, trio.open_nursery() as nursery:
+            _watch(stream)
+            self._up = True
+            self._connections += 1
+            self._frames.append(encode(self._introduce(self._peer)))
+            self._wake.ring()
+            nursery.start_soon(self._notice_close, stream, nursery.cancel_scope)
+            try:
+                await self._pump(stream)
+            except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
+                nursery.cancel_scope.cancel()
+        self._up = False
+        self._idle = None
+        self._frames.clear()
+        self._queued_bytes = 0
+        self._on_loss(self._peer)
+
+    async def _pump(self, stream: PeerStream) -> None:
+        while True:
+            await self._wake.wait()
+            if not self._write_at_once():
+                data = b"".join(self._frames)
+                self._frames.clear()
+                self._queued_bytes = 0
+                self._idle = None
+                with trio.fail_after(SEND_TIMEOUT_S):
+                    await stream.send_all(data)
+                self._idle = stream if isinstance(stream, trio.SocketStream) else None
+
+    async def _notice_close(self, stream: PeerStream, scope: trio.CancelScope) -> None:
+        """Receive all that ever arrives on a dialled stream: a ``Hello``, and its end."""
+        reader, frames = _Reader(stream), FrameReader()
+        with suppress(BadFrame):
+            while data := await reader.next():
+                for message in frames.feed(data):
+                    if self._security is not None:
+                        self._security.check(stream, message.source)
+                    await self._on_hello(message)
+        scope.cancel()
+
+
+def _watch(stream: PeerStream) -> None:
+    """Have the kernel notice a silent peer. A socket that takes no options is closing: its next use will fail."""
+    for level, name, value in WATCHES:
+        option = getattr(socket, name, None)
+        if option is not None:
+            with suppress(OSError):
+                stream.setsockopt(level, option, value)
+
+
+class _Reader:
+    """Reads the bytes that arrive on a stream."""
+
+    def __init__(self, stream: PeerStream) -> None:
+        self._stream = stream
+        self._socket = stream.socket if isinstance(stream, trio.SocketStream) else None
+        self._readable = None if self._socket is None else Readable(self._socket.fileno())
+
+    async def next(self) -> bytes:
+        """The next bytes; none once the stream has ended, in whatever way. ``receive_some`` would take a second turn of
+        the scheduler for bytes that are there already, and try to read before any are."""
+        if self._socket is None or self._readable is None:
+            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+                return bytes(await self._stream.receive_some(RECEIVE_BYTES))
+            return b""
+        while True:
+            try:
+                await self._readable.wait()
+                return os.read(self._socket.fileno(), RECEIVE_BYTES)
+            except BlockingIOError:
+                pass  # something else than data has made it readable
+            except (OSError, trio.ClosedResourceError):
+                return b""
+
+
+class TcpNetwork:
+    """Streams to and from every peer. ``deliver`` is awaited for each message that comes in, in the order of its
+    stream; ``on_loss`` is called when something sent to a peer may have been lost.
+
+    An exception of ``deliver`` leaves ``run`` and so ends the node: ``deliver`` has to drop a well-formed message whose
+    content is a peer's mistake, and raise only if the node cannot go on."""
+
+    def __init__(
+        self,
+        identity: Identity,
+        listen: tuple[str, int],
+        peers: Mapping[NodeId, tuple[str, int]],
+        deliver: Callable[[WireMessage], Awaitable[None]],
+        on_loss: Callable[[NodeId], None],
+        random: Random,
+        known: Mapping[NodeId, tuple[str, int]] | None = None,
+        admit: Callable[[Hello], Awaitable[None]] | None = None,
+        introduce: Callable[[NodeId], Hello] | None = None,
+        security: PeerSecurity | None = None,
+    ) -> None:
+        """``peers`` are dialled until ``set_peers`` names others. ``known`` are addresses of nodes that may connect as
+        strangers; they take precedence over those in a ``Hello``. ``admit`` raises ``NotAdmitted`` for a node that is
+        not accepted; without it all are. ``introduce`` makes the ``Hello`` when a stream begins; without it the
+        ``Hello`` holds ``identity`` alone. ``security`` is TLS for all streams; without it they are in clear."""
+        self._identity = identity
+        self._listen = listen
+        self._deliver = deliver
+        self._on_loss = on_loss
+        self._random = random
+        self._known = dict(known or {})
+        self._admit = admit
+        self._introduce = introduce or identity.hello
+        self._security = security
+        self._links: Links[_Link] = Links(self._new_link, lambda link: link.life.cancel(), self._linger)
+        self._inbound: dict[NodeId, _Inbound] = {}  # each peer's latest stream, which may have ended
+        self._received_bytes: dict[NodeId, int] = {}
+        self._refused = 0
+        self._nursery: trio.Nursery | None = None
+        self.set_peers(peers)
+
+    def set_peers(self, peers: Mapping[NodeId, Address]) -> None:
+        """From now on, keep a stream to each of these; those to former peers last for ``LINGER_S``."""
+        self._links.set_peers(peers)
+
+    def _new_link(self, peer: NodeId, address: Address) -> _Link:
+        link = _Link(self._introduce, peer, *address, self._on_loss, self._on_hello_of_listener, self._security)
+        if self._nursery is not None:
+            self._nursery.start_soon(link.run, self._random)
+        return link
+
+    def _linger(self, peer: NodeId, link: _Link) -> None:
+        if self._nursery is None:
+            self._links.let_go(peer, link)
+        else:
+            self._nursery.start_soon(self._let_go, peer, link)
+            if peer in self._inbound:
+                self._nursery.start_soon(self._send_removal, self._inbound[peer].stream, peer)
+
+    async def _let_go(self, peer: NodeId, link: _Link) -> None:
+        await trio.sleep(LINGER_S)
+        self._links.let_go(peer, link)
+
+    def send(self, message: WireMessage) -> bool:
+        """Send to ``message.target`` without waiting. False if the message is certainly not on its way."""
+        link = self._links.to(message.target)
+        return link is not None and link.send(message)
+
+    def send_together(self, messages: Sequence[WireMessage]) -> None:
+        """``send`` for several messages at once: those to the same node leave in one piece."""
+        links = {}
+        for message in messages:
+            link = self._links.to(message.target)
+            if link is not None and link.queue(message):
+                links[message.target] = link
+        for link in links.values():
+            link.push()
+
+    def statistics(self) -> NetworkStatistics:
+        return NetworkStatistics(
+            {peer: link.statistics() for peer, link in self._links.all().items()},
+            dict(sorted(self._received_bytes.items())),
+            self._refused,
+        )
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Serve until cancelled. Raises ``AddressUnusable`` if the address cannot be listened on."""
+        host, port = self._listen
+        try:
+            listeners = await trio.open_tcp_listeners(port, host=host)
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:
+                what = f"is {holder(port)}, or choose another `peer` address"
+            else:
+                what = (
+                    f"cannot be listened on ({error.strerror or error}): `peer` is an address of this machine, like "
+                    "0.0.0.0; where other nodes reach it by another one, `advertise_peer` says so"
+                )
+            raise AddressUnusable(f"peer address {host}:{port} {what}") from error
+        async with trio.open_nursery() as nursery:
+            self._nursery = nursery
+            for link in self._links.all().values():
+                nursery.start_soon(link.run, self._random)
+            accepting = listeners if self._security is None else self._security.listeners(listeners)
+            await nursery.start(trio.serve_listeners, self._receive, accepting)
+            task_status.started()
+
+    async def _receive(self, stream: PeerStream) -> None:
+        """Deliver the messages of one stream.
+
+        The *stream* ends when the peer closes it or its connection breaks; when no ``Hello`` comes in time, or a later
+        one of the same peer, on another stream, takes its place; and with a warning at the first frame that is damaged,
+        not a message of this version, or not for this node from that peer. Messages before that frame may be lost.
+
+        The *node* ends on what ``deliver`` raises, and on nothing that a peer can put on a stream by itself.
+        """
+        reader, frames = _Reader(stream), FrameReader()
+        source: NodeId | None = None
+        async with stream:
+            _watch(stream)
+            with trio.CancelScope(deadline=trio.current_time() + HELLO_TIMEOUT_S) as life:
+                inbound = _Inbound(life, stream)
+                try:
+                    while data := await reader.next():
+                        try:
+                            messages = frames.feed(data)
+                            if source is None and messages:
+                                hello = self._check(messages.pop(0))
+                                if self._security is not None:
+                                    self._security.check(stream, hello.source)
+                                life.deadline = float("inf")
+                                if self._admit is not None:
+                                    await self._admit(hello)
+                                source = self._accept(hello, inbound)
+                            elif messages and self._links.to(hello.source) is None:
+                                self._answer(hello)  # it is no peer any more, and still sends
+                        except BadFrame as error:
+                            self._refuse(str(error), source)
+                            return
+                        except NotAdmitted:
+                            self._refused += 1
+                            await self._send_refusal(stream, reader, hello.source)
+                            return
+                        if source is not None:
+                            self._received_bytes[source] = self._received_bytes.get(source, 0) + len(data)
+                        for message in messages:
+                            if isinstance(message, Hello) or message.source != source:
+                                self._refuse(f"speaks for another: {type(message).__name__}", source)
+                                return
+                            await self._deliver(message)
+                finally:
+                    if source is not None and self._inbound.get(source) is inbound:
+                        del self._inbound[source]
+                        self._links.forget(source)
+
+    async def _send_refusal(self, stream: PeerStream, reader: _Reader, source: NodeId) -> None:
+        """Send the refusal, and read until the other side has closed: unread bytes would make the kernel reset the
+        connection, and the refusal could be lost."""
+        with trio.move_on_after(REFUSAL_TIMEOUT_S), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+            await stream.send_all(encode(self._introduce(source)))
+            if isinstance(stream, trio.SocketStream):
+                await stream.send_eof()
+            while await reader.next():
+                pass
+
+    async def _send_removal(self, stream: PeerStream, peer: NodeId) -> None:
+        """Tell a former peer about the group as this node knows it now."""
+        with (
+            trio.move_on_after(SEND_TIMEOUT_S),
+            suppress(trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError),  # busy: being said
+        ):
+            await stream.send_all(encode(self._introduce(peer)))
+
+    async def _on_hello_of_listener(self, message: WireMessage | Hello) -> None:
+        """A node that this one has dialled refuses it, or no longer has it as a peer. This is handled to the end even
+        if the link ends meanwhile, because it may not be sent again. Raises ``BadFrame``."""
+        hello = self._check(message)
+        if self._admit is not None:
+            with trio.CancelScope(shield=True), suppress(NotAdmitted):
+                await self._admit(hello)
+
+    def _refuse(self, error: str, source: NodeId | None) -> None:
+        self._refused += 1
+        log.warning("peer stream refused", error=error, source=source)
+
+    def _check(self, message: WireMessage | Hello) -> Hello:
+        """The first message of a stream, which must be a valid ``Hello``. Raises ``BadFrame``."""
+        if not isinstance(message, Hello):
+            raise BadFrame("the first frame of a stream must be a Hello")
+        expected = (WIRE_VERSION, self._identity.cluster, self._identity.node_id)
+        if (message.version, message.cluster, message.target) != expected:
+            raise BadFrame(
+                f"this is node {self._identity.node_id} of cluster {self._identity.cluster!r}, version {WIRE_VERSION}; "
+                f"the stream is for node {message.target} of {message.cluster!r}, version {message.version}"
+            )
+        if not 0 < message.source <= MAX_NODE_ID or message.source == self._identity.node_id:
+            raise BadFrame(f"there can be no node {message.source} besides this, node {self._identity.node_id}")
+        return message
+
+    def _accept(self, hello: Hello, inbound: _Inbound) -> NodeId:
+        """Make this the one stream of its source. Raises ``BadFrame`` for a stranger without an address."""
+        source = hello.source
+        link = self._links.to(source)
+        if link is not None:
+            link.peer_turned_up()
+        if not self._links.is_peer(source):
+            self._answer(hello)
+        if source in self._inbound:
+            self._inbound[source].life.cancel()
+        self._inbound[source] = inbound
+        return source
+
+    def _answer(self, hello: Hello) -> None:
+        """Begin a link to a stranger. Raises ``BadFrame`` if it has no address."""
+        self._links.turned_up(hello.source, self._known.get(hello.source) or _parse_address(hello.reply_to))
+
+
+def _parse_address(text: str) -> tuple[str, int]:
+    """host:port out of a ``Hello``. Raises ``BadFrame``."""
+    host, _, port = text.rpartition(":")
+    if not host or not port.isascii() or not port.isdecimal() or not 1 <= int(port) <= 65_535:
+        raise BadFrame(f"a node that is not configured here says that it is to be answered at {text[:64]!r}")
+    return host.strip("[]"), int(port)

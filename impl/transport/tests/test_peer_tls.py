@@ -1,0 +1,147 @@
+"""TLS between nodes on loopback: who is let in, what both logs say, and the way from plain TCP to TLS."""
+
+import socket
+from contextlib import asynccontextmanager
+from functools import partial
+
+import pytest
+import structlog
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from impl.raft.messages import AppendEntries, Entry
+from impl.transport.peer_tls import PeerSecurity
+from impl.transport.tcp import HELLO_TIMEOUT_S, MAX_QUEUED_BYTES, SEND_TIMEOUT_S
+from impl.transport.tests.ends import PATIENCE_S, End, dial, ended, free_port, reply
+from impl.transport.tls.tests.authority import CLUSTER, files_of_node
+
+
+def security(folder, node_id, *, allow_plain=False, **more):
+    return PeerSecurity(files_of_node(folder, node_id, **more), CLUSTER, node_id, allow_plain=allow_plain)
+
+
+@asynccontextmanager
+async def pair(one, two):
+    """Nodes 1 and 2, with their TLS or None."""
+    ports = {1: free_port(), 2: free_port()}
+    ends = (End(1, ports[1], {2: ports[2]}, security=one), End(2, ports[2], {1: ports[1]}, security=two))
+    async with trio.open_nursery() as nursery:
+        for end in ends:
+            await nursery.start(end.network.run)
+        yield ends
+        nursery.cancel_scope.cancel()
+
+
+async def talk(one, two):
+    """Have both nodes reach each other."""
+    with trio.fail_after(PATIENCE_S):
+        for sender, receiver, message in ((one, two, reply(1)), (two, one, reply(2, 2, 1))):
+            await sender.send_when_up(message)
+            assert await receiver.received.receive() == message
+
+
+async def lines(said, *wanted):
+    """Wait until the log has a line with each of these words."""
+    missing = set(wanted)
+    with trio.move_on_after(PATIENCE_S):
+        while missing := {words for words in missing if not any(words in f"{line}" for line in said)}:
+            await trio.sleep(0.01)
+    assert not missing, said
+
+
+async def test_peers_talk_over_tls(tmp_path):
+    async with pair(security(tmp_path, 1), security(tmp_path, 2)) as (one, two):
+        await talk(one, two)
+        await one.send_when_up(reply(0))
+        for number in range(1, 500):
+            assert one.network.send(reply(number))
+        with trio.fail_after(PATIENCE_S):
+            for number in range(500):
+                assert await two.received.receive() == reply(number)
+
+
+async def test_a_node_of_another_authority_is_refused_and_both_logs_say_why(tmp_path):
+    with structlog.testing.capture_logs() as said:
+        async with pair(security(tmp_path, 1), security(tmp_path, 2, ca="theirs")) as (one, two):
+            await lines(
+                said,
+                "'who': 'node 1', 'reason': 'its certificate is refused: ",
+                "'who': 'node 2', 'reason': 'its certificate is refused: ",
+                "'who': 'a node at 127.0.0.1', 'reason': 'it refuses the certificate of this node: unknown ca'",
+            )
+            assert not one.network.send(reply(1))
+            assert two.received.statistics().current_buffer_used == 0
+
+
+async def test_a_node_that_says_it_is_another_is_refused(tmp_path):
+    """Node 3 has a certificate of its own, and introduces itself as node 1."""
+    liar = security(tmp_path, 3)
+    with structlog.testing.capture_logs() as said:
+        async with pair(liar, security(tmp_path, 2)) as (_, two):
+            await lines(
+                said,
+                "its certificate is for node-3.tea.telegraft, and not for node-1.tea.telegraft, which it says it is",
+                "certificate is not valid for 'node-1.tea.telegraft'",
+                "it refuses the certificate of this node: bad certificate",
+            )
+            assert two.received.statistics().current_buffer_used == 0
+
+
+@pytest.mark.parametrize("ours", [None, "mixed"])
+async def test_a_group_can_be_changed_to_tls_while_it_runs(tmp_path, ours):
+    """A node that allows both talks with one that has no TLS yet, one like itself, and one that has only TLS."""
+    mixed = partial(security, tmp_path, 2, allow_plain=True)
+    first = None if ours is None else security(tmp_path, 1, allow_plain=True)
+    async with pair(first, mixed()) as ends:
+        await talk(*ends)
+    async with pair(security(tmp_path, 1), mixed()) as ends:
+        await talk(*ends)
+
+
+async def test_a_bad_certificate_costs_no_link_while_both_are_allowed(tmp_path):
+    one = security(tmp_path, 1, allow_plain=True)
+    with structlog.testing.capture_logs() as said:
+        async with pair(one, security(tmp_path, 2, ca="theirs", allow_plain=True)) as ends:
+            await talk(*ends)
+    assert any("certificate is refused" in line.get("reason", "") for line in said)
+
+
+async def test_a_peer_in_clear_is_refused_and_both_logs_say_why(tmp_path):
+    with structlog.testing.capture_logs() as said:
+        async with pair(None, security(tmp_path, 2)) as (one, two):
+            one.network.send(reply(1))
+            await lines(said, "it speaks in clear", "the peer speaks TLS", "it may speak in clear only")
+            assert two.received.statistics().current_buffer_used == 0
+
+
+async def test_a_peer_that_never_ends_its_handshake_is_dropped(tmp_path, autojump_clock):
+    port = free_port()
+    end = End(2, port, {}, security=security(tmp_path, 2))
+    async with trio.open_nursery() as nursery:
+        await nursery.start(end.network.run)
+        async with await dial(port) as stream:
+            await stream.send_all(b"\x16\x03\x01")
+            before = trio.current_time()
+            assert await ended(stream)
+            assert trio.current_time() - before <= HELLO_TIMEOUT_S
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_peer_that_stops_reading_is_given_up(tmp_path, mock_clock):
+    """It has shaken hands, and takes nothing more once the kernel's buffers are full."""
+    large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(MAX_QUEUED_BYTES // 8)),), 0, 1)
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    listener.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    one = End(1, free_port(), {2: listener.socket.getsockname()[1]}, security=security(tmp_path, 1))
+    async with listener, trio.open_nursery() as nursery:
+        await nursery.start(one.network.run)
+        async with security(tmp_path, 2).accepted(await listener.accept()) as stream:
+            assert await stream.receive_some()
+            for _ in range(7):
+                assert one.network.send(large)
+            await wait_all_tasks_blocked()
+            assert one.lost == []
+            mock_clock.jump(SEND_TIMEOUT_S)
+            while one.lost != [2]:
+                await trio.lowlevel.checkpoint()
+        nursery.cancel_scope.cancel()

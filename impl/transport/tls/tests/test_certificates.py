@@ -1,0 +1,152 @@
+"""The files of a node's certificates: what is wrong with them, and how new ones take the place of old ones."""
+
+import datetime
+import shutil
+
+import pytest
+import structlog
+import trio
+
+from impl.transport.tls.certificates import (
+    LOOK_S,
+    CertificateFiles,
+    Certificates,
+    CertificateUnusable,
+    for_clients,
+    for_peers,
+)
+from impl.transport.tls.expiry import Expiry, end_of
+from impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
+
+NAME = f"node-1.{CLUSTER}.telegraft"
+
+
+def test_key_and_certificate_may_be_one_file(tmp_path):
+    made = files_of_node(tmp_path, 1)
+    both = tmp_path / "both.pem"
+    both.write_bytes(made.certificate.read_bytes() + made.key.read_bytes())
+    assert for_peers(CertificateFiles(both, None, made.ca), NAME)
+
+
+@pytest.mark.parametrize(
+    ("made", "words"),
+    [
+        ({"expires": YESTERDAY}, "node.pem cannot be shown to peers: certificate has expired."),
+        ({"trusts": "theirs"}, "node.pem cannot be shown to peers: unable to get local issuer certificate."),
+    ],
+)
+def test_a_certificate_that_the_peers_would_refuse_is_refused_by_its_own_node(tmp_path, made, words):
+    with pytest.raises(CertificateUnusable, match=words):
+        for_peers(files_of_node(tmp_path, 1, **made), NAME)
+
+
+def test_a_certificate_is_for_one_node(tmp_path):
+    with pytest.raises(CertificateUnusable, match=f"not valid for '{NAME}'"):
+        for_peers(files_of_node(tmp_path, 2), NAME)
+    with pytest.raises(CertificateUnusable, match=r"it is for \*\.tea\.telegraft\. .* to name node-1\.tea"):
+        for_peers(files(tmp_path, "*.tea.telegraft"), NAME)
+
+
+def test_files_that_cannot_be_used_are_named(tmp_path):
+    made = files_of_node(tmp_path, 1)
+    other = files_of_node(tmp_path, 2)
+    absent = tmp_path / "absent.pem"
+    for unusable, words in (
+        (CertificateFiles(absent, made.key), f"{absent} cannot be read: No such file"),
+        (CertificateFiles(made.certificate, absent), f"{absent} cannot be read: No such file"),
+        (CertificateFiles(made.certificate, made.key, absent), f"{absent} cannot be read: No such file"),
+        (CertificateFiles(made.certificate, other.key), f"{made.certificate} with the key {other.key} cannot be used"),
+        (CertificateFiles(made.certificate), f"{made.certificate} cannot be used as PEM files"),
+    ):
+        with pytest.raises(CertificateUnusable, match=words):
+            for_clients(unusable)
+
+
+ENCRYPTED = """-----BEGIN EC PRIVATE KEY-----
+Proc-Type: 4,ENCRYPTED
+DEK-Info: AES-128-CBC,00000000000000000000000000000000
+
+AAAA
+-----END EC PRIVATE KEY-----
+"""
+
+
+def test_nobody_is_asked_for_the_password_of_a_key(tmp_path):
+    made = files_of_node(tmp_path, 1)
+    made.key.write_text(ENCRYPTED)
+    with pytest.raises(CertificateUnusable, match=f"the key in {made.key} is encrypted"):
+        for_clients(made)
+
+
+def test_new_files_are_used_once_they_are_whole(tmp_path):
+    made = files_of_node(tmp_path, 1)
+    renewed = files_of_node(tmp_path / "renewed", 1)
+    certificates = Certificates(made, for_clients)
+    first = certificates.present
+    with structlog.testing.capture_logs() as said:
+        certificates.look()
+        assert (certificates.present, said) == (first, [])
+        shutil.copy(renewed.certificate, made.certificate)  # its key is still that of the last one
+        certificates.look()
+        certificates.look()
+        assert (certificates.present, len(said)) == (first, 1)
+        shutil.copy(renewed.key, made.key)
+        certificates.look()
+    assert certificates.present is not first
+    assert [line["event"] for line in said] == [
+        "new certificate refused, the last one stays in use",
+        "new certificate in use",
+    ]
+
+
+def expires_in(**time):
+    return datetime.datetime.now(datetime.UTC) + datetime.timedelta(**time)
+
+
+def test_the_end_of_a_certificate_is_read_in_both_of_its_forms(tmp_path):
+    for year in (2049, 2050):  # from then on the year has four digits
+        end = datetime.datetime(year, 2, 3, 4, 5, 6, tzinfo=datetime.UTC)
+        assert end_of(files_of_node(tmp_path, 1, expires=end).certificate) == end
+    (tmp_path / "other.pem").write_text("no certificate")
+    assert end_of(tmp_path / "other.pem") is end_of(tmp_path / "none.pem") is None
+
+
+async def watched(certificates):
+    """Watch for a while, until the thread of the last look has ended too: cancelling does not wait for it."""
+    with trio.move_on_after(10 * LOOK_S):
+        await certificates.watch()
+    while trio.to_thread.current_default_thread_limiter().borrowed_tokens:
+        await trio.sleep(LOOK_S)
+
+
+async def test_a_warning_is_logged_30_and_7_days_before_the_end(tmp_path, autojump_clock):
+    said = []
+    for days in (31, 29, 8, 6, -1):
+        expiry = Expiry(files_of_node(tmp_path, 1, expires=expires_in(days=days, minutes=1)).certificate)
+        with structlog.testing.capture_logs() as logs:
+            expiry.warn()
+            expiry.warn()
+        said.append([(line["event"], line["days"]) for line in logs])
+    soon = "a certificate expires soon"
+    assert said == [[], [(soon, 29)], [(soon, 8)], [(soon, 6)], [("a certificate has expired", -1)]]
+
+    certificates = Certificates(files_of_node(tmp_path, 1, expires=expires_in(days=20)), for_clients)
+    with structlog.testing.capture_logs() as logs:
+        await watched(certificates)
+        files_of_node(tmp_path, 1, expires=expires_in(days=400))
+        certificates.look()
+        await watched(certificates)
+    assert [line["event"] for line in logs] == [soon, "new certificate in use"]
+    assert certificates.expiry.days() == 399
+
+
+async def test_new_files_are_noticed_while_the_node_runs(tmp_path, autojump_clock):
+    made = files_of_node(tmp_path, 1)
+    certificates = Certificates(made, for_clients)
+    first = certificates.present
+    files_of_node(tmp_path, 1)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(certificates.watch)
+        while certificates.present is first:
+            await trio.sleep(LOOK_S)
+        nursery.cancel_scope.cancel()

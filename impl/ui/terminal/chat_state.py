@@ -1,0 +1,251 @@
+"""The chats of one user, kept up to date from whichever node answers."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from typing import ParamSpec, TypeVar
+
+import trio
+
+from impl.chat.commands import Message, OwnChat
+from impl.chat.subscriptions.presence import InChat
+from impl.client.client import Client
+from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
+from impl.client.message_view import TEXTS, ChatLog, Shown
+from impl.client.subscriptions import Link
+from impl.ui.terminal.scroll_position import Place
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+PAGE = 100
+"""Messages, chats or users that are read at once."""
+
+BESIDE = 2
+"""Messages that are shown on each side of one that was searched for."""
+
+AROUND = 30
+"""Messages that are read around one that was searched for: edits and reactions among them are not shown."""
+
+NEWEST = 2**62
+"""Greater than the number of any message."""
+
+PAUSE_S = 0.5
+"""The pause between two calls that no node has answered. Most of these calls have already taken long."""
+
+CLOSED = "(closed account)"
+"""Shown instead of the name of a user that no look-up finds."""
+
+NAMES_A_USER = ("direct", "invite", "uninvite", "remove", "owner", "moderator", "member")
+"""Kinds of messages about a user, whose id is the text of the message."""
+
+
+def named_in(message: Message) -> int:
+    """The id of the user that a message is about; 0: none."""
+    return int(message.text) if message.kind in NAMES_A_USER else 0
+
+
+class Chat:
+    """A chat, as far as it was read."""
+
+    def __init__(self, chat: OwnChat) -> None:
+        self.id = chat.chat_id
+        self.name = chat.name
+        self.unread = chat.unread
+        self.as_of = chat.as_of  # the last message that is known to be there
+        self.log = ChatLog()
+        self.place = Place()
+
+
+class Chats:
+    """All chats of a user. While no node answers, everything waits: nothing is lost, and nothing ends.
+
+    ``changed`` is called whenever the screen has to change, and ``say`` with notices for the user.
+    """
+
+    def __init__(self, client: Client, username: str, changed: Callable[[], None], say: Callable[[str], None]) -> None:
+        assert client.user_id is not None
+        self.open: Chat | None = None
+        self.me = client.user_id
+        self.names = {self.me: username}
+        self.are_known = trio.Event()
+        self.link: Link | None = None  # for new messages; None: no node has sent any yet
+        self.people: dict[int, InChat] = {}  # present and typing users, by chat
+        self._client = client
+        self._changed = changed
+        self._say = say
+        self._all: dict[int, Chat] = {}
+        self._to_read = trio.Event()  # the open chat has something that is not shown yet
+        self._wants_earlier = False
+        self._has_lost = False  # the user may have lost a chat: the list has to be read again
+
+    def __iter__(self) -> Iterator[Chat]:
+        return iter(self._all.values())
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+    # --- what one looks at -------------------------------------------------------------------------------------
+
+    def show(self, chat_id: int) -> None:
+        """Open one of the chats, at its end."""
+        chat = self._all.get(chat_id)
+        if chat is not None:
+            self.open, chat.unread, chat.place = chat, 0, Place()
+            self._to_read.set()
+            self._changed()
+
+    def show_number(self, number: int) -> None:
+        """Open a chat by its place in the list, from 1 on."""
+        if 0 < number <= len(self._all):
+            self.show(list(self._all)[number - 1])
+
+    def show_next(self, step: int) -> None:
+        ids = list(self._all)
+        if self.open is not None and ids:
+            self.show(ids[(ids.index(self.open.id) + step) % len(ids)])
+
+    def read_back(self) -> None:
+        """Ask for earlier messages of the open chat."""
+        self._wants_earlier = True
+        self._to_read.set()
+
+    def get(self, chat_id: int) -> Chat | None:
+        return self._all.get(chat_id)
+
+    async def read_around(self, chat_id: int, seq: int) -> list[Shown]:
+        """A message, however old it is, and those that are shown directly before and after it."""
+        page = await self.answer(self._client.read, chat_id, around=seq, limit=AROUND)
+        await self._learn_names(page.items)
+        log = ChatLog()
+        log.add(page.items)
+        shown = log.shown()
+        at = next((place for place, one in enumerate(shown) if one.message.seq == seq), 0)
+        return shown[max(at - BESIDE, 0) : at + BESIDE + 1]
+
+    # --- what arrives ------------------------------------------------------------------------------------------
+
+    async def run(self, chat_id: int | None) -> None:
+        """Join a chat if one is named, and follow all chats until cancelled."""
+        if chat_id is not None:
+            await self.answer(self._client.join, chat_id)
+        async with (
+            self._client.events(people=self._meet, link=self._set_link) as events,
+            trio.open_nursery() as nursery,
+        ):
+            await self.answer(events.begin)
+            await self.update()
+            self.are_known.set()
+            if chat_id is not None:
+                self.show(chat_id)
+            nursery.start_soon(self._follow_open)
+            while True:
+                event = await self.answer(events.__anext__)
+                await self._receive(event.chat_id, event.message)
+                self._changed()
+
+    def _set_link(self, link: Link) -> None:
+        self.link = link
+        self._changed()
+
+    async def answer(self, call: Callable[P, Awaitable[T]], *args: P.args, **named: P.kwargs) -> T:
+        """Repeat a call until a node answers, and return the result. The call may be carried out more than once."""
+        while True:
+            try:
+                return await call(*args, **named)
+            except (NotDone, OutcomeUnknown):
+                await trio.sleep(PAUSE_S)
+
+    async def update(self) -> None:
+        """Read the list of chats again: the user has joined or left one."""
+        found: dict[int, Chat] = {}
+        after = 0
+        while True:
+            page = (await self.answer(self._client.own_chats, after=after, limit=PAGE)).items
+            await self._learn({item.user_id for item in page})
+            for item in page:
+                chat = self._all.get(item.chat_id) or Chat(item)
+                chat.name = item.name or self.names.get(item.user_id, "")  # a chat of two people has no name
+                found[item.chat_id] = chat
+            if len(page) < PAGE:
+                break
+            after = page[-1].chat_id
+        lost, self._all = [chat for chat in self._all.values() if chat.id not in found], found
+        for chat in lost:
+            self._say(await self._why_lost(chat))
+        if self.open is None or self.open.id not in found:
+            self.open = None
+            self.show(next(iter(found), 0))
+
+    async def _why_lost(self, chat: Chat) -> str:
+        try:
+            await self.answer(self._client.roles, chat.id)
+        except RequestRejected as refusal:
+            if refusal.reply.reason == "unknown-chat":
+                return f"{chat.name} was deleted."
+        return f"You are not in {chat.name} any more."
+
+    async def _receive(self, chat_id: int, message: Message) -> None:
+        who_left = {"leave": message.author, "remove": named_in(message)}.get(message.kind)
+        if chat_id not in self._all or who_left == self.me:
+            await self.update()
+        chat = self._all.get(chat_id)
+        if chat is None or message.seq <= chat.as_of:  # in the list already
+            return
+        chat.as_of = message.seq
+        await self._learn_names([message])
+        if chat.log.last:
+            chat.log.add([message])
+        if chat is self.open:
+            self._to_read.set()
+        elif message.kind in TEXTS and message.author != self.me:
+            chat.unread += 1
+
+    def _meet(self, told: InChat) -> None:
+        """Somebody has come, gone, or begun to type."""
+        self.people[told.chat_id] = told
+        self._has_lost = self._has_lost or not told.here
+        if self._has_lost or (self.open is not None and self.open.id == told.chat_id):
+            self._to_read.set()  # names may be missing
+
+    async def _follow_open(self) -> None:
+        """Read the missing messages of the open chat, and report how far the user has read it."""
+        while True:
+            await self._to_read.wait()
+            self._to_read = trio.Event()
+            if self._has_lost:
+                self._has_lost = False
+                await self.update()
+            chat = self.open
+            if chat is None:
+                continue
+            try:
+                if not chat.log.last:
+                    await self._read(chat, before=NEWEST)
+                while chat.log.last < chat.as_of:
+                    await self._read(chat, after=chat.log.last)
+                if self._wants_earlier and chat.log.first > 1:
+                    await self._read(chat, before=chat.log.first)
+                self._wants_earlier = False
+                if chat.id in self.people:
+                    await self._learn({*self.people[chat.id].here})
+                self._changed()
+                await self.answer(self._client.mark_read, chat.id, chat.log.last)
+            except RequestRejected:  # the user is no longer a member
+                await self.update()
+
+    async def _read(self, chat: Chat, *, after: int = 0, before: int | None = None) -> None:
+        page = await self.answer(self._client.read, chat.id, after=after, before=before, limit=PAGE)
+        await self._learn_names(page.items)
+        chat.log.add(page.items)
+        chat.as_of = max(chat.as_of, page.as_of)
+
+    async def _learn_names(self, messages: Iterable[Message]) -> None:
+        await self._learn({user_id for message in messages for user_id in (message.author, named_in(message))})
+
+    async def _learn(self, user_ids: set[int]) -> None:
+        unknown = sorted(user_ids - self.names.keys() - {0})
+        for begin in range(0, len(unknown), PAGE):
+            some = unknown[begin : begin + PAGE]
+            users = (await self.answer(self._client.users, some)).items
+            self.names |= dict.fromkeys(some, CLOSED) | {user.user_id: user.username for user in users}

@@ -1,0 +1,54 @@
+"""Somebody who types passwords at a terminal gets a session, or an account and a session."""
+
+import httpx2
+import pytest
+
+from impl.api.app import create_app
+from impl.api.tests.one_machine import OneMachine
+from impl.chat import commands
+from impl.client.client import Client
+from impl.ui.terminal.login import CannotTalk, log_in
+
+GOOD, OTHER = "a good long one", "another long one"
+
+
+async def typed(service, *passwords, username="ann"):
+    """What the terminal shows, and the session. Each password is typed at one question."""
+    shown, left = [], list(passwords)
+
+    def ask(question):
+        shown.append(question)
+        return left.pop(0)
+
+    async with Client(["http://node"], transport=httpx2.ASGITransport(create_app(service))) as client:
+        try:
+            session = await log_in(client, username, ask, shown.append)
+            found = (await session.chats()).items
+            assert found == ()
+        finally:
+            assert not left
+    return shown
+
+
+async def test_a_new_name_gets_an_account_once_the_password_will_do():
+    service = OneMachine()
+    shown = await typed(service, GOOD, OTHER, "short", "short", GOOD, GOOD)
+    assert shown[0] == "ann is new here, and gets an account."
+    assert [line for line in shown if not line.endswith(": ")][1:] == [
+        "That was another one.",
+        "password: at least 10 characters are needed, this has 5",
+    ]
+    assert await typed(service, GOOD) == ["Password of ann: "]
+    with pytest.raises(CannotTalk, match="the name or the password is wrong"):
+        await typed(service, OTHER, GOOD)
+
+
+async def test_where_strangers_learn_no_names_a_new_password_is_typed_again():
+    service = OneMachine()
+    await typed(service, GOOD, GOOD)
+    (ann,) = (await service.execute(commands.FindUser("ann"), timeout_s=1)).items
+    await service.execute(commands.SetAdministrator(ann.user_id, ann.user_id, True), timeout_s=1)
+    assert service.status().needs_sessions
+    assert await typed(service, GOOD) == ["Password of ann: "]
+    first, second = await typed(service, GOOD, GOOD, username="bob")
+    assert (first, second[:18]) == ("Password of bob: ", "Wrong, or new here")

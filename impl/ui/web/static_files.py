@@ -1,0 +1,78 @@
+"""The files of the web page as routes of the application."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from functools import cache
+from importlib.resources import files
+from typing import NamedTuple
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from impl.http.etags import etag_of, is_known
+
+MEDIA_TYPES = {
+    ".html": "text/html; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".json": "application/json",
+    ".svg": "image/svg+xml",
+}
+
+POLICY = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self' {urls}; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+)
+
+HEADERS = {
+    "Cache-Control": "no-cache",  # it may be kept, and is asked for each time: a node may be of another release now
+    "X-Content-Type-Options": "nosniff",
+    "Referrer-Policy": "no-referrer",
+}
+
+
+class Asset(NamedTuple):
+    content: bytes
+    media_type: str
+    etag: bytes
+
+
+@cache
+def assets() -> dict[str, Asset]:
+    """The files by their names."""
+    found = {}
+    for file in files("impl.ui.web").joinpath("assets").iterdir():
+        media_type = MEDIA_TYPES.get(file.name[file.name.rfind(".") :])
+        if media_type:
+            content = file.read_bytes()
+            found[file.name] = Asset(content, media_type, etag_of(content))
+    return found
+
+
+def routes(urls: Callable[[], Iterable[str]]) -> list[Route]:
+    """``urls`` returns the URLs of the group's nodes, to which the page may connect."""
+
+    async def page(request: Request) -> Response:
+        policy = POLICY.format(urls=" ".join(sorted(set(filter(None, urls())))))
+        index = assets()["index.html"]
+        # The tag covers the policy: after an answer 304, browsers go on with the policy that they have stored.
+        tagged = index._replace(etag=etag_of(index.content + policy.encode()))
+        return _answer(request, tagged, {"Content-Security-Policy": policy})
+
+    return [Route("/", page), *(Route(f"/page/{name}", _of(asset)) for name, asset in assets().items())]
+
+
+def _of(asset: Asset) -> Callable[[Request], Awaitable[Response]]:
+    async def answer(request: Request) -> Response:
+        return _answer(request, asset, {})
+
+    return answer
+
+
+def _answer(request: Request, asset: Asset, others: dict[str, str]) -> Response:
+    headers = {**HEADERS, **others, "ETag": asset.etag.decode("ascii")}
+    if is_known(asset.etag, request.headers.get("If-None-Match", "").encode("latin-1")):
+        return Response(status_code=304, headers=headers)
+    return Response(asset.content, media_type=asset.media_type, headers=headers)

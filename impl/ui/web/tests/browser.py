@@ -1,0 +1,262 @@
+"""Two people talk on the page while the node that served it is killed.
+
+    python -m impl.ui.web.tests.browser --pictures FOLDER
+
+starts three real nodes as a run of the harness does, and a Chromium. It looks at the chat's log at the end: every
+message is there once, in order. Exit codes: 0 it is so, 1 it is not, 3 there is no browser. It needs Chromium (Debian:
+`apt install chromium`) and Playwright, which `make test-browser` installs.
+"""
+
+import argparse
+import shutil
+import sys
+import tempfile
+from importlib.util import find_spec
+from pathlib import Path
+
+import httpx2
+import trio
+
+from harness.chat.cluster import prepare
+from harness.chat.demo.fault_feed import ToldFaults
+from impl.cli.dev_cluster import node_command
+
+SIZES = {"phone": (390, 800), "desk": (1400, 900)}
+WAIT_MS = 60_000
+ADD_POLICY = """(content) => {
+  const policy = { httpEquiv: "Content-Security-Policy", content };
+  document.head.append(Object.assign(document.createElement("meta"), policy));
+}"""
+FAULT = "kill -9 of <b>node 1</b>"
+TEXT = "a <b>bold</b> one & https://example.org/?a=1"
+
+
+class Person:
+    """Somebody with a browser window."""
+
+    def __init__(self, browser, url, name, size):
+        width, height = SIZES[size]
+        self.name = name
+        context = browser.new_context(viewport={"width": width, "height": height})
+        context.set_default_timeout(WAIT_MS)
+        self.page = context.new_page()
+        self.errors = []
+        self.page.on("dialog", lambda dialog: dialog.accept())
+        self.page.on("pageerror", lambda error: self.errors.append(str(error)))
+        self.page.goto(url)
+        self.page.route("**/page/*", lambda route: route.abort())  # as if that node were down from here on
+        self.page.fill("input[name=username]", name)
+        self.page.fill("input[name=password]", f"the password of {name}")
+        self.page.click("text=Create an account")
+        self.page.wait_for_selector("aside")
+        self.page.unroute("**/page/*")
+
+    def send(self, text):
+        self.page.fill("textarea", text)
+        self.page.keyboard.press("Enter")
+
+    def sees(self, text):
+        self.page.wait_for_selector(f".messages > div:not(.waiting) >> text={text}")
+
+    def hidden_px(self):
+        """The height of the messages below those that are shown."""
+        log = "document.querySelector('.messages')"
+        return self.page.evaluate(f"{log}.scrollHeight - {log}.scrollTop - {log}.clientHeight")
+
+    def token(self):
+        return self.page.evaluate("JSON.parse(localStorage.getItem('telegraft.session')).token")
+
+
+def load_in_part(browser, url):
+    """Lose one of the scripts: the page says so."""
+    page = browser.new_page()
+    page.route("**/page/outbox.js", lambda route: route.abort())
+    page.goto(url)
+    page.wait_for_selector("text=has not loaded completely", timeout=WAIT_MS)
+    page.close()
+
+
+def load_before_a_node_is_added(browser, urls, picture):
+    """The policy of the page lacks a node: the page offers to load itself again, and then shows that node."""
+    width, height = SIZES["phone"]
+    page = browser.new_page(viewport={"width": width, "height": height})
+    page.set_default_timeout(WAIT_MS)
+    page.goto(urls[1])
+    page.evaluate(ADD_POLICY, f"connect-src 'self' {urls[2]}")
+    page.click("text=Nodes at work")
+    page.wait_for_selector("td >> text=reload to see it")
+    page.wait_for_selector("tr:has(th:text-is('2')) >> text=/leader|follower/")  # the others are asked as before
+    picture(page, "new_node")
+    page.click("button:has-text('Reload')")
+    page.wait_for_selector("tr:has(th:text-is('3')) >> text=/leader|follower/")
+    page.click("a.back")
+    page.wait_for_selector("text=Create an account")
+    picture(page, "log_in")
+    page.close()
+
+
+def talk(browser, urls, kill, picture):
+    """The texts that were sent, and what is in the log of the chat."""
+    load_in_part(browser, urls[1])
+    load_before_a_node_is_added(browser, urls, picture)
+    ann = Person(browser, urls[1], "ann", "desk")
+    ann.page.click("[aria-label='New chat']")
+    ann.page.fill("dialog input", "tea & biscuits")
+    ann.page.click("dialog button[value=yes]")
+    ann.page.wait_for_selector("textarea")
+    bob = Person(browser, urls[2], "bob", "phone")
+    bob.page.goto(f"{urls[2]}/{ann.page.url[ann.page.url.index('#') :]}")
+    bob.page.wait_for_selector("textarea")
+
+    ann.page.wait_for_selector(".present >> text=with bob")
+    ann.page.type("textarea", "a")
+    bob.page.wait_for_selector(".writing >> text=ann is typing")
+    picture(bob.page, "typing")
+    texts = [TEXT, "one", "two", "three", "four"]
+    ann.send(TEXT)
+    bob.sees("a <b>bold</b> one")
+    kill(1)
+    for text in texts[1:]:
+        ann.send(text)
+    bob.sees("four")
+    bob.send("I read you")
+    ann.sees("I read you")
+    if ann.page.evaluate(
+        "(({ scrollHeight, clientHeight }) => scrollHeight > clientHeight)(document.querySelector('textarea'))"
+    ):
+        raise AssertionError("there is nothing to scroll in an empty field")
+    ann.page.focus("article:has-text('three')")
+    ann.page.press("article:has-text('three') button[title^=React]", "Enter")
+    ann.page.wait_for_selector("article:has-text('three') .reactions")
+    if not ann.page.evaluate("document.activeElement.title").startswith("React"):
+        raise AssertionError("the message was drawn again, and its button has lost the focus")
+    ann.page.click("article:has-text('I read you')")
+    ann.page.click("article:has-text('I read you') button[title=Reply]")
+    ann.send("so do I")
+    if not ann.page.locator("article:has-text('I read you') button[title=Delete]").count():
+        raise AssertionError("ann owns the chat, and may delete what others have written")
+    if bob.page.locator("article:has-text('three') button[title=Delete]").count():
+        raise AssertionError("bob may not")
+    bob.page.click(".quote")
+    bob.page.wait_for_selector("article:has-text('I read you'):focus")
+    bob.page.set_viewport_size({"width": 390, "height": 400})  # as if a keyboard had opened
+    while bob.hidden_px() > 5:
+        bob.page.wait_for_timeout(50)
+    bob.page.set_viewport_size({"width": 390, "height": 800})
+    for person, name in ((ann, "desk"), (bob, "phone")):
+        picture(person.page, name)
+        if person.errors:
+            raise AssertionError(f"{person.name}'s page: {person.errors}")
+    ann.page.click("header >> text=People")
+    picture(ann.page, "people")
+    ann.page.select_option("[aria-label='Role of bob']", "moderator")
+    ann.page.wait_for_selector("text=ann made bob a moderator")
+    bob.page.wait_for_selector("article:has-text('three') button[title=Delete]", state="attached")
+    bob.page.click("header >> text=People")
+    bob.page.wait_for_selector("dialog")
+    picture(bob.page, "people_phone")
+    bob.page.click("dialog >> text=Close")
+    ann.page.click("header >> text=People")
+    ann.page.click("dialog >> text=Talk")
+    ann.page.wait_for_selector("h2 >> text=bob")
+    ann.send("between us")
+    bob.page.click("a.back")
+    bob.page.wait_for_selector("nav >> text=ann")
+    picture(bob.page, "list")
+    if bob.page.locator("nav a:has-text('tea') .unread").count():
+        raise AssertionError("bob has read everything there")
+    bob.page.click("nav >> text=tea")
+    ann.page.fill("[type=search]", "BOLD")
+    ann.page.press("[type=search]", "Enter")
+    ann.page.click(".found >> text=a <b>bold</b> one")
+    picture(ann.page, "search")
+    ann.page.click("text=Nodes")
+    ann.page.wait_for_selector("tr.gone")
+    ann.page.wait_for_selector(f".faults >> text={FAULT}")  # though the node that has served her page is down
+    picture(ann.page, "nodes")
+    ann.page.set_viewport_size({"width": 390, "height": 800})
+    if ann.page.evaluate("[...document.querySelectorAll('.nodes *')].some((one) => one.scrollWidth > innerWidth)"):
+        raise AssertionError("the view of the nodes is wider than a phone")
+    picture(ann.page, "nodes_phone")
+    width, height = SIZES["desk"]
+    ann.page.set_viewport_size({"width": width, "height": height})
+    chat = bob.page.url.partition("#")[2]
+    with httpx2.Client(trust_env=False, headers={"Authorization": f"Bearer {bob.token()}"}) as client:
+        items = client.get(f"{urls[2]}/v1/chats/{chat}/messages").raise_for_status().json()["items"]
+    delete_all(ann, bob, picture)
+    return [*texts, "I read you", "so do I"], [item["text"] for item in items if item["kind"] in ("text", "reply")]
+
+
+def delete_all(ann, bob, picture):
+    """ann deletes the chat that bob looks at, and he his account."""
+    ann.page.click("a.back")
+    ann.page.click("nav >> text=tea")
+    ann.page.click("header >> text=People")
+    ann.page.click("dialog >> text=Delete")
+    ann.page.wait_for_selector("text=tea & biscuits was deleted")
+    bob.page.wait_for_selector("text=tea & biscuits was deleted")
+    picture(bob.page, "deleted")
+    bob.page.click("button.me")
+    bob.page.fill("dialog [type=password]", "not the password")
+    bob.page.check("dialog [type=checkbox]")
+    bob.page.click("text=Close account")
+    bob.page.wait_for_selector("dialog .problem:not(:empty)")
+    picture(bob.page, "account")
+    bob.page.fill("dialog [type=password]", "the password of bob")
+    bob.page.click("text=Close account")
+    bob.page.wait_for_selector("text=Create an account")
+    ann.page.click("text=Log out")  # the node that has served her page is down
+    ann.page.wait_for_selector("text=Create an account")
+
+
+def in_browser(urls, kill, folder):
+    from playwright.sync_api import sync_playwright
+
+    def picture(page, name):
+        if folder is not None:
+            for scheme in ("light", "dark"):
+                page.emulate_media(color_scheme=scheme)
+                page.screenshot(path=folder / f"{name}-{scheme}.png")
+
+    with sync_playwright() as playwright:
+        # The sandbox of Chromium cannot be had as root, and this browser sees no page but ours.
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
+        return talk(browser, urls, kill, picture)
+
+
+async def main(folder):
+    with tempfile.TemporaryDirectory() as home:
+        cluster = await prepare(Path(home), nodes=3, name="page")
+        for node in cluster.nodes.values():
+            node.command = node_command(node.config_path)
+        faults = ToldFaults()
+        cluster.links.answer_clients(faults.answer_to)
+
+        def kill(node_id):
+            faults.note(1, FAULT, started=True)
+            trio.from_thread.run(cluster.nodes[node_id].kill)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cluster.links.serve)
+            try:
+                await cluster.start()
+                sent, found = await trio.to_thread.run_sync(in_browser, cluster.client_urls(), kill, folder)
+            finally:
+                with trio.CancelScope(shield=True):
+                    await cluster.stop()
+            nursery.cancel_scope.cancel()
+    if sent == found:
+        print(f"all {len(sent)} messages are there once, in their order")
+        return 0
+    print(f"sent:  {sent}\nfound: {found}")
+    return 1
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(prog="python -m impl.ui.web.tests.browser", description="Talk in a browser.")
+    parser.add_argument("--pictures", type=Path, help="a folder for screenshots")
+    options = parser.parse_args()
+    if not find_spec("playwright") or not shutil.which("chromium"):
+        print("this needs Chromium (Debian: apt install chromium) and Playwright (make test-browser)", file=sys.stderr)
+        sys.exit(3)
+    sys.exit(trio.run(main, options.pictures))

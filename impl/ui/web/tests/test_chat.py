@@ -1,0 +1,121 @@
+"""What a chat shows as messages and lists of chats arrive, in whatever order."""
+
+import pytest
+
+from impl.ui.web.tests.engine import Engine
+
+OPEN = """(item) => {
+  globalThis.chats = {
+    me: { user_id: "7", username: "ann" },
+    people: new Map(),
+    outbox: { of: () => [] },
+    nameOf: (id) => `user ${id}`,
+    draw: () => {},
+  };
+  globalThis.tea = new chat.Chat(chats, item);
+  tea.roles = { owner: "7", moderators: [] };
+  document.body.append(tea.element);
+}"""
+RECEIVE = "(item) => tea.receive([item])"
+COUNTS = "() => [tea.unread, tea.mentions]"
+
+
+def listed(as_of, *, read=1, unread=0, mentions=0):
+    """The chat in the list of the user's chats."""
+    counts = {"as_of": as_of, "read": read, "unread": unread, "mentions": mentions}
+    return {"chat_id": "5", "name": "tea", "topic": "", "user_id": None, **counts}
+
+
+def entry(seq, text="hello", *, kind="text", author="8", about=None):
+    sent_at = f"2026-01-01T10:00:{seq:02}Z"
+    return {"seq": seq, "message_id": str(seq), "kind": kind, "author": author, "text": text, "about": about} | {
+        "chat_id": "5",
+        "sent_at": sent_at,
+    }
+
+
+@pytest.fixture
+def page():
+    page = Engine("chat.js", answer=lambda request: {})
+    page.call(OPEN, listed(1))
+    return page
+
+
+def test_a_list_from_before_a_message_leaves_it_unread(page):
+    page.call(RECEIVE, entry(2, "@ann, tea?"))
+    page.call("(item) => tea.update(item)", listed(1))
+    assert page.call(COUNTS) == [1, 1]
+    page.call("(item) => tea.update(item)", listed(2, read=2))
+    assert page.call(COUNTS) == [0, 0]
+
+
+def test_the_name_of_another_user_that_begins_alike_is_no_mention(page):
+    page.call(RECEIVE, entry(2, "@anna, tea?"))
+    assert page.call(COUNTS) == [1, 0]
+    page.call(RECEIVE, entry(3, "and you, @Ann?"))
+    assert page.call(COUNTS) == [2, 1]
+
+
+SHOW = "(items) => { tea.log.add(items); tea.redraw(); }"
+FOCUS = """(id, value) => {
+  const message = document.getElementById(id);
+  globalThis.focused = value ? message.all.find((one) => one.value === value) : message;
+  focused.focus();
+}"""
+FOCUSED = """() => {
+  const { activeElement } = document;
+  return [activeElement.closest("[id]")?.id, activeElement.value, activeElement === focused];
+}"""
+
+
+def test_a_new_message_leaves_the_focus_where_it_is(page):
+    page.call(SHOW, [entry(1), entry(2)])
+    page.call(FOCUS, "m1", None)
+    page.call(RECEIVE, entry(3))
+    assert page.call(FOCUSED) == ["m1", None, True]
+    assert page.call("() => tea.messages.children.length") == 4, "three messages, and the place of the unsent ones"
+
+
+def test_names_that_arrive_replace_only_the_messages_that_show_them(page):
+    page.call(SHOW, [entry(1), entry(2, author="9")])
+    page.call("() => { globalThis.rows = [...tea.messages.children]; }")
+    page.call("() => { chats.nameOf = (id) => (id === '9' ? 'bob' : `user ${id}`); tea.redraw(); }")
+    assert page.call("() => tea.messages.children.map((row, at) => row === rows[at])") == [True, False, True]
+
+
+@pytest.mark.parametrize("value", ["Reply", "+", None])
+def test_a_message_that_changes_keeps_the_focus_on_the_same_button(page, value):
+    page.call(SHOW, [entry(1), entry(2, "+", kind="react", about=1)])
+    page.call(FOCUS, "m1", value)
+    page.call(RECEIVE, entry(3, "+", kind="react", author="9", about=1))
+    assert page.call(FOCUSED) == ["m1", value, False]
+
+
+def test_a_message_that_is_deleted_keeps_the_focus_without_its_buttons(page):
+    page.call(SHOW, [entry(1)])
+    page.call(FOCUS, "m1", "Reply")
+    page.call(RECEIVE, entry(2, "", kind="delete", about=1))
+    assert page.call(FOCUSED) == ["m1", None, False]
+
+
+def test_the_numbers_of_new_messages_have_a_name_for_screen_readers(page):
+    page.call(RECEIVE, entry(2, "@ann, tea?"))
+    named = "() => tea.entry().all.filter((one) => one.getAttribute('aria-label')).map(({ attributes }) => attributes)"
+    assert [(one["aria-label"], one["role"]) for one in page.call(named)] == [("mentions you", "img"), ("1 new", "img")]
+
+
+def test_a_chat_that_moves_up_in_the_list_keeps_the_focus():
+    page = Engine("chats.js", answer=lambda request: {})
+    page.call(
+        """(items) => {
+      globalThis.all = new chats.Chats(new group.Group("http://a"), { user_id: "7", username: "ann" }, {});
+      document.body.append(all.element);
+      all.known(items);
+      document.getElementById("chat-5").focus();
+    }""",
+        [listed(1), {**listed(1), "chat_id": "6"}],
+    )
+    shown = "() => all.list.children.map((line) => [line.id, line === document.activeElement])"
+    assert page.call(shown) == [["chat-6", False], ["chat-5", True]]
+    page.call("(item) => all.arrived(item)", {**entry(2), "message_id": "9"})
+    assert page.call(shown) == [["chat-5", True], ["chat-6", False]]

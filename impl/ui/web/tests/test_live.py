@@ -1,0 +1,80 @@
+"""The page is told each message once and in its order, wherever its stream is cut."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from impl.ui.web.tests.engine import Engine
+
+MESSAGES = 12
+OPEN = """() => {
+  const nodes = new group.Group("http://a");
+  nodes.learn({ node_id: 1, peers: { 1: "http://a", 2: "http://b" } });
+  globalThis.told = [];
+  globalThis.stream = new live.Live(nodes, {
+    chats: (items) => told.push(items.length),
+    message: ({ seq }) => told.push(seq),
+    people: ({ here }) => told.push(here),
+    connected: () => {},
+  });
+  stream.start();
+}"""
+
+
+class Nodes:
+    """Have a message at each position. ``cuts``: how many characters each of the first streams has, in pieces of how
+    many, and whether the client learns of its end."""
+
+    def __init__(self, cuts=(), *, gap_after=None):
+        self.cuts = list(cuts)
+        self.gap_after = gap_after
+        self.urls = []
+
+    def answer(self, request):
+        if "/v1/users/me/chats" in request["url"]:
+            return {"status": 200, "content": {"items": [], "next": None}}
+        self.urls.append(request["url"])
+        position = int(request["headers"].get("Last-Event-ID", 0))
+        text = f"retry: 1000\nevent: position\nid: {position}\ndata: {{}}\n\n"
+        for seq in range(position + 1, MESSAGES + 1):
+            if seq == self.gap_after:
+                text += f'event: gap\nid: {seq}\ndata: {{"after": "{seq - 1}", "position": "{seq}"}}\n\n'
+            else:
+                text += f': still here\n\nid: {seq}\ndata: {{"seq": {seq}}}\n\n'
+        length, size, ends = self.cuts.pop(0) if self.cuts else (len(text), 1000, False)
+        text = text[:length]
+        pieces = [text[begin : begin + size] for begin in range(0, len(text), size)]
+        return {"status": 200, "pieces": pieces, "ends": ends}
+
+
+@given(st.lists(st.tuples(st.integers(0, 800), st.integers(1, 300), st.booleans()), max_size=6))
+def test_each_message_is_told_once_and_in_order(cuts):
+    nodes = Nodes(cuts)
+    page = Engine("live.js", answer=nodes.answer)
+    page.call(OPEN)
+    page.run(120_000)
+    told = page.call("() => told")
+    assert [one for one in told if one] == list(range(1, MESSAGES + 1))
+    assert told.count(0) == 1, "the list of chats is read when the first stream begins"
+    assert {url.partition("/v1")[0] for url in nodes.urls[:2]} == {"http://a", "http://b"}
+
+
+def test_who_is_there_changes_no_position():
+    nodes = Nodes([(0, 1, True)])
+    page = Engine("live.js", answer=lambda request: with_people(nodes.answer(request)))
+    page.call(OPEN)
+    page.run(5000)
+    assert page.call("() => told") == [["7"], ["7"], 0, *range(1, MESSAGES + 1)]
+
+
+def with_people(answer):
+    """The stream begins with somebody who is there."""
+    if "pieces" in answer:
+        answer["pieces"].insert(0, 'event: people\ndata: {"chat_id": "5", "here": ["7"], "typing": []}\n\n')
+    return answer
+
+
+def test_after_a_gap_the_chats_are_read_again():
+    page = Engine("live.js", answer=Nodes(gap_after=3).answer)
+    page.call(OPEN)
+    page.run(5000)
+    assert page.call("() => told") == [0, 1, 2, 0, *range(4, MESSAGES + 1)]

@@ -1,0 +1,186 @@
+"""The view of the nodes shows the group as it is, and notes what changes between two looks."""
+
+import pytest
+
+from impl.ui.web.tests.engine import Engine
+
+OPEN = "() => { globalThis.shown = new nodes.Nodes(new group.Group('http://n1')); }"
+ROWS = "() => shown.rows.children.map((row) => row.children.slice(0, 2).map((cell) => cell.textContent))"
+NOTES = "() => shown.events.children.map((line) => line.lastChild.textContent)"
+
+
+class Cluster:
+    """Three nodes. Each knows the group as of some configuration."""
+
+    def __init__(self):
+        self.asked = []
+        self.faults = None  # as the harness tells them; None: there is no run
+        self.faults_asked = 0
+        self.silent = None  # the id of a node that takes requests and does not answer
+        self.statuses = {node_id: self.status(node_id) for node_id in (1, 2, 3)}
+        self.statuses[1]["role"] = "leader"
+
+    @staticmethod
+    def status(node_id, members=(1, 2, 3), configuration=0):
+        return {
+            "node_id": node_id,
+            "membership": "voter",
+            "role": "follower",
+            "term": 1,
+            "applied_index": 5,
+            "configuration_index": configuration,
+            "peers": {str(member): f"http://n{member}" for member in members},
+        }
+
+    def answer(self, request):
+        if request["url"] == "/page/faults.json":
+            self.faults_asked += 1
+            return {"status": 200, "content": self.faults}
+        node_id = int(request["url"].removeprefix("http://n").partition("/")[0])
+        self.asked.append(node_id)
+        if node_id == self.silent:
+            return {}
+        status = self.statuses.get(node_id)
+        return {"status": 200, "content": status} if status else {"isCut": True}
+
+
+@pytest.fixture
+def cluster():
+    return Cluster()
+
+
+@pytest.fixture
+def page(cluster):
+    page = Engine("group.js", "nodes.js", answer=cluster.answer)
+    page.call(OPEN)
+    page.run(2500)
+    assert page.call(ROWS) == [["1", "leader"], ["2", "follower"], ["3", "follower"]]
+    return page
+
+
+def test_a_leader_that_is_elected_again_between_two_looks_is_noted(cluster, page):
+    cluster.statuses[1]["term"] = 3
+    page.run(2000)
+    assert page.call(NOTES) == ["Node 1 leads in term 3.", "Node 1 leads in term 1."]
+
+
+def test_a_removed_node_is_dropped_though_one_that_lags_still_names_it(cluster, page):
+    cluster.statuses[1] |= {"configuration_index": 9, "peers": {"1": "http://n1", "2": "http://n2"}}
+    del cluster.statuses[3]
+    page.run(2000)
+    cluster.asked.clear()
+    page.run(3000)
+    assert page.call(ROWS) == [["1", "leader"], ["2", "follower"]]
+    assert page.call(NOTES).count("Node 3 was removed.") == 1
+    assert set(cluster.asked) == {1, 2}
+
+
+def test_a_node_that_is_added_is_shown_as_a_learner_until_it_has_a_vote(cluster, page):
+    for node_id in (1, 4):
+        cluster.statuses[node_id] = cluster.status(node_id, (1, 2, 3, 4), 9)
+    cluster.statuses[4]["membership"] = "learner"
+    page.run(3000)
+    assert page.call(ROWS)[-1] == ["4", "learner"]
+    cluster.statuses[4]["membership"] = "voter"
+    page.run(2000)
+    assert page.call(ROWS)[-1] == ["4", "follower"]
+
+
+def test_behind_one_address_the_group_is_asked_there_alone(cluster):
+    for status in cluster.statuses.values():
+        status["peers"] = dict.fromkeys("123", "http://n1")
+    page = Engine("group.js", "nodes.js", answer=cluster.answer)
+    page.call(OPEN)
+    for node_id in (2, 3, 1):
+        page.run(1000)
+        cluster.statuses[1]["node_id"] = node_id
+    assert page.call("() => shown.group.urls") == ["http://n1"]
+
+
+def test_faults_of_a_run_are_shown_while_they_last_and_stand_among_the_elections(cluster):
+    begun = {"id": 4, "what": "kill -9 of <b>node 1</b>", "began_ms": 3100, "ended_ms": None}
+    cluster.faults = [{"id": 3, "what": "SIGSTOP of node 2", "began_ms": -9000, "ended_ms": -7000}]
+    page = Engine("group.js", "nodes.js", answer=cluster.answer)
+    page.call(OPEN)
+    under_way = "() => [shown.faults.hidden, ...shown.underWay.children.map((line) => line.textContent)]"
+    page.run(2500)
+    assert page.call(under_way) == [False, "None"]
+    cluster.faults.append(begun)
+    cluster.statuses[2] |= {"role": "leader", "term": 2}
+    page.run(1000)
+    assert page.call(under_way) == [False, "kill -9 of <b>node 1</b>, since 1970-01-01T00:00:03.100Z"]
+    cluster.faults[1] = begun | {"ended_ms": 3900}
+    page.run(2000)
+    assert page.call(under_way) == [False, "None"]
+    assert page.call(NOTES) == [
+        "Healed: kill -9 of <b>node 1</b>.",
+        "Fault: kill -9 of <b>node 1</b>.",
+        "Node 2 leads in term 2.",
+        "Node 1 leads in term 1.",
+        "Healed: SIGSTOP of node 2.",
+        "Fault: SIGSTOP of node 2.",
+    ]
+    cluster.faults = None  # the run is over, and the nodes go on
+    page.run(1000)
+    assert page.call(under_way)[0]
+
+
+def test_the_time_of_a_write_is_that_of_the_latest_leader(cluster, page):
+    shown = "() => !shown.writes.hidden && shown.writes.textContent"
+    assert not page.call(shown)
+    cluster.statuses[1]["write_ms"] = 900.4  # it does not know yet that it was replaced
+    cluster.statuses[2] |= {"role": "leader", "term": 2, "write_ms": 4.2}
+    page.run(1000)
+    assert page.call(shown) == "A write takes: 4.2 ms"
+    cluster.statuses[2]["write_ms"] = 123.4
+    page.run(1000)
+    assert page.call(shown) == "A write takes: 123 ms"
+
+
+def test_a_node_that_is_silent_is_said_once_not_to_answer(cluster, page):
+    cluster.silent = 3
+    page.run(5000)
+    assert page.call(ROWS)[-1] == ["3", "does not answer"]
+    assert page.call(NOTES).count("Node 3 does not answer.") == 1
+
+
+def test_without_a_run_no_faults_are_shown_and_none_are_asked_for_again(cluster, page):
+    page.run(5000)
+    assert page.call("() => shown.faults.hidden")
+    assert cluster.faults_asked == 1
+
+
+def test_the_log_in_leads_to_the_nodes():
+    page = Engine("main.js", answer=lambda request: {})
+    page.run(5000)
+    assert page.call("() => document.body.querySelectorAll('a').map((link) => link.href)") == ["#nodes"]
+
+
+def test_a_node_that_the_browser_blocks_is_not_said_to_be_down(cluster, page):
+    cluster.statuses[1] = cluster.status(1, (1, 2, 3, 4), 9)
+    page.call("() => { shown.group.blocked.add('http://n4'); }")
+    page.run(3000)
+    assert page.call(ROWS)[-1] == ["4", "reload to see it"]
+    assert "Node 4 does not answer." not in page.call(NOTES)
+
+
+@pytest.mark.parametrize("is_served", [True, False])
+def test_the_page_offers_to_load_itself_again_when_a_node_is_blocked(is_served):
+    status = {"node_id": 1, "peers": {"1": "http://a", "4": "http://n4"}}
+
+    def answer(request):
+        return {"status": 200, "content": status} if is_served or request["url"] != "/livez" else {"isCut": True}
+
+    page = Engine("main.js", answer=answer)
+    page.run(5000)
+    buttons = "() => document.body.querySelectorAll('button').map((one) => one.textContent)"
+    before = page.call(buttons)
+    for uri in ("http://n4/v1/status", "http://n4/v1/events", "http://n44/"):
+        page.call("(blockedURI) => document['on securitypolicyviolation']({ blockedURI })", uri)
+    assert page.call(buttons) == [*before, "Reload", "Later"]
+    page.call("""() => {
+      location.reload = () => { globalThis.isReloaded = true; };
+      document.body.querySelectorAll("button").find((one) => one.textContent === "Reload")["on click"]();
+    }""")
+    page.run(1000)
+    assert page.call("() => globalThis.isReloaded ?? false") == is_served

@@ -1,0 +1,68 @@
+"""The page as browsers get it: complete, from here alone, and the newest each time."""
+
+import re
+
+import msgspec
+import pytest
+
+from impl.api.app import create_app
+from impl.api.tests.asgi import call
+from impl.api.tests.fake_service import STATUS, FakeService
+from impl.http.limits import PASSWORD_MIN_CHARACTERS
+from impl.ui.web.static_files import assets
+
+TEXTS = {name: asset.content.decode() for name, asset in assets().items()}
+
+
+PEERS = {3: "http://node.example.org:8103"}
+
+
+async def get(path, peers=PEERS, **headers):
+    service = FakeService()
+    service.current = msgspec.structs.replace(STATUS, peers=peers)
+    return await call(create_app(service), "GET", path, user=None, headers=headers)
+
+
+async def test_it_may_load_nothing_from_elsewhere_and_talk_to_the_group_alone():
+    answer = await get("/")
+    assert (answer.status, answer.headers["content-type"]) == (200, "text/html; charset=utf-8")
+    policy = dict(part.strip().split(" ", 1) for part in answer.headers["content-security-policy"].split(";"))
+    assert policy["default-src"] == policy["base-uri"] == policy["frame-ancestors"] == "'none'"
+    assert policy["script-src"] == policy["style-src"] == "'self'"
+    known = ["http://127.0.0.1:8102", "http://127.0.0.1:8103", "http://node.example.org:8103"]
+    assert policy["connect-src"].split() == ["'self'", *known]
+
+
+@pytest.mark.parametrize("name", assets())
+async def test_a_file_is_sent_once_as_long_as_it_stays_the_same(name):
+    answer = await get(f"/page/{name}")
+    assert (answer.status, answer.body) == (200, assets()[name].content)
+    assert (answer.headers["cache-control"], answer.headers["x-content-type-options"]) == ("no-cache", "nosniff")
+    again = await get(f"/page/{name}", **{"If-None-Match": answer.headers["etag"]})
+    assert (again.status, again.body) == (304, b"")
+
+
+async def test_after_a_node_was_added_the_page_is_sent_again_with_its_new_policy():
+    known = {"If-None-Match": (await get("/")).headers["etag"]}
+    assert (await get("/", **known)).status == 304
+    added = "http://node.example.org:8104"
+    answer = await get("/", {**PEERS, 4: added}, **known)
+    assert (answer.status, added in answer.headers["content-security-policy"]) == (200, True)
+
+
+def test_whatever_the_files_name_is_there():
+    named = set(re.findall(r'(?:src|href)="/page/([^"]+)"', TEXTS["index.html"]))
+    for name, text in TEXTS.items():
+        if name.endswith(".js"):
+            named |= set(re.findall(r'(?:from "\./|fetch\("/page/)([^"]+)"', text))
+    assert named <= TEXTS.keys()
+    assert TEXTS.keys() - named == {"index.html"}, "nothing is there for nobody"
+
+
+def test_newcomers_are_told_how_long_a_password_has_to_be():
+    assert f"a password of {PASSWORD_MIN_CHARACTERS} characters or more" in TEXTS["main.js"]
+
+
+@pytest.mark.parametrize("name", [name for name in TEXTS if name.endswith(".js")])
+def test_texts_never_become_markup(name):
+    assert not re.search(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(|new Function", TEXTS[name])

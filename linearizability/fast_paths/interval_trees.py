@@ -1,0 +1,251 @@
+"""A history in levels, and the trees that tell which levels no value covers.
+
+Theory of operation
+-------------------
+Only the moments between a run of calls and the next return matter. These *levels* are numbered, and an operation is an
+interval of levels. A value covers the levels at which it is inside in every order. The trees find, in logarithmic time,
+a level that the fewest values cover, the only value that covers it, and the operations whose interval contains it.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from linearizability.fast_paths.intervals import end
+from linearizability.fast_paths.value_lifetimes import Passage
+from linearizability.history import OK, Operation
+
+
+class Need(NamedTuple):
+    """An operation has to find its value alone at one of the levels ``first`` to ``last``."""
+
+    first: int
+    last: int
+    value: int  # the number of its passage
+    operation: Operation
+
+
+class Shape:
+    """A history in levels.
+
+    ``covers``  by value: the first level that it covers, and the one after the last; equal if it covers none.
+    ``last_calls``  by value: the level of the last call of its operations; after all levels if it stays.
+    ``needs``   of all operations with a value that certainly happened, by their first level. A pop of unknown outcome
+                needs nothing: from its call on the value may be gone.
+    ``found_empty``  the levels of the operations that found the stack empty.
+    """
+
+    def __init__(self, passages: Sequence[Passage], empty: Sequence[Operation]) -> None:
+        operations = [op for passage in passages for op in passage.operations()] + list(empty)
+        moments = sorted([(op.call, False) for op in operations] + [(end(op), True) for op in operations])
+        begins: dict[float, int] = {}  # level of the calls at an instant
+        ends: dict[float, int] = {}
+        level, is_after_return = 0, False
+        for instant, is_return in moments:
+            level += is_after_return and not is_return
+            is_after_return = is_return
+            (ends if is_return else begins).setdefault(instant, level)
+        self.levels = level + 1
+        self.passages = passages
+        self.covers: list[tuple[int, int]] = []
+        self.last_calls: list[int] = []
+        needs: list[Need] = []
+        for number, passage in enumerate(passages):
+            own = passage.operations()
+            known = min([ends[end(op)] for op in own])
+            until = self.levels if passage.take is None else max([begins[op.call] for op in own])
+            self.covers.append((known + 1, max(known + 1, until)))
+            self.last_calls.append(until)
+            pushed = begins[passage.put.call]
+            popped = self.levels if passage.take is None else ends[end(passage.take)]
+            needs.append(Need(pushed, known, number, passage.put))
+            for look in passage.looks:
+                first, last = max(begins[look.call], pushed), min(ends[end(look)], popped)
+                needs.append(Need(first, last, number, look))
+            if passage.take is not None and passage.take.outcome is OK:
+                needs.append(Need(until, popped, number, passage.take))
+        self.needs = sorted(needs, key=lambda need: need[:3])
+        self.found_empty = [Need(begins[op.call], ends[end(op)], -1, op) for op in empty]
+
+
+class Stabbed:
+    """Needs in a given order; finds and removes those that contain a given level."""
+
+    def __init__(self, needs: Sequence[Need]) -> None:
+        self._needs = needs
+        self._places = {(need.operation.index, need.value): place for place, need in enumerate(needs)}
+        self._firsts = [need.first for need in needs]
+        self._size = 1 << max(len(needs) - 1, 1).bit_length()
+        self._last = [-1] * (2 * self._size)  # the greatest last level below each node of a tree
+        self._last[self._size : self._size + len(needs)] = [need.last for need in needs]
+        for node in range(self._size - 1, 0, -1):
+            self._last[node] = max(self._last[2 * node], self._last[2 * node + 1])
+        self._begins: dict[int, int] = {}
+        for place, need in enumerate(needs):
+            self._begins.setdefault(need.value, place)
+
+    def of(self, value: int) -> tuple[int, int]:
+        """The range of places with the needs of one value, if the needs are sorted by value."""
+        begin = self._begins[value]
+        return begin, self._begins.get(value + 1, len(self._needs))
+
+    def take(self, level: int, begin: int, after: int) -> Iterator[Need]:
+        """Remove the needs that contain the level from a range of places that is sorted by first level."""
+        after = bisect_right(self._firsts, level, begin, after)
+        while (place := self._next(level, begin, after)) is not None:
+            self._remove(place)
+            yield self._needs[place]
+            begin = place + 1
+
+    def leave_out(self, need: Need) -> None:
+        self._remove(self._places[need.operation.index, need.value])
+
+    def _next(self, level: int, begin: int, after: int) -> int | None:
+        """The first place from ``begin`` on, and before ``after``, whose last level is not below this one."""
+        node, last = begin + self._size, self._last
+        if begin >= after:
+            return None
+        while last[node] < level:
+            while node & 1:  # a right child: go up until there is something to the right
+                node >>= 1
+            if node == 0:
+                return None
+            node += 1
+        while node < self._size:
+            node = 2 * node if last[2 * node] >= level else 2 * node + 1
+        return node - self._size if node - self._size < after else None
+
+    def _remove(self, place: int) -> None:
+        last, node = self._last, place + self._size
+        last[node] = -1
+        while node > 1:
+            one, other = last[node], last[node ^ 1]
+            node >>= 1
+            greater = one if one > other else other
+            if last[node] == greater:
+                return  # nothing changes further up
+            last[node] = greater
+
+
+class Levels:
+    """The number of values that cover each level, and the value if it is only one."""
+
+    NONE = 1 << 60
+    """Greater than any count: marks a level that was processed."""
+
+    def __init__(self, shape: Shape) -> None:
+        self._covers = shape.covers
+        self._size = 1 << max(shape.levels - 1, 1).bit_length()
+        steps = [0] * (shape.levels + 1)
+        for first, after in shape.covers:
+            if first < after:
+                steps[first] += 1
+                steps[after] -= 1
+        # A tree: the least count below each node, without the additions of the nodes above it.
+        self._least = [self.NONE] * (2 * self._size)
+        self._added = [0] * (2 * self._size)
+        count = 0
+        for level in range(shape.levels):
+            count += steps[level]
+            self._least[self._size + level] = count
+        for node in range(self._size - 1, 0, -1):
+            self._least[node] = min(self._least[2 * node], self._least[2 * node + 1])
+        # Added up on the way to the root: the numbers of the values that cover a level.
+        self._numbers = [0] * (2 * self._size)
+        for value in range(len(shape.covers)):
+            self._add(self._numbers, value, value)
+
+    def least(self) -> tuple[int, int]:
+        """The least count of a level that was not yet processed, and the first level that has it."""
+        wanted = least = self._least[1]
+        node = 1
+        while node < self._size:
+            wanted -= self._added[node]
+            node = 2 * node if self._least[2 * node] == wanted else 2 * node + 1
+        return least, node - self._size
+
+    def drop(self, level: int) -> None:
+        """Mark the level as processed."""
+        least, node = self._least, level + self._size
+        least[node] = self.NONE
+        while node > 1:
+            node >>= 1
+            now = min(least[2 * node], least[2 * node + 1]) + self._added[node]
+            if least[node] == now:
+                return  # nothing changes further up
+            least[node] = now
+
+    def next_bare(self, level: int) -> int:
+        """The first level from this one on that no value covers."""
+        leaf, above = level + self._size, [0]
+        for height in range(self._size.bit_length() - 1, 0, -1):
+            above.append(above[-1] + self._added[leaf >> height])
+        node = leaf
+        while self._least[node] + above[-1]:
+            while node & 1:  # a right child: what follows is further up
+                node >>= 1
+                above.pop()
+            node += 1
+        added = above[-1]
+        while node < self._size:
+            added += self._added[node]
+            node = 2 * node if self._least[2 * node] + added == 0 else 2 * node + 1
+        return node - self._size
+
+    def owner(self, level: int) -> int:
+        """The number of the only value that covers this level."""
+        node, found = level + self._size, 0
+        while node:
+            found += self._numbers[node]
+            node >>= 1
+        return found
+
+    def uncover(self, value: int) -> None:
+        """Remove a value that was struck out."""
+        first, after = self._covers[value]
+        if first == after:
+            return
+        least, added, numbers = self._least, self._added, self._numbers
+        first, after = first + self._size, after + self._size
+        left, right = first, after  # as in ``_nodes``, without the cost of a generator
+        while left < right:
+            if left & 1:
+                least[left] -= 1
+                added[left] -= 1
+                numbers[left] -= value
+                left += 1
+            if right & 1:
+                right -= 1
+                least[right] -= 1
+                added[right] -= 1
+                numbers[right] -= value
+            left >>= 1
+            right >>= 1
+        left, right = first >> 1, (after - 1) >> 1
+        while left:
+            one, other = least[2 * left], least[2 * left + 1]
+            least[left] = (one if one < other else other) + added[left]
+            if left != right:
+                one, other = least[2 * right], least[2 * right + 1]
+                least[right] = (one if one < other else other) + added[right]
+            left >>= 1
+            right >>= 1
+
+    def _add(self, numbers: list[int], value: int, number: int) -> None:
+        for node in self._nodes(*self._covers[value]):
+            numbers[node] += number
+
+    def _nodes(self, first: int, after: int) -> Iterator[int]:
+        """The nodes of the tree that together stand for the levels from ``first`` to before ``after``."""
+        first, after = first + self._size, after + self._size
+        while first < after:
+            if first & 1:
+                yield first
+                first += 1
+            if after & 1:
+                after -= 1
+                yield after
+            first >>= 1
+            after >>= 1

@@ -1,0 +1,134 @@
+"""Shared by the fast checks: intervals, orders by instants, and the reduction of contradictions."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_right
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import TypeAlias
+
+from linearizability.fast_check import Contradiction, FastResult
+from linearizability.history import UNKNOWN, Operation, Outcome, by_call
+from linearizability.verdict import Verdict
+
+NEVER = math.inf
+"""The return of an operation that has none. It is only compared."""
+
+Placed = tuple[float, int, int, Operation]
+"""An operation with its sort key: its instant, then two numbers that break ties."""
+
+
+def end(op: Operation) -> float:
+    """The last instant at which the operation can take effect."""
+    return NEVER if op.ret is None else op.ret
+
+
+def tells(op: Operation) -> bool:
+    """Whether a read gives information: it happened, and its reply is known."""
+    return op.outcome is Outcome.OK and op.output is not UNKNOWN
+
+
+def is_read(op: Operation) -> bool:
+    """Whether an operation is a read by its name, which holds for most models."""
+    return bool(op.input[0] == "read")
+
+
+def by_instants(placed: list[Placed], silent: Sequence[Operation]) -> list[Operation]:
+    """All operations by their instants. ``silent``: reads without information, legal anywhere if they happened."""
+    placed.extend((op.call, -1, 0, op) for op in silent if op.outcome is Outcome.OK)
+    placed.sort(key=lambda each: (*each[:3], each[3].index))
+    return [op for *_, op in placed]
+
+
+@dataclass(frozen=True, slots=True)
+class Refused:
+    """The result if there is no order: some operations that contradict each other, and why. ``suspects`` is empty if
+    too many take part to name them."""
+
+    suspects: list[Operation]
+    words: str
+
+
+Decide: TypeAlias = Callable[[Sequence[Operation]], "list[Operation] | Refused | None"]
+"""A check: an order, or why there is none; None if its assumptions do not hold, or if it cannot tell."""
+
+
+def decided(
+    method: str, operations: Sequence[Operation], decide: Decide, is_read: Callable[[Operation], bool] | None
+) -> FastResult | None:
+    """The verdict of ``decide``. If there is no order, the result names the earliest return that no order explains, and
+    the contradiction up to there; no return if the check cannot tell of all. The suspects are reduced to the necessary
+    ones if ``is_read`` tells which operations only read."""
+    found = decide(operations)
+    if found is None:
+        return None
+    if not isinstance(found, Refused):
+        return FastResult(Verdict.VALID, method, found)
+    returns = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (end(op), op.call))
+    good, bad = 0, len(returns)  # the first ``good`` returns have an order, the first ``bad`` have none
+    past, is_earliest = operations, True
+    last = max((end(op) for op in found.suspects if op.outcome is Outcome.OK), default=-NEVER)
+    likely = bisect_right(returns, last, key=end)  # mostly the last return of the suspects is the one
+    guesses = [likely - 1, likely]
+    while bad - good > 1:
+        guesses = [guess for guess in guesses if good < guess < bad]
+        middle = guesses.pop() if guesses else (good + bad) // 2
+        instant = end(returns[middle - 1])
+        prefix = until(operations, instant, returns[middle : bisect_right(returns, instant, key=end)])
+        less = decide(prefix)
+        if isinstance(less, Refused):
+            bad, found, past = middle, less, prefix
+        else:
+            good = middle
+            is_earliest = is_earliest and less is not None
+    offending = returns[bad - 1] if is_earliest else None
+    if not found.suspects:
+        return FastResult(Verdict.INVALID, method, offending=offending)
+    core, words, is_minimal = found.suspects, found.words, False
+    if is_read is not None:
+        core, words, is_minimal = needed(past, found, is_read, decide)
+    recorded = {op.index: op for op in operations}
+    named = tuple(recorded[op.index] for op in sorted(core, key=by_call))
+    contradiction = Contradiction(named, words, offending=offending, is_minimal=is_minimal)
+    return FastResult(Verdict.INVALID, method, contradiction=contradiction)
+
+
+def until(operations: Sequence[Operation], instant: float, later: Sequence[Operation] = ()) -> list[Operation]:
+    """The history as of ``instant``: without later calls, and without the outcome of later returns. ``later``: those
+    that count as later although they come at that instant."""
+    tied = {op.index for op in later}
+    return [
+        op if end(op) <= instant and op.index not in tied else replace(op, ret=None, outcome=Outcome.UNKNOWN)
+        for op in operations
+        if op.call <= instant
+    ]
+
+
+def needed(
+    operations: Sequence[Operation], refused: Refused, is_read: Callable[[Operation], bool], decide: Decide
+) -> tuple[list[Operation], str, bool]:
+    """The suspects that the contradiction needs, the reason in words, and whether each was shown to be needed.
+
+    Of all other operations the reads are left out, and the updates get an unknown outcome. Each suspect in turn is
+    treated in the same way, and stays so if the rest still is a contradiction.
+    """
+    certain = [op for op in refused.suspects if op.outcome is Outcome.OK]
+    trial = {op.index: replace(op, outcome=Outcome.UNKNOWN) for op in operations if not is_read(op)}
+    trial.update((op.index, op) for op in certain)
+    found = decide(sorted(trial.values(), key=by_call))
+    if not isinstance(found, Refused) or not found.suspects:
+        return certain, refused.words, False
+    core: list[Operation] = []
+    words = found.words
+    for op in sorted({op.index: op for op in certain}.values(), key=lambda op: not is_read(op)):  # reads first
+        del trial[op.index]
+        if not is_read(op):
+            trial[op.index] = replace(op, outcome=Outcome.UNKNOWN)
+        found = decide(sorted(trial.values(), key=by_call))
+        if isinstance(found, Refused) and found.suspects:
+            words = found.words
+        else:
+            trial[op.index] = op
+            core.append(op)
+    return core, words, True

@@ -1,0 +1,74 @@
+"""An order of the operations on a priority queue or a bag, found in one pass. If none is found, there may be one all
+the same.
+
+Theory of operation
+-------------------
+A value is put in as late as possible, and taken as soon as possible, so that it is in the way of few others. It is
+*inside* from the return of its put on. A take waits while a value of a lesser rank is inside, and an operation that
+found the collection empty while any is.
+
+If a value is in the way that no answer shows to be taken, a take without an answer gets it, once one has been called.
+
+Whether a take has waited beyond its return is not looked at here: the order has to be ``carried_out``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from heapq import heappop, heappush
+
+from linearizability.fast_paths.events import EMPTY_CALLED, PUT_RETURNED, TAKE_CALLED, UNANSWERED_CALLED, events_of
+from linearizability.fast_paths.value_lifetimes import Gathered
+from linearizability.history import OK, Operation
+from linearizability.limits import ticking
+
+NOT_YET, INSIDE, GONE = range(3)
+"""Where a value is."""
+
+
+def in_order(gathered: Gathered, ranks: Sequence[int], tick: Callable[[], None]) -> list[Operation] | None:
+    """All operations that ``carried_out`` wants, or None: if a value was peeked at, or a take waits for ever.
+    ``ranks``: those of the values."""
+    passages = gathered.passages
+    if any(passage.looks for passage in passages):
+        return None
+    order: list[Operation] = []
+    where = [NOT_YET] * len(passages)
+    inside: list[tuple[int, int]] = []  # a heap by rank; may hold values that are gone
+    waiting: list[tuple[int, int]] = []  # a heap by rank
+    waiting_empty: list[Operation] = []
+    spare = 0  # takes without an answer
+    for _, kind, number in ticking(events_of(gathered), tick):
+        if kind == PUT_RETURNED:
+            if where[number] == NOT_YET:
+                where[number] = INSIDE
+                order.append(passages[number].put)
+                heappush(inside, (ranks[number], number))
+            continue
+        if kind == TAKE_CALLED:
+            heappush(waiting, (ranks[number], number))
+        elif kind == EMPTY_CALLED:
+            waiting_empty.append(gathered.empty[number])
+        elif kind == UNANSWERED_CALLED:
+            spare += 1
+        while waiting or waiting_empty:
+            while inside and where[inside[0][1]] == GONE:
+                heappop(inside)
+            if waiting and (not inside or waiting[0][0] <= inside[0][0]):
+                value = heappop(waiting)[1]
+                put, take = passages[value].put, passages[value].take
+                if where[value] == NOT_YET:
+                    order.append(put)
+                if take is not None and take.outcome is OK:
+                    order.append(take)
+                where[value] = GONE
+            elif not inside:
+                order += waiting_empty
+                waiting_empty.clear()
+            elif spare and passages[inside[0][1]].take is None:
+                spare -= 1
+                where[inside[0][1]] = GONE
+            else:
+                break
+    takes = [passages[value].take for _, value in waiting]
+    return None if waiting_empty or any(take is not None and take.outcome is OK for take in takes) else order

@@ -1,0 +1,130 @@
+"""An order of the operations on a stack, found in one pass. If none is found, there may be one all the same.
+
+Theory of operation
+-------------------
+In every order the spans from the push to the pop of two values are apart, or one lies within the other. The pass goes
+through the calls and returns, and keeps each span as short as it can, so that it is in the way of few others: a value
+is pushed as late as possible, and popped as soon as possible.
+
+A value whose pop is called before its push returns is pushed and popped at once. Any other one is *inside* from the
+return of its push on. When a value is popped, all that are inside have to lie below it. So their pushes move to the
+beginning of its span, and the pop waits while one of them was called only after that. Of the pops that wait, that of
+the last value to come is the first that can go on. An operation that found the stack empty waits until nothing is
+inside.
+
+If a value is in the way that no answer shows to be taken, a pop without an answer takes it, once one has been called.
+
+Whether a pop has waited beyond its return is not looked at here: the order has to be ``carried_out``.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable
+from heapq import heappop, heappush
+from operator import itemgetter
+
+from linearizability.fast_paths.events import EMPTY_CALLED, PUT_CALLED, PUT_RETURNED, TAKE_CALLED, events_of
+from linearizability.fast_paths.value_lifetimes import Gathered
+from linearizability.history import OK, Operation
+from linearizability.limits import ticking
+
+NOTHING = -1
+"""In the place of a value, or of an event: before all."""
+
+
+def in_order(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | None:
+    """All operations that ``carried_out`` wants, or None: if a value was peeked at, or a pop waits for ever."""
+    if any(passage.looks for passage in gathered.passages):
+        return None
+    sweep = _Sweep(gathered)
+    for now, (_, kind, number) in enumerate(ticking(events_of(gathered), tick)):
+        sweep.take(now, kind, number)
+    return sweep.order()
+
+
+class _Sweep:
+    """Times are the places of events. Heaps hold negative times, so that the latest comes first."""
+
+    def __init__(self, gathered: Gathered) -> None:
+        self._passages, self._empty = gathered.passages, gathered.empty
+        self._called = [NOTHING] * len(self._passages)  # the push, by value
+        self._returned = [NOTHING] * len(self._passages)
+        self._is_gone = [False] * len(self._passages)
+        self._inside: list[tuple[int, int]] = []  # a heap by the call of the push; may hold values that are gone
+        self._waiting: list[tuple[int, int]] = []  # a heap by the return of the push
+        self._waiting_empty: list[Operation] = []
+        self._spare = 0  # pops without an answer
+        self._begins: list[int] = []  # of the spans that lie within no other one
+        self._ends: list[int] = []
+        self._placed: list[tuple[int, int, Operation]] = []  # by time; then the outer push first, the outer pop last
+
+    def take(self, now: int, kind: int, number: int) -> None:
+        """The next event."""
+        if kind == PUT_CALLED:
+            self._called[number] = now
+        elif kind == PUT_RETURNED:
+            if not self._is_gone[number]:
+                self._returned[number] = now
+                heappush(self._inside, (-self._called[number], number))
+        elif kind == TAKE_CALLED and self._returned[number] == NOTHING:
+            self._place(number, now, len(self._placed), now)
+        else:
+            if kind == TAKE_CALLED:
+                heappush(self._waiting, (-self._returned[number], number))
+            elif kind == EMPTY_CALLED:
+                self._waiting_empty.append(self._empty[number])
+            else:
+                self._spare += 1
+            self._go_on(now)
+
+    def _go_on(self, now: int) -> None:
+        """Let all that waits take effect, as far as it can."""
+        inside, waiting = self._inside, self._waiting
+        while waiting or self._waiting_empty:
+            while inside and self._is_gone[inside[0][1]]:
+                heappop(inside)
+            if not inside:
+                self._placed += [(now, len(self._placed), op) for op in self._waiting_empty]
+                self._waiting_empty.clear()
+                return
+            last = inside[0][1]
+            if waiting and self._called[last] < self._pushed(waiting[0][1]):
+                self._pop(heappop(waiting)[1], now)
+            elif self._spare and self._passages[last].take is None:
+                self._spare -= 1
+                self._pop(last, now)
+            else:
+                return
+
+    def _pushed(self, value: int) -> int:
+        """The last time at which a value that is inside can have been pushed: not within the span of another one."""
+        time = self._returned[value]
+        span = bisect_right(self._begins, time) - 1
+        return self._begins[span] if span >= 0 and time < self._ends[span] else time
+
+    def _pop(self, value: int, now: int) -> None:
+        pushed = self._pushed(value)
+        while self._begins and self._begins[-1] >= pushed:
+            del self._begins[-1], self._ends[-1]
+        self._begins.append(pushed)
+        self._ends.append(now)
+        self._place(value, pushed, -len(self._placed), now)
+
+    def _place(self, value: int, pushed: int, rank: int, popped: int) -> None:
+        passage, placed = self._passages[value], self._placed
+        self._is_gone[value] = True
+        placed.append((pushed, rank, passage.put))
+        if passage.take is not None and passage.take.outcome is OK:
+            placed.append((popped, len(placed), passage.take))
+
+    def order(self) -> list[Operation] | None:
+        """After the last event."""
+        staying = [value for value, is_gone in enumerate(self._is_gone) if not is_gone]
+        takes = [self._passages[value].take for value in staying]
+        if self._waiting_empty or any(take is not None and take.outcome is OK for take in takes):
+            return None
+        for value in staying:
+            self._place(value, self._pushed(value), -len(self._placed), NOTHING)
+        self._placed.sort(key=itemgetter(0, 1))
+        return [op for _, _, op in self._placed]

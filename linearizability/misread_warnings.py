@@ -1,0 +1,179 @@
+"""Look over a checked history for signs that a built-in model has misread it.
+
+``Model.partition`` refuses what is wrong with one operation. The signs here take the whole history, or the verdict.
+Where the verdict cannot be trusted the history is refused; otherwise the result gets a warning.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
+from linearizability.model import INITIAL, Model
+from linearizability.models import BUILT_IN, kv
+from linearizability.models import map as map_model
+from linearizability.models.collection import Collection
+from linearizability.models.keyed import Keyed
+from linearizability.models.keys import key_and_value, refuse_misread_keys
+from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
+from linearizability.models.update_replies import YES, is_word
+from linearizability.values import Keyword, Tagged, equal, literal, value_key
+from linearizability.verdict import Result, Verdict
+
+KEY_VALUE = {"kv": kv.KNOWN, "kv-whole": kv.KNOWN, "map": map_model.KNOWN}
+
+WITH_KEYS = (*KEY_VALUE, "logs", "joined-logs")
+"""The models whose requests have keys of their own."""
+
+ELEMENTS = {"set": ("add", ("contains", "remove")), "log": ("append", ("contains",))}
+"""For models of elements: the operation that adds one, and those that look for one."""
+
+WITHOUT_ARGUMENT = ("read", "dequeue", "pop", "peek", "acquire", "generate", "size")
+
+
+def reviewed(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
+    """The result of a check, with its warnings. Raises ``HistoryError`` instead of returning a false verdict."""
+    if result.verdict is Verdict.UNKNOWN:
+        return result
+    warnings = _warnings(model, [op for op in operations if op.outcome is not FAIL], result.verdict)
+    return replace(result, warnings=tuple(warnings))
+
+
+def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> list[str]:
+    keyed = model if isinstance(model, Keyed) else None
+    inner = keyed.model if keyed is not None else model
+    base = inner.model if isinstance(inner, WithReplies) else inner
+    if BUILT_IN.get(base.name) is not type(base):
+        return []
+    warnings = _ignored_replies(inner, keyed, operations)
+    if keyed is not None:
+        return warnings
+    if base.name in KEY_VALUE:
+        refuse_misread_keys(operations, KEY_VALUE[base.name])
+    if base.name in ELEMENTS:
+        _refuse_wrapped_elements(operations, *ELEMENTS[base.name])
+    if (missing := missing_partition(model, operations)) is not None:
+        if verdict is Verdict.INVALID:
+            raise missing
+        warnings.append(str(missing))
+    if verdict is Verdict.INVALID:
+        if isinstance(base, Collection):
+            _refuse_empty_replies(base, operations)
+        warnings += _likely_causes(base, operations)
+    return warnings
+
+
+def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> HistoryError | None:
+    """The error for a history in which every request has a key, such as ``[key, null]`` for a read, although the model
+    is that of a single object. None for any other history."""
+    if model.name not in BUILT_IN or model.name in WITH_KEYS or isinstance(model, Keyed):
+        return None
+    fields, sign = set(), None
+    for op in operations:
+        if op.process is INITIAL:
+            continue
+        f, value = op.input if type(op.input) is tuple and len(op.input) == 2 else (None, None)
+        if isinstance(value, dict) and "key" in value:
+            field, is_sign = "key", f in WITHOUT_ARGUMENT
+        elif isinstance(value, list | tuple) and len(value) == 2 and type(value[0]) in (int, str, Keyword, Tagged):
+            is_keyed_cas = f == "cas" and isinstance(value[1], list | tuple) and len(value[1]) == 2
+            field, is_sign = "0", is_keyed_cas or (f in WITHOUT_ARGUMENT and value[1] is None)
+        else:
+            return None
+        fields.add(field)
+        sign = sign or (op if is_sign else None)
+    if sign is None or len(fields) > 1:
+        return None
+    return HistoryError(
+        f"{_request(sign)}: every request seems to have a key, but the model {model.name} is a single object",
+        advice=f"Use --partition {fields.pop()} to check each key by itself",
+    )
+
+
+def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequence[Operation]) -> list[str]:
+    updates = UPDATES.get(model.name)
+    if updates is None or (isinstance(model, WithReplies) and model.meaning == ACK):
+        return []
+    ignored = [
+        op
+        for op in operations
+        if op.output is not None and op.input[0] in updates.names and op.outcome is OK
+        if op.output is not UNKNOWN and op.output is not op.input[1] and not equal(op.output, op.input[1])
+    ]
+    if keyed is not None:
+        ignored = [keyed.without_key(op)[1] for op in ignored]
+    if isinstance(model, WithReplies):
+        ignored = [op for op in ignored if not model.reads_reply(op)]
+    ignored = [op for op in ignored if _is_informative(model.name, op)]
+    if not ignored:
+        return []
+    count = "1 reply to an update was" if len(ignored) == 1 else f"{len(ignored)} replies to updates were"
+    options = " or ".join(f"--replies {meaning}" for meaning in updates.meanings) or "--model fenced-lock"
+    return [
+        f"{count} not checked, such as {literal(ignored[0].output)} to the {ignored[0].input[0]} of operation "
+        f"{ignored[0].index}. Use {options} to check replies, or --replies {ACK} if they only acknowledge"
+    ]
+
+
+def _is_informative(name: str, op: Operation) -> bool:
+    """Whether a reply says more than "done" and is not one that the model reads by default."""
+    (f, sent), reply = op.input, op.output
+    if type(reply) is bool:
+        return reply and name == "set"
+    if name in KEY_VALUE:
+        key, written = key_and_value(f, sent, op.index)
+        if equal(reply, key if f == "delete" else written):
+            return False
+    word = reply.name if isinstance(reply, Keyword) else reply
+    return not (reply in (None, "", {}) or equal(reply, sent) or (isinstance(word, str) and word.lower() in YES))
+
+
+def _refuse_wrapped_elements(operations: Sequence[Operation], adds: str, looks: tuple[str, ...]) -> None:
+    """Raise ``HistoryError`` for a request such as ``contains [element, null]`` or ``contains {"value": element}``, if
+    the element was added and nothing of that shape was. It finds nothing, so it would hide every lost element."""
+    suspects = [op for op in operations if op.input[0] in looks and _wrapped_element(op.input[1]) is not None]
+    added = [op.input[1] for op in operations if op.input[0] == adds] if suspects else []
+    if any(_wrapped_element(element) is not None for element in added):
+        return
+    elements = set(map(value_key, added))
+    for op in suspects:
+        if value_key(_wrapped_element(op.input[1])) in elements:
+            raise HistoryError(f"{_request(op)}, which wraps an element", advice="Give the element alone")
+
+
+def _wrapped_element(value: Any) -> Any:
+    if type(value) is dict:
+        return next((value[name] for name in ("value", "element", "key") if name in value), None)
+    return value[0] if type(value) in (list, tuple) and len(value) == 2 and value[1] is None else None
+
+
+def _refuse_empty_replies(model: Collection[Any], operations: Sequence[Operation]) -> None:
+    """Raise ``HistoryError`` for a take that was answered false or "empty", unless that value was put in."""
+
+    def is_mark(value: Any) -> bool:
+        return value is False or is_word(value, "empty")
+
+    found = next((op for op in operations if op.input[0] in (model.takes, "peek") and is_mark(op.output)), None)
+    if found is not None and not any(op.input[0] == model.puts and is_mark(op.input[1]) for op in operations):
+        raise HistoryError(
+            f"operation {found.index}: {found.input[0]} was answered {literal(found.output)}, which nobody put in",
+            advice=f"Record null if the {model.name} was empty",
+        )
+
+
+def _likely_causes(model: Model[Any], operations: Sequence[Operation]) -> list[str]:
+    """Differences between a recording and the model that would make a correct system look invalid."""
+    for op in operations:
+        f, value = op.input
+        if model.name in ("log", "logs", "joined-logs") and f == "append" and equal(op.output, 0):
+            return [f"operation {op.index} was appended at position 0, but this model counts positions from 1"]
+        is_ignored = f in WITHOUT_ARGUMENT and (f != "read" or model.name in UPDATES)  # a read of a log has a window
+        if is_ignored and value is not None and not equal(value, op.output):
+            return [f"{_request(op)}, which the model ignores. If it names one of several objects, use --partition"]
+    return []
+
+
+def _request(op: Operation) -> str:
+    return f"operation {op.index}: {op.input[0]} has the value {literal(op.input[1])}"

@@ -1,0 +1,149 @@
+"""Models around other models.
+
+Theory of operation
+-------------------
+``Wrapped`` forwards every method to another model; a subclass overrides what it changes.
+
+``Copying`` is for a model whose states cannot be hashed, such as lists and dictionaries. Each of them is held in a
+``Held``, which is hashed and compared by content, and every step gets a copy of its own, so a step may change its state
+in place. That costs a copy for each step that is computed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from copy import deepcopy
+from typing import Any
+
+from linearizability.fast_check import FastResult, Monitor, Online
+from linearizability.history import Operation
+from linearizability.inheritance import about_of, fast_check_of, fast_whole_of, monitor_of, online_of
+from linearizability.log.claims import Claims
+from linearizability.model import Model
+from linearizability.overrides import can_look_ahead
+from linearizability.search.step_validation import require_states
+from linearizability.values import ByContent
+
+
+class Wrapped(Model[Any]):
+    """Forwards everything to ``model``."""
+
+    def __init__(self, model: Model[Any]) -> None:
+        self.model = model
+        self.name = model.name or type(model).__name__
+        self._is_blind = not can_look_ahead(model, type(model).leads_to)
+
+    def init(self) -> Any:
+        return self.model.init()
+
+    def step(self, state: Any, input: Any, output: Any) -> Iterable[Any]:
+        return self.model.step(state, input, output)
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        return self.model.partition(operations)
+
+    def projections(self, operation: Operation) -> Mapping[Hashable, Operation] | None:
+        return self.model.projections(operation)
+
+    def about(self, operation: Operation) -> tuple[Hashable, int] | None:
+        return about_of(self.model, operation)
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return self.model.match_initial(initial, operations)
+
+    def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
+        return self.model.beginning(initial, operations)
+
+    def is_read_only(self, input: Any) -> bool:
+        return self.model.is_read_only(input)
+
+    def only_reads(self, input: Any, output: Any) -> bool:
+        return self.model.only_reads(input, output)
+
+    def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        return fast_whole_of(self.model)(operations, tick)
+
+    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        return fast_check_of(self.model)(operations, tick)
+
+    def online(self) -> Online | None:
+        return online_of(self.model)
+
+    def new_monitor(self) -> Monitor | None:
+        return monitor_of(self.model)
+
+    def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
+        return self.model.logs(operations)
+
+    def leads_to(self, state: Any, read: Operation) -> bool:
+        return self._is_blind or self.model.leads_to(state, read)
+
+    def rescues(self, other: Operation, read: Operation) -> bool:
+        return self.model.rescues(other, read)
+
+    def may_rescue(self, input: Any) -> bool:
+        return self.model.may_rescue(input)
+
+    def is_expected(self, input: Any) -> bool:
+        return self.model.is_expected(input)
+
+    def prepares(self, unknown: Operation, other: Operation) -> bool:
+        return not can_look_ahead(self.model, type(self.model).prepares) or self.model.prepares(unknown, other)
+
+    def describe_operation(self, operation: Operation) -> str:
+        return self.model.describe_operation(operation)
+
+    def describe_state(self, state: Any) -> str:
+        return self.model.describe_state(state)
+
+    def describe_partition(self, label: Hashable) -> str:
+        return self.model.describe_partition(label)
+
+    def explanation_model(self) -> Model[Any] | None:
+        return self.model.explanation_model()
+
+    def explain(self, core: Sequence[Operation]) -> str | None:
+        return self.model.explain(core)
+
+    def classify(self, core: Sequence[Operation]) -> str | None:
+        return self.model.classify(core)
+
+
+class Held(ByContent):
+    """A state of the model that cannot be hashed."""
+
+
+class Copying(Wrapped):
+    """The same model with states that can be hashed, whatever its own are."""
+
+    def init(self) -> Hashable:
+        return _held(deepcopy(self.model.init()))
+
+    def step(self, state: Hashable, input: Any, output: Any) -> Iterable[Hashable]:
+        given = _copy(state)
+        answer = self.model.step(given, input, output)
+        require_states(self.model, (given,), input, output, answer)
+        held = map(_held, answer)
+        return tuple(held) if type(answer) is tuple else list(held)  # ``search.answers`` looks at pairs again
+
+    def leads_to(self, state: Hashable, read: Operation) -> bool:
+        return self._is_blind or self.model.leads_to(_copy(state), read)
+
+    def describe_state(self, state: Hashable) -> str:
+        return self.model.describe_state(_copy(state))
+
+    def explanation_model(self) -> Model[Any] | None:
+        variant = self.model.explanation_model()
+        return None if variant is None else Copying(variant)
+
+
+def _held(state: Any) -> Hashable:
+    try:
+        hash(state)
+    except TypeError:
+        return Held(state)
+    return state  # type: ignore[no-any-return]
+
+
+def _copy(state: Any) -> Any:
+    return deepcopy(state.value) if type(state) is Held else state

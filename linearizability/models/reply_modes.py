@@ -1,0 +1,155 @@
+"""Check what the replies to updates say: ``--replies``.
+
+By default a reply to an update only acknowledges it (``replies``). ``WithReplies`` gives it a meaning, and allows only
+those steps of the wrapped model that agree with it. This only removes steps, so the model's monitors, lookahead and
+contradictions still hold. An order from its fast path is used if it also explains the replies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from linearizability.fast_check import FastResult
+from linearizability.history import OK, UNKNOWN, Operation
+from linearizability.model import Model, ModelError, one_by_one
+from linearizability.model_wrappers import Wrapped
+from linearizability.models.cas_register import is_denial
+from linearizability.models.update_replies import is_word
+from linearizability.models.whole_kv import value_of
+from linearizability.search.witness import objection
+from linearizability.values import as_integer, as_value, equal, literal
+from linearizability.verdict import Verdict
+
+NEW_VALUE, OLD_VALUE, NEW_LENGTH, CHANGED, ACK = MEANINGS = ("new-value", "old-value", "new-length", "changed", "ack")
+
+CONDITIONAL = ("cas", "put_if_absent")
+
+
+class Updates(NamedTuple):
+    """A model's updates, and the meanings that their replies can have.
+
+    ``observe`` gives the value that replies describe, from a state and a request as ``partition`` rewrote it. ``kind``
+    is the type of that value.
+    """
+
+    names: tuple[str, ...]
+    meanings: tuple[str, ...]
+    observe: Callable[[Any, Any], Any] = lambda state, input: state
+    kind: type = object
+
+
+def _balance(state: Any, input: Any) -> Any:
+    source, target, _ = input[1]
+    return dict(state).get(target if source is None else source, 0)
+
+
+VALUES = (NEW_VALUE, OLD_VALUE)
+
+UPDATES = {
+    "register": Updates(("write",), VALUES),
+    "cas-register": Updates(("write",), VALUES),
+    "map": Updates(("put", "delete"), (*VALUES, CHANGED)),
+    "kv": Updates(("put", "append"), VALUES, kind=str),
+    "kv-whole": Updates(("put", "append"), VALUES, lambda state, input: value_of(state, input[1]), str),
+    "counter": Updates(("add",), VALUES, kind=int),
+    "bank": Updates(("deposit", "withdraw"), VALUES, _balance, int),
+    "set": Updates(("add", "remove"), (CHANGED,), lambda state, input: input[1] in state or None),
+    "queue": Updates(("enqueue",), (NEW_LENGTH,), lambda state, input: len(state), int),
+    "stack": Updates(("push",), (NEW_LENGTH,), lambda state, input: len(state), int),
+    "priority-queue": Updates(("enqueue",), (NEW_LENGTH,), lambda state, input: len(state), int),
+    "unordered-queue": Updates(("enqueue",), (NEW_LENGTH,), lambda state, input: len(state), int),
+    "bounded-queue": Updates(("enqueue",), (NEW_LENGTH,), lambda state, input: len(state.values), int),
+    "mutex": Updates(("acquire",), ()),
+}
+
+
+class Reply(NamedTuple):
+    """The output of an update whose reply is checked. The wrapped model takes it for an acknowledgement."""
+
+    value: Hashable
+
+
+class WithReplies(Wrapped):
+    """A built-in model whose replies to updates have this meaning. Raises ``ModelError`` if they cannot have it."""
+
+    def __init__(self, model: Model[Any], meaning: str) -> None:
+        super().__init__(model)
+        if self.name not in UPDATES:
+            raise ModelError(f"--replies does not apply to the model {self.name}. Leave it out")
+        self.meaning, self._updates = meaning, UPDATES[self.name]
+        if meaning not in (known := (*self._updates.meanings, ACK)):
+            raise ModelError(f"--replies {meaning} does not apply to the model {self.name}. Use {' or '.join(known)}")
+
+    def reads_reply(self, op: Operation) -> bool:
+        """Whether the reply of a recorded operation is checked here. All others are left to the wrapped model."""
+        f, reply = op.input[0] if type(op.input) is tuple and op.input else None, op.output
+        if op.outcome is not OK or reply is UNKNOWN or self.meaning == ACK:
+            return False
+        if self.meaning == CHANGED:
+            return f in (*self._updates.names, *CONDITIONAL) and reply in (0, 1)
+        if f in CONDITIONAL:
+            if self.meaning != OLD_VALUE or reply is True or is_denial(reply) or is_word(reply, "ok"):
+                return False
+        elif f not in self._updates.names:
+            return False
+        return self._updates.kind in (object, type(as_integer(reply)))
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        replies = {op.index: op.output for op in operations if self.reads_reply(op)}
+        parts = self.model.partition([replace(op, output=None) if op.index in replies else op for op in operations])
+        return {
+            label: [self._answered(op, replies[op.index]) if op.index in replies else op for op in part]
+            for label, part in parts.items()
+        }
+
+    def projections(self, operation: Operation) -> Mapping[Hashable, Operation] | None:
+        return one_by_one(self, operation)
+
+    def _answered(self, op: Operation, reply: Any) -> Operation:
+        """An operation as the wrapped model rewrote it, with its recorded reply."""
+        f, *key, value = op.input
+        if self.meaning == CHANGED:
+            return replace(op, output=bool(reply) if f == "cas" else Reply(bool(reply)))
+        if f != "cas":
+            return replace(op, output=Reply(as_value(reply)))
+        if equal(reply, value[0]) or equal(reply, value):
+            return op
+        # A compare-and-set that found another value has only read it.
+        return replace(op, input=("get" if self._updates.kind is str else "read", *key, None), output=reply)
+
+    def step(self, state: Any, input: Any, output: Any) -> Iterable[Any]:
+        states = self.model.step(state, input, output)
+        if type(output) is not Reply:
+            return states
+        return [after for after in states if self._expected(state, after, input) == output.value]
+
+    def _expected(self, before: Any, after: Any, input: Any) -> Any:
+        observe = self._updates.observe
+        if self.meaning == CHANGED:
+            return (observe(before, input) is None) != (observe(after, input) is None)
+        return observe(before if self.meaning == OLD_VALUE else after, input)
+
+    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        found = super().fast_check(operations, tick)
+        if found is None or not any(type(op.output) is Reply for op in operations):
+            return found
+        if found.verdict is Verdict.VALID:
+            return None if objection(self, operations, found.order, tick) else replace(found, is_replayed=True)
+        # An earlier reply may be wrong too, so the first offending operation is not known.
+        if found.contradiction is None:
+            return None
+        return replace(found, contradiction=replace(found.contradiction, offending=None), offending=None)
+
+    def about(self, operation: Operation) -> tuple[Hashable, int] | None:
+        return super().about(operation) if self.meaning == ACK else None  # a reply ties values together
+
+    def prepares(self, unknown: Operation, other: Operation) -> bool:
+        return Reply in (type(unknown.output), type(other.output)) or super().prepares(unknown, other)
+
+    def describe_operation(self, operation: Operation) -> str:
+        words, output = super().describe_operation(operation), operation.output
+        return (
+            f"{words} ({self.meaning.replace('-', ' ')}: {literal(output.value)})" if type(output) is Reply else words
+        )

@@ -1,0 +1,133 @@
+"""Long histories that grow: the work for a reply does not grow with them, and a violation at the end is found."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from harness.bench.collection_histories import history
+from harness.bench.long_histories import Shape
+from harness.bench.object_histories import SUBJECTS
+from linearizability import UNKNOWN, History, Operation, Outcome, Verdict
+from linearizability.models import find
+from linearizability.online import watcher
+from linearizability.search.frontier import Frontier
+
+IMPOSSIBLE = {
+    "register": (("read", None), 99),
+    "cas-register": (("read", None), 99),
+    "map": (("get", "a"), 99),
+    "kv": (("get", "a"), "never written"),
+    "queue": (("dequeue", None), -1),
+    "stack": (("pop", None), -1),
+    "priority-queue": (("dequeue", None), -1),
+    "unordered-queue": (("dequeue", None), -1),
+    "bounded-queue": (("dequeue", None), -1),
+    "set": (("contains", -1), True),
+    "mutex": (("acquire", None), None),
+    "fenced-lock": (("acquire", None), 1),
+    "lease": (("acquire", None), 1),
+    "unique-ids": (("generate", None), 1),
+    "counter": (("read", None), 10**9),
+    "bank": (("read", None), {"a": 10**9}),
+    "multi-register": (("txn", [["r", "a", None]]), [["r", "a", 99]]),
+}
+"""A last call, made twice when nothing else is under way, with replies that no order explains."""
+
+EVENTS_PER_CHECK = 100
+
+WORK_MOST = 6_000
+"""Returns that are explained, and operations that are checked, for one hundred events: as many for any length."""
+
+
+class Follower:
+    """Tells a ``Watch`` what a recorder writes, and counts its work."""
+
+    def __init__(self, name, monkeypatch):
+        self.now_s = 0.0
+        self.work = 0
+        self.told = {}
+        self.watch = watcher.Watch(find(name), None, lambda: self.now_s, None)
+        returned, check = Frontier.returned, watcher.check
+
+        def counting_returns(frontier, op):
+            self.work += 1
+            return returned(frontier, op)
+
+        def counting_operations(model, operations, **options):
+            self.work += len(operations)
+            return check(model, operations, **options)
+
+        monkeypatch.setattr(Frontier, "returned", counting_returns)
+        monkeypatch.setattr(watcher, "check", counting_operations)
+
+    def tell(self, op):
+        self.told[op.index] = op
+        self.watch.tell("history", 1, [op])
+
+    def is_violated(self):
+        self.now_s += 10
+        self.work = 0
+        assert self.watch.is_due()
+        return self.watch.is_violated(self.recorded)
+
+    def recorded(self):
+        return History("history", tuple(sorted(self.told.values(), key=lambda op: (op.call, op.index))))
+
+
+def events(operations):
+    """What a recorder writes of these operations, one after the other."""
+    found = []
+    for op in operations:
+        found.append((op.call, 0, replace(op, ret=None, output=UNKNOWN, outcome=Outcome.PENDING)))
+        found.append((op.call if op.ret is None else op.ret, 1, op))
+    return [op for *_, op in sorted(found, key=lambda event: event[:2])]
+
+
+def follow_to_the_end(name, count, monkeypatch, unknown, clients=4):
+    follower = Follower(name, monkeypatch)
+    operations = history(SUBJECTS[name](), Shape(count, clients=clients, unknown=unknown))
+    for place, op in enumerate(events(operations), start=1):
+        follower.tell(op)
+        if place % EVENTS_PER_CHECK == 0:
+            assert not follower.is_violated(), place
+    end = max(op.ret or op.call for op in operations) + 1
+    asked, told = IMPOSSIBLE[name]
+    for step in range(3):  # the last one shows that the instant of the return before is over
+        call = Operation(10**6 + step, 10**6 + step, end + 3 * step, None, asked, UNKNOWN, Outcome.PENDING)
+        follower.tell(call)
+        if step < 2:
+            follower.tell(replace(call, ret=call.call + 1, output=told, outcome=Outcome.OK))
+    assert follower.is_violated()
+    return follower
+
+
+@pytest.mark.parametrize("name", ["register", "queue", "map", "mutex"])
+def test_a_violation_at_the_end_of_a_long_history(name, monkeypatch):
+    follower = follow_to_the_end(name, 700, monkeypatch, 0.0 if name == "mutex" else 0.01)
+    assert follower.work < WORK_MOST
+    result = follower.watch.verdict(follower.recorded())
+    assert result.verdict is Verdict.INVALID
+    assert any(op.index >= 10**6 for op in result.core)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["counter", "kv", "multi-register"])
+def test_many_clients_lose_answers(name, monkeypatch):
+    """All orders are followed to the end, so the violation is seen without a check of the whole."""
+    follower = follow_to_the_end(name, 800, monkeypatch, 0.01, clients=20)
+    assert follower.work == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", IMPOSSIBLE)
+def test_a_violation_at_the_end_of_a_longer_history(name, monkeypatch):
+    """Longer than ``SHORT``: the reason comes without a check of the whole."""
+    follower = follow_to_the_end(name, watcher.SHORT + 1_000, monkeypatch, 0.0)
+    assert follower.work < WORK_MOST
+    result = follower.watch.verdict(follower.recorded())
+    assert follower.work < 2 * WORK_MOST
+    assert result.verdict is Verdict.INVALID
+    assert any(op.index >= 10**6 for op in result.core)
+    assert len(result.core) <= 4

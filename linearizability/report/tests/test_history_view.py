@@ -1,0 +1,111 @@
+"""What of a history the charts show: words, kinds, lanes."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from linearizability import Operation, Outcome, models
+from linearizability.model import beginning_of
+from linearizability.report import tables
+from linearizability.report.fault_intervals import FaultPairing, leaderships
+from linearizability.report.history_view import KINDS_MAX, OTHER_KINDS, Recording, clients_of, spelled
+from linearizability.report.tests.fixtures import done, history, lost
+
+
+@pytest.mark.parametrize(
+    ("value", "words"),
+    [
+        (None, "null"),
+        (True, "true"),
+        (1.5, "1.5"),
+        ('a "b"', '"a \\"b\\""'),
+        (["a", 2], '["a", 2]'),
+        (list(range(100)), "[0, 1, 2, … 94 more …, 97, 98, 99]"),
+        ({"key": [1]}, '{"key": [1]}'),
+        (frozenset({"b", "a"}), '["a", "b"]'),
+        ([[[[[[1]]]]]], "[[[[…]]]]"),
+        ("x" * 1000, '"' + "x" * 120 + '"'),
+    ],
+)
+def test_values_are_spelled_like_json_and_long_ones_by_their_ends(value: object, words: str) -> None:
+    assert spelled(value) == words
+
+
+def test_requests_and_replies_in_words() -> None:
+    shown = Recording(history([]))
+    words = [
+        (shown.asked(op), shown.answered(op))
+        for op in (
+            done(0, 0, 0, 1, "read", None, ["a"]),
+            lost(1, 0, 2, "append", "b"),
+            Operation(2, 0, 0, None, 7, outcome=Outcome.PENDING),
+            Operation(3, 0, 0, 1, ("write", 1)),
+        )
+    ]
+    assert words == [
+        ("read", '["a"]'),
+        ('append "b"', "outcome unknown"),
+        ("7", "still open when the recording ended"),
+        ("write 1", "reply not recorded"),
+    ]
+
+
+def test_very_many_kinds_share_a_name() -> None:
+    recording = Recording(history([done(n, n, n, n + 1, f"f{n % 100}", None, None) for n in range(200)]))
+    assert len(recording.kinds) == KINDS_MAX
+    assert recording.kinds[-1] == OTHER_KINDS
+    assert {recording.kind(op) for op in recording.operations} == set(recording.kinds)
+
+
+@pytest.mark.parametrize(
+    ("processes", "unknown", "clients"),
+    [
+        ([0, 1, 2], [], 3),
+        ([0, 1, 2, 4], [1], 3),
+        ([0, 1, 2, 4, 7], [1, 4], 3),
+        ([0, 1, 2, 4], [], None),  # nobody says that 1 ended, and 3 is missing
+        ([0, 1], [0], 1),  # 1 may be a second client, or the first one again: fewer lanes cannot overlap
+        ([0, 5], [0], None),
+        ([1, 2], [], None),
+        ([-1, 0], [], None),
+        ([], [], None),
+    ],
+)
+def test_how_many_clients_the_numbers_tell_of(processes: list[int], unknown: list[int], clients: int | None) -> None:
+    assert clients_of(processes, unknown) == clients
+
+
+def test_a_client_keeps_its_lane_under_its_new_number() -> None:
+    operations = [done(n, n, 0, 10, "size", None, 0) for n in (0, 2)]
+    operations += [lost(1, 1, 0, "append", "x"), done(4, 4, 11, 12, "size", None, 0)]
+    recording = Recording(history(operations))
+    assert recording.lanes == ("client 0", "client 1", "client 2")
+    assert recording.lane_of == {0: 0, 1: 1, 2: 2, 4: 1}
+
+
+def test_an_initial_value_has_a_lane_beside_those_of_the_clients() -> None:
+    calls = [done(0, 0, 0, 10, "read", None, 0), lost(1, 1, 0, "write", 1), done(4, 3, 11, 12, "read", None, 0)]
+    model = models.find("register")
+    recording = Recording(history([*beginning_of(model, 0, calls), *calls]))
+    assert recording.lanes == ("client 0", "client 1", "initial")
+    assert recording.lane_of == {0: 0, 1: 1, 3: 1, "initial": 2}
+
+
+def test_the_oldest_of_equal_faults_ends_first_and_one_may_never_end() -> None:
+    pairing = FaultPairing()
+    for at, phase in ((1, "start"), (2, "start"), (5, "end"), (7, "start")):
+        pairing.take(at, "kill", {"phase": phase, "nodes": [1]})
+    assert [(fault.start, fault.end) for fault in pairing.faults()] == [(1, 5), (2, None), (7, None)]
+
+
+def test_a_leader_that_is_seen_again_still_leads() -> None:
+    found = leaderships([(0, "a", 1), (3, "a", 1), (4, "b", 2)], 9)
+    assert [(leader.node, leader.start, leader.end) for leader in found] == [("a", 0, 4), ("b", 4, 9)]
+
+
+def test_operations_that_are_called_all_are_counted_once() -> None:
+    recording = Recording(history([done(0, 0, 0, 1, "all", None, []), done(2, 0, 2, 3, "one", 1, 1)]))
+    rows = re.findall(r'<th scope="row".*?</tr>', tables.operations(recording))
+    assert [re.findall(r'<td class="n">(\d+)', row)[0] for row in rows] == ["1", "1", "2"]

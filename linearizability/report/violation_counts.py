@@ -1,0 +1,176 @@
+"""Counts the violations in an invalid history by class. The checker itself stops at the first one.
+
+Theory of operation
+-------------------
+Each rule finds operations that are wrong in every order, in near-linear time. Violations that only a search can find
+are not counted, so every count is a lower bound. There are rules for the built-in registers, sets and queues; another
+model can implement ``CountsViolations``. The rules also classify a contradiction for which the model has no class.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import accumulate
+from math import inf
+from time import monotonic
+from typing import Any, Protocol, TypeAlias, runtime_checkable
+
+from linearizability.history import OK, UNKNOWN, Operation, validated
+from linearizability.limits import Exhausted, Limits
+from linearizability.model import Model
+from linearizability.models.cas_register import CasRegister, is_denial
+from linearizability.models.keyed import Keyed
+from linearizability.models.kv import KeyValue
+from linearizability.models.priority_queue import UnorderedQueue
+from linearizability.models.queue import Queue
+from linearizability.models.register import Register
+from linearizability.models.reply_modes import WithReplies
+from linearizability.models.set import Set
+from linearizability.report.headline import UNCLASSIFIED
+from linearizability.values import as_value
+from linearizability.verdict import Result
+
+Found: TypeAlias = Iterator[tuple[str, Operation]]
+"""Violations: the class of each, and the operation that it is counted for."""
+
+SAME_LOSS = "same-loss"
+"""In place of a class: another read that shows a lost write which is counted already."""
+
+
+@runtime_checkable
+class CountsViolations(Protocol):
+    def count_violations(self, operations: Sequence[Operation]) -> Mapping[str, int]:
+        """A lower bound of the number of violations of each class in a whole history."""
+
+
+def census(
+    model: Model[Any], operations: Sequence[Operation], result: Result, deadline_s: float | None = None
+) -> dict[str, int]:
+    """Violations by class: first the class of the invalid ``result``, then the most frequent. At the deadline, or at
+    the checker's memory cap, the counts so far are returned."""
+    counts: Counter[str] = Counter()
+    first, core = result.anomaly, {op.index for op in result.core}
+    with suppress(Exhausted):
+        operations = Limits(monotonic, deadline_s).watched(validated(operations))
+        if isinstance(model, CountsViolations):
+            counts.update(model.count_violations(operations))
+        for anomaly, op in violations(model, operations):
+            if anomaly == SAME_LOSS:
+                anomaly = "lost-write"
+            else:
+                counts[anomaly] += 1
+            first = first or (anomaly if op.index in core else None)
+    ranked = dict(sorted(counts.items(), key=lambda item: (-item[1], item[0])))
+    first = first or (UNCLASSIFIED if core else next(iter(ranked), UNCLASSIFIED))
+    return {first: 1} | ranked
+
+
+def violations(model: Model[Any], operations: Sequence[Operation]) -> Found:
+    """What the rules find in validated operations; nothing for a model without rules."""
+    inner = model
+    while isinstance(inner, Keyed | WithReplies):  # both accept no order that their model rejects
+        inner = inner.model
+    if rule := RULES.get(type(inner)):
+        for part in model.partition(operations).values():
+            yield from rule(part)
+
+
+def _is_answered(op: Operation) -> bool:
+    return op.outcome is OK and op.output is not UNKNOWN
+
+
+def _acknowledged_at(op: Operation) -> float:
+    return op.ret if op.outcome is OK and op.ret is not None else inf
+
+
+def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
+    """Reads and compare-and-sets of a value that nobody wrote, or that was overwritten before they were called."""
+    written_until: dict[Hashable, float] = {}  # by value: when its last write returned
+    written_from: dict[Hashable, int] = {}  # by value: when its first write was called
+    acknowledged: list[tuple[float, int]] = []  # of each write: when it was acknowledged or read, and its call
+    observed: list[tuple[str, Operation, Any]] = []
+    for op in operations:
+        f, value = op.input
+        if f in ("read", "get"):
+            observed += [("stale-read", op, op.output)] if _is_answered(op) else []
+        elif f not in ("write", "put", "cas"):
+            return  # an append makes values that no request names
+        elif f != "cas" or not is_denial(op.output):
+            new = as_value(value[1] if f == "cas" else value)
+            written_from.setdefault(new, op.call)
+            written_until[new] = max(written_until.get(new, -inf), _acknowledged_at(op))
+            if f != "cas" or _is_answered(op):
+                acknowledged.append((_acknowledged_at(op), op.call))
+                observed += [("lost-update", op, value[0])] if f == "cas" else []
+    for _, op, value in observed:
+        if value != initial and written_from.get(as_value(value), inf) <= _acknowledged_at(op):
+            acknowledged.append((_acknowledged_at(op), written_from[as_value(value)]))
+    acknowledged.sort()
+    latest_call = list(accumulate((call for _, call in acknowledged), max, initial=-inf))
+    stale = []
+    for anomaly, op, value in observed:
+        until = written_until.get(as_value(value), -inf)
+        if until == -inf and value != initial:
+            yield "phantom", op
+        elif until < latest_call[bisect_left(acknowledged, (op.call,))]:
+            stale.append((anomaly, op))
+    # Several reads of the initial value, and no other value from then on: one lost write.
+    seen_until = max((_acknowledged_at(op) for _, op, value in observed if value != initial), default=-inf)
+    final = [op for _, op in stale if op.call > seen_until]
+    if len(final) > 1:
+        yield "lost-write", final[0]
+        yield from ((SAME_LOSS, op) for op in final[1:])
+        stale = [(anomaly, op) for anomaly, op in stale if op.call <= seen_until]
+    yield from stale
+
+
+def _set(operations: Sequence[Operation]) -> Found:
+    """Acknowledged adds that the last read lacks, and other reads that lack an add acknowledged before them."""
+    reads = [op for op in operations if op.input[0] == "read" and _is_answered(op)]
+    if not reads or any(op.input[0] == "remove" for op in operations):
+        return
+    last = max(reads, key=lambda op: op.call)
+    kept = set(last.output)
+    added_at: dict[Hashable, float] = {}
+    for op in operations:
+        f, element = op.input
+        if f == "add" and _acknowledged_at(op) < last.call:
+            if element in kept:
+                added_at.setdefault(element, _acknowledged_at(op))
+            else:
+                yield "lost-write", op
+    returns = sorted(added_at.values())
+    for op in reads:
+        if sum(added_at.get(element, inf) < op.call for element in op.output) < bisect_left(returns, op.call):
+            yield "stale-read", op
+
+
+def _queue(operations: Sequence[Operation]) -> Found:
+    """Values dequeued more often than enqueued, and acknowledged ones that were gone when the queue was empty."""
+    enqueued = Counter(as_value(op.input[1]) for op in operations if op.input[0] == "enqueue")
+    dequeues = [op for op in operations if op.input[0] == "dequeue"]
+    dequeued: Counter[Hashable] = Counter()
+    for op in dequeues:
+        if _is_answered(op):
+            dequeued[value := as_value(op.output)] += 1
+            if dequeued[value] > enqueued[value]:
+                yield "duplicate-delivery" if enqueued[value] else "phantom", op
+    if all(map(_is_answered, dequeues)):  # one without a reply may have taken any value
+        empty_at = max((op.call for op in operations if op.input[0] == "empty" and _is_answered(op)), default=-inf)
+        for op in operations:
+            f, value = op.input
+            if f == "enqueue" and _acknowledged_at(op) < empty_at and not dequeued[as_value(value)]:
+                yield "lost-write", op
+
+
+RULES: Mapping[type, Callable[[Sequence[Operation]], Found]] = {
+    **dict.fromkeys((Register, CasRegister), partial(_register, None)),
+    KeyValue: partial(_register, ""),
+    **dict.fromkeys((Queue, UnorderedQueue), _queue),
+    Set: _set,
+}
+"""By the exact type of the model: a subclass may have other semantics."""

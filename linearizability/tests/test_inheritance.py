@@ -1,0 +1,133 @@
+"""A subclass with rules of its own is judged by these, not by what the model in the box knows by heart."""
+
+from dataclasses import replace
+
+import pytest
+
+from linearizability import ModelError, Operation, Verdict, check
+from linearizability.inheritance import about_of, online_of
+from linearizability.models.counter import Counter
+from linearizability.models.keyed import Keyed
+from linearizability.models.log import Log
+from linearizability.models.queue import Queue
+from linearizability.models.register import Register
+from linearizability.models.set import Set
+from linearizability.models.unique_ids import UniqueIds
+
+
+class Lossy(Queue):
+    def step(self, state, input, output):
+        return [*super().step(state, input, output), *([state] if input[0] == "enqueue" else [])]
+
+
+class Narrow(Queue):
+    def step(self, state, input, output):
+        return [after for after in super().step(state, input, output) if len(after) <= 1]
+
+
+class Born(Set):
+    def init(self):
+        return frozenset({1})
+
+
+class Twice(Queue):
+    """Takes two values in all its life."""
+
+    def init(self):
+        return (), 0
+
+    def step(self, state, input, output):
+        count = state[1] + (input[0] == "enqueue")
+        return [(after, count) for after in super().step(state[0], input, output) if count <= 2]
+
+
+class Wrapping(Counter):
+    def step(self, state, input, output):
+        return [after % 4 for after in super().step(state, input, output)]
+
+
+class Watched(Queue):
+    def step(self, state, input, output):
+        return super().step(state, input, output)
+
+
+def one_by_one(calls, key=None):
+    return [
+        Operation(n, 0, 2 * n, 2 * n + 1, (f, value if key is None else {"key": key, "value": value}), reply)
+        for n, (f, value, reply) in enumerate(calls)
+    ]
+
+
+TWO = [("enqueue", 1, None), ("enqueue", 2, None)]
+
+
+@pytest.mark.parametrize("key", [None, "x"])
+@pytest.mark.parametrize(
+    ("model", "calls", "verdict"),
+    [
+        (Lossy(), [*TWO, ("dequeue", None, 2)], Verdict.VALID),
+        (Twice(), [("enqueue", 1, None), ("dequeue", None, 1)] * 3, Verdict.INVALID),
+        (Wrapping(), [("add", 3, None), ("add", 1, None), ("read", None, 0)], Verdict.VALID),
+        (Narrow(), TWO, Verdict.INVALID),
+        (Born(), [("contains", 1, True)], Verdict.VALID),
+        (Born(), [("contains", 1, False), ("add", 1, None)], Verdict.INVALID),
+    ],
+)
+def test_the_verdict_is_that_of_its_own_rules(model, calls, verdict, key):
+    in_the_box = type(model).__base__()
+    if key is not None:
+        model, in_the_box = Keyed(model, "key"), Keyed(in_the_box, "key")
+    assert check(model, one_by_one(calls, key)).verdict is verdict
+    assert check(in_the_box, one_by_one(calls, key)).verdict not in (verdict, Verdict.UNKNOWN)
+
+
+def test_an_order_that_its_rules_allow_needs_no_search():
+    result = check(Watched(), one_by_one([*TWO, ("dequeue", None, 1)]))
+    assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "unique-queue")
+
+
+def test_a_register_with_another_first_value_keeps_its_fast_check():
+    class Zero(Register):
+        def init(self):
+            return 0
+
+    result = check(Zero(), one_by_one([("write", 1, None), ("read", None, 0)]))
+    assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, "unique-register")
+
+
+def test_its_mistakes_are_named_as_those_of_any_model():
+    class Pairs(Set):
+        def step(self, state, input, output):
+            return False, state
+
+    class Inventing(Queue):
+        def partition(self, operations):
+            parts = super().partition(operations)
+            next(iter(parts.values())).append(replace(operations[0], index=99))
+            return parts
+
+    with pytest.raises(ModelError, match=r"\(ok, state\)"):
+        check(Pairs(), one_by_one([("add", 1, None)]))
+    with pytest.raises(ModelError, match="operation 99"):
+        check(Inventing(), one_by_one(TWO))
+
+
+@pytest.mark.parametrize("key", [None, "x"])
+def test_no_calls_are_left_out_of_its_history_while_it_is_followed(key):
+    class Consecutive(UniqueIds):
+        def step(self, state, input, output):
+            return super().step(state, input, output) if output == len(state) else ()
+
+    (op,) = one_by_one([("generate", None, 0)], key)
+    own, in_the_box = (model if key is None else Keyed(model, "key") for model in (Consecutive(), UniqueIds()))
+    assert about_of(own, op) is None
+    assert about_of(in_the_box, op) is not None
+
+
+def test_it_is_not_followed_by_the_rules_of_a_log():
+    class Forgetful(Log):
+        def step(self, state, input, output):
+            return [*super().step(state, input, output), state]
+
+    assert online_of(Log()) is not None
+    assert online_of(Forgetful()) is None

@@ -1,0 +1,32 @@
+"""Operations as text: who was over before whom can be read off the columns."""
+
+from __future__ import annotations
+
+from linearizability import Operation, Outcome
+from linearizability.history import UNKNOWN
+from linearizability.text_timeline import MOST_SHOWN, drawn
+
+DRAWN = """\
+operation 0, process 0    |---|             write
+operation 3, process 1            |---|     read
+operation 12, process a       |--------...  cas
+operation 13, process b           |         read"""
+
+
+def test_bars() -> None:
+    operations = [
+        Operation(0, 0, 10, 500, "write"),
+        Operation(3, 1, 777, 9_000, "read"),
+        Operation(12, "a", 500, None, "cas", UNKNOWN, Outcome.UNKNOWN),
+        Operation(13, "b", 777, 777, "read"),
+    ]
+    lines = drawn(operations, lambda op: op.input)
+    assert lines[0].index("|", lines[0].index("|") + 1) == lines[2].index("|")  # a tie is one column
+    assert lines[1].index("|") == lines[3].index("|")
+    assert lines == DRAWN.splitlines()
+
+
+def test_of_many_the_first_are_drawn() -> None:
+    lines = drawn([Operation(n, 0, n, n, "read") for n in range(MOST_SHOWN + 3)], lambda op: op.input)
+    assert len(lines) == MOST_SHOWN + 1
+    assert lines[-1] == "... and 3 more"

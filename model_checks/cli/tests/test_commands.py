@@ -1,0 +1,352 @@
+"""The sub-commands as a user meets them: words, JSON, exit codes, and what is said of unusable input."""
+
+from __future__ import annotations
+
+import errno
+import json
+import signal
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path as File
+from typing import Literal
+
+import pytest
+from typer.testing import CliRunner, Result
+
+from model_checks import profiles
+from model_checks.cli import input_files, model_app, profile_lookup
+from model_checks.cli.profile_lookup import find
+from model_checks.counterexamples import disabled_actions
+from model_checks.counterexamples.path_file import write
+from model_checks.counterexamples.subject import Subject
+from model_checks.counterexamples.tests import lock, paths
+from model_checks.counterexamples.tests.documents import Document
+from model_checks.explorer.result import Path
+from spec import raft, raft_tla
+from spec.raft import state
+from spec.raft_tla import Action
+
+LOCK = Subject("lock", lock, paths.BUGGY)
+
+
+def lock_or(name: str, size: Literal["ci", "deep"] = "ci") -> Subject:
+    return LOCK if name == "lock" else find(name, size)
+
+
+@pytest.fixture(autouse=True)
+def _lock_is_a_profile(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(input_files, "find", lock_or)
+    monkeypatch.setattr(profile_lookup, "find", lock_or)
+
+
+@pytest.fixture
+def violating(tmp_path: File) -> File:
+    write(tmp_path / "path.json", LOCK, paths.two_holders())
+    return tmp_path / "path.json"
+
+
+@pytest.fixture
+def election(tmp_path: File) -> File:
+    """Server 1 of raft.tla stands for election and asks for one vote."""
+    constants = raft_tla.Constants(servers=2)
+    states = [next(iter(raft_tla.initial(constants)))]
+    actions = (Action("Timeout", server=1), Action("RequestVote", server=1, peer=2))
+    for action in actions:
+        states.append(raft_tla.step(constants, states[-1], action))
+    file = tmp_path / "election.json"
+    write(file, Subject("raft-tla", raft_tla, constants), Path(tuple(states), actions))
+    return file
+
+
+def run(*arguments: str | File) -> Result:
+    return CliRunner().invoke(model_app, [str(argument) for argument in arguments])
+
+
+# --- replay ----------------------------------------------------------------------------------------------------------
+
+
+def test_replay_tells_the_story_and_its_exit_code_is_the_verdict(violating: File, election: File) -> None:
+    told = run("replay", violating)
+    assert told.exit_code == 1
+    assert told.stdout.startswith("Violated: MutualExclusion (Dijkstra 1965), at step 5.\n")
+    told = run("replay", election)
+    assert told.exit_code == 0
+    assert told.stdout.startswith("No property is violated in these 2 steps.\n")
+    assert "sends     server 1 -> server 2: RequestVoteRequest(mterm=2" in told.stdout
+
+
+def test_replay_writes_the_page(violating: File, tmp_path: File) -> None:
+    page = tmp_path / "page.html"
+    told = run("replay", violating, "--out", page)
+    assert told.exit_code == 1
+    assert f"The page is in {page}." in told.stderr
+    assert len(Document(page.read_text(encoding="utf-8")).of("article")) == 6
+    refused = run("replay", violating, "--out", tmp_path / "nowhere" / "page.html")
+    assert refused.exit_code == 2
+    assert "page.html cannot be written: No such file or directory" in refused.stderr
+
+
+def test_replay_prints_one_object(violating: File) -> None:
+    told = run("replay", violating, "--json")
+    report = json.loads(told.stdout)
+    assert told.stderr.startswith("Violated: MutualExclusion")
+    assert (report["verdict"], report["loop"], report["page"]) == ("invalid", None, None)
+    assert report["steps"][3:] == ["Use(1)", "Use(2)"]
+    assert report["properties"][0] == {
+        "name": "MutualExclusion",
+        "kind": "always",
+        "source": "Dijkstra 1965",
+        "standing": "violated",
+        "since": 5,
+        "missed": "it does not hold of servers 1 and 2",
+    }
+
+
+def test_a_file_that_does_not_fit_is_refused_with_its_step(violating: File) -> None:
+    record = json.loads(violating.read_text())
+    del record["steps"][2]
+    violating.write_text(json.dumps(record))
+    commands: list[list[str | File]]
+    commands = [["replay", violating], ["why", violating, "Use(2)"], ["explore", "--path", violating]]
+    for command in commands:
+        refused = run(*command)
+        assert refused.exit_code == 2
+        assert refused.stdout == ""
+        assert f"telegraft: {violating}: step 3: Use(1) leads to another state" in refused.stderr
+
+
+def test_a_file_that_is_not_there_is_named(tmp_path: File) -> None:
+    refused = run("replay", tmp_path / "none.json")
+    assert refused.exit_code == 2
+    assert "none.json cannot be read: No such file or directory" in refused.stderr
+    refused = run("replay", tmp_path)
+    assert refused.exit_code == 2
+    assert "Is a directory" in refused.stderr
+
+
+# --- why -------------------------------------------------------------------------------------------------------------
+
+
+def test_why_of_the_published_specification(election: File) -> None:
+    told = run("why", election, "BecomeLeader(1)")
+    assert (
+        told.stdout
+        == "At step 2, BecomeLeader(1) is not enabled; the guard that failed: a leader needs the votes of a quorum.\n"
+    )
+    told = run("why", election, "BecomeLeader(2)", "--at", "1", "--json")
+    assert json.loads(told.stdout) == {
+        "action": "BecomeLeader(2)",
+        "at": 1,
+        "answer": "disabled",
+        "reason": "only a candidate becomes the leader",
+    }
+
+
+@pytest.mark.parametrize(
+    ("action", "at", "said"),
+    [
+        ("Becomeleader(1)", "1", "no action is named Becomeleader: did you mean BecomeLeader"),
+        ("BecomeLeader(1, 2)", "1", "BecomeLeader takes"),
+        ("Timeout(1)", "3", "has 2 steps, and no step 3: --at takes 0 to 2"),
+        ("Timeout(", "1", "cannot be read"),
+        ("Timeout(" + "1+" * 1900 + "1)", "1", "is no plain value"),
+        ("Timeout(0x" + "f" * 3900 + ")", "1", "is too large"),
+    ],
+)
+def test_a_question_that_makes_no_sense(election: File, action: str, at: str, said: str) -> None:
+    refused = run("why", election, action, "--at", at)
+    assert refused.exit_code == 2
+    assert said in refused.stderr
+
+
+@pytest.fixture
+def appended(tmp_path: File, monkeypatch: pytest.MonkeyPatch) -> File:
+    """Server 1 is elected, takes a value and sends it to server 2. Few states around give examples of actions."""
+    monkeypatch.setattr(disabled_actions, "STATES_AROUND", 20)
+    subject = find("replication")
+    states, actions = raft.initial(subject.constants), []
+    for name in ("Timeout", "Receive", "Receive", "ClientRequest", "AppendEntries"):
+        actions.append(next(one for one in raft.actions(subject.constants, states[-1]) if one.name == name))
+        states.append(raft.step(subject.constants, states[-1], actions[-1]))
+    assert actions[-1] == state.Action("AppendEntries", 1, (2, 0, 1))
+    write(tmp_path / "appended.json", subject, Path(tuple(states), tuple(actions)))
+    return tmp_path / "appended.json"
+
+
+def test_a_message_is_told_once(appended: File) -> None:
+    told = run("replay", appended)
+    assert (
+        "  2  server 2: Receive(2, ...)\n"
+        "      receives  server 1 -> server 2: RequestVoteRequest(term=2, last_log_term=0, last_log_index=0)\n"
+    ) in told.stdout
+    assert "server 1: AppendEntries(1, 2, 0, 1)\n" in told.stdout
+    assert "mtype" not in told.stdout
+
+
+@pytest.mark.parametrize(
+    ("action", "said"),
+    [
+        ("AppendEntries(1, 2, 0, 1)", "AppendEntries(1, 2, 0, 1) is enabled."),
+        ("AppendEntries(1, 3, 0, 1)", "AppendEntries(1, 3, 0, 1) is enabled."),
+        (
+            "AppendEntries(2, 1, 0, 1)",
+            "AppendEntries(2, 1, 0, 1) is not enabled; the guard that failed: only a leader sends entries.",
+        ),
+        ("Receive(1, 5)", "Receive(1, 5) is not enabled; the guard that failed: there is no such message."),
+        ("Timeout(9)", "Timeout(9) is not enabled; the guard that failed: there is no server 9."),
+        (
+            "Receive(2, TimeoutNow(source=1, dest=2, term=2))",
+            "Receive(2, TimeoutNow(source=1, dest=2, term=2)) is not enabled; the guard that failed: "
+            "there is no such message.",
+        ),
+        (
+            "Fsync(1, 1)",
+            "Fsync(1, 1) is not enabled; the guard that failed: everything is durable at once in this model.",
+        ),
+        (
+            "DropMessage(TimeoutNow(1, 2, 2))",
+            "DropMessage(TimeoutNow(source=1, dest=2, term=2)) is not enabled; the guard that failed: "
+            "there is no such message.",
+        ),
+    ],
+)
+def test_why_of_the_specification_of_raft(appended: File, action: str, said: str) -> None:
+    told = run("why", appended, action, "--at", "4")
+    assert (told.exit_code, told.stdout) == (0, f"At step 4, {said}\n"), told.stderr
+
+
+def test_why_of_nobodys_action(appended: File) -> None:
+    refused = run("why", appended, "Timeout(0)")
+    assert refused.exit_code == 2
+    assert "Timeout takes 1 parameter (server), as in Timeout(1); 0 stands for none" in refused.stderr
+
+
+# --- check -----------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def _profile_with_a_bug(monkeypatch: pytest.MonkeyPatch) -> None:
+    planted = profiles.Profile("lock", "a planted bug", lock, paths.BUGGY, paths.LOSSY, "seconds")
+    monkeypatch.setitem(profiles.PROFILES, "lock", planted)
+
+
+@pytest.mark.usefixtures("_profile_with_a_bug")
+def test_a_counterexample_is_told_kept_and_replayed(tmp_path: File) -> None:
+    file, page = tmp_path / "path.json", tmp_path / "page.html"
+    checked = run("check", "--profile", "lock", "--workers", "1", "--save", file, "--page", page)
+    assert checked.exit_code == 1
+    assert "\nViolated: OneToken (this specification), at step 2.\n" in checked.stdout
+    assert f"The path is in {file}: telegraft model replay {file}" in checked.stdout
+    assert len(Document(page.read_text(encoding="utf-8")).of("article")) == 3
+    replayed = run("replay", file)
+    assert replayed.exit_code == 1
+    assert replayed.stdout in checked.stdout, "the same story"
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("_profile_with_a_bug")
+def test_a_lasso_is_told_kept_and_replayed(tmp_path: File) -> None:
+    file = tmp_path / "path.json"
+    checked = run("check", "--profile", "lock", "--size", "deep", "--workers", "1", "--save", file, "--json")
+    assert checked.exit_code == 1
+    report = json.loads(checked.stdout)
+    assert report["counterexample"][:2] == ["Ask(2, 1)", "Duplicate(Request(source=2, dest=1))"]
+    replayed = run("replay", file)
+    assert replayed.exit_code == 1
+    assert f"... and from there back to step {report['loop']}, for ever." in replayed.stdout
+
+
+@pytest.mark.usefixtures("_profile_with_a_bug")
+def test_a_place_that_cannot_be_written_is_named(tmp_path: File) -> None:
+    checked = run("check", "--profile", "lock", "--workers", "1", "--save", tmp_path / "nowhere" / "path.json")
+    assert checked.exit_code == 2
+    assert "path.json cannot be written: No such file or directory" in checked.stderr
+    assert "OneToken is violated" in checked.stdout, "what was found is told all the same"
+    assert "Violated: OneToken" in checked.stdout, "and how"
+    file = tmp_path / "path.json"
+    checked = run("check", "--profile", "lock", "--workers", "1", "--page", tmp_path, "--save", file)
+    assert checked.exit_code == 2
+    assert run("replay", file).exit_code == 1, "the path is kept, though the page is not"
+
+
+# --- how commands end ------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("accident", "exit_code", "words"),
+    [
+        (BrokenPipeError(errno.EPIPE, "Broken pipe"), 2, "the answer cannot be written: Broken pipe"),
+        (OSError(errno.ENOSPC, "No space left on device"), 2, "No space left"),
+        (
+            IndexError("tuple index out of range"),
+            3,
+            "tuple index out of range\ntelegraft: this is a mistake of the checker",
+        ),
+    ],
+)
+def test_no_accident_looks_like_a_violation(
+    accident: Exception, exit_code: int, words: str, election: File, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def failing(*arguments: object, **options: object) -> None:
+        raise accident
+
+    monkeypatch.setattr("model_checks.counterexamples.text.as_text", failing)
+    result = run("replay", election)
+    assert result.exit_code == exit_code
+    assert words in result.stderr
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ("check", "--profile", "nonsense"),
+        ("mutants", "--name", "nonsense"),
+        ("replay", "nonsense"),
+        ("why", "nonsense", "Timeout(1)"),
+        ("explore", "--profile", "nonsense"),
+        ("trace", "nonsense"),
+        ("contracts", "--target", "nonsense"),
+        ("cover", "--model", "nonsense"),
+    ],
+)
+def test_who_asks_for_json_is_told_in_json_why_there_is_no_answer(arguments: tuple[str, ...]) -> None:
+    result = run(*arguments, "--json")
+    assert result.exit_code == 2
+    told = json.loads(result.stdout)
+    assert told["verdict"] == "unknown"
+    assert "nonsense" in told["error"]
+    assert told["error"] in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("arguments", "name"), [(("check", "--profile"), "prevote"), (("cover", "--model"), "growing")]
+)
+def test_lists_are_objects_too(arguments: tuple[str, ...], name: str) -> None:
+    assert name in json.loads(run(*arguments, "list", "--json").stdout)
+
+
+# --- explore ---------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("arguments", [[], ["--profile", "lock", "--path", "x"]])
+def test_explore_wants_one_of_two(arguments: list[str]) -> None:
+    refused = run("explore", *arguments)
+    assert refused.exit_code == 2
+    assert "say either --profile NAME or --path FILE" in refused.stderr
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_explore_says_where_and_ends_at_a_signal(election: File, number: signal.Signals) -> None:
+    code = "from model_checks.cli import model_app; model_app(prog_name='telegraft model')"
+    arguments = ["explore", "--path", str(election), "--port", "0", "--json"]
+    command = [sys.executable, "-P", "-c", code, *arguments]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process, ExitStack() as end:
+        end.callback(process.kill)  # it serves for ever, should anything here fail
+        assert process.stdout is not None
+        told = json.loads(process.stdout.readline())
+        assert told["url"].startswith("http://127.0.0.1:")
+        assert "/?path=0." in told["url"]
+        process.send_signal(number)
+        assert process.wait(timeout=120) == 0

@@ -1,0 +1,85 @@
+"""``telegraft model mutants``: each planted bug breaks its property; the table, the story of one, and its page."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner, Result
+
+from model_checks.cli import model_app
+from model_checks.cli.mutants import hunt
+from model_checks.mutants.specification import SPECIFICATION_BUGS
+from model_checks.profiles import PROFILES
+from spec import raft
+from spec.language import Sometimes, SometimesStep
+
+SLOW = {
+    "a shorter log is as good",
+    "follower commits before it compares the logs",
+    "reads without an entry of its term",
+    "reads without asking a quorum",
+    "a lease as long as the election timeout",
+    "votes against a lease",
+    "a snapshot keeps what does not follow from it",
+    "a snapshot drops what follows from it",
+    "a restarted server has not heard from a leader",
+    "commits entries of older terms by counting",
+    "a lease survives handing over",
+    "entries are taken wherever they follow anything",
+}
+"""These take longest. The command that tells the story of older terms is also tested with its page."""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "bug",
+    [
+        pytest.param(each, id=each.name, marks=[pytest.mark.slow] if each.name in SLOW else [])
+        for each in SPECIFICATION_BUGS
+    ],
+)
+def test_a_planted_bug_breaks_its_property(bug):
+    result = hunt(bug)
+    assert result.violated == bug.violates
+    assert result.path is not None
+
+
+def test_every_property_is_broken_by_a_planted_bug():
+    known = {
+        one.name
+        for profile in PROFILES.values()
+        if profile.specification is raft
+        for one in raft.properties(profile.ci)
+        if not isinstance(one, Sometimes | SometimesStep)
+    }
+    assert known == {bug.violates for bug in SPECIFICATION_BUGS}
+
+
+def run(*arguments: str) -> Result:
+    return CliRunner().invoke(model_app, ["mutants", *arguments])
+
+
+def test_the_story_is_told_by_the_rules_that_have_the_bug(tmp_path: Path) -> None:
+    page = tmp_path / "page.html"
+    result = run("--name", "half of", "--story", "--page", str(page), "--json")
+    assert result.exit_code == 0
+    (row,) = json.loads(result.stdout)["mutants"]
+    assert (row["violated"], row["steps"], row["caught"]) == ("election safety", 4, True)
+    assert "Violated: election safety (paper figure 3), at step 4." in result.stderr
+    assert "election (planted bug: half of the voters are a majority) with " in result.stderr
+    written = page.read_text("utf-8")
+    assert "violates election safety" in written
+    assert "model replay" not in written  # the rules as they are have no such behaviour
+
+
+def test_what_cannot_be() -> None:
+    for arguments, said in (
+        (("--name", "no such bug"), "no planted bug has no such bug in its name"),
+        (("--name", "vote", "--page", "page.html"), "--page is for one planted bug"),
+        (("--name", "half of", "--page", "/no/such/folder/page.html"), "/no/such/folder/page.html cannot be written"),
+    ):
+        result = run(*arguments)
+        assert result.exit_code == 2
+        assert said in result.stderr

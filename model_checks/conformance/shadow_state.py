@@ -1,0 +1,236 @@
+"""The specification's side of lockstep: its state, which follows the cores of a cluster step by step.
+
+Theory of operation
+-------------------
+``Counterpart`` holds the state of the specification that corresponds to what has happened to the cores so far. It takes
+actions there, compares the result with what is observed of a core, and evaluates the properties of the specification on
+the way. Which action a step of a core was is decided by ``step_check``.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from impl.raft import events
+from impl.raft.messages import Entry, InstallSnapshot, Message, NodeId
+from impl.raft.observation import Observed
+from model_checks.conformance import client_replies, refinement
+from model_checks.conformance.long_logs import LongLog, empty
+from spec import raft
+from spec.language import Always, EachPair, EachServer, EachServerStep, Property
+from spec.raft import state as values
+from spec.raft.cluster import recorded
+from spec.raft.constants import Constants, Features
+from spec.raft.rules import stable_index
+from spec.raft.server import act
+from spec.raft.state import Action, Server, State
+from spec.raft.step_builder import StepResult
+
+FEATURES = Features(
+    losses=True,
+    duplicates=True,
+    reordering=True,
+    restarts=True,
+    fsync=True,
+    pre_vote=True,
+    check_quorum=True,
+    no_op=True,
+    pipelining=True,
+    snapshots=True,
+    chunks=True,
+    membership=True,
+    reads=True,
+    transfer=True,
+)
+"""The features of a running core. Leases depend on clocks, which are not observed: they are left to the simulator."""
+
+
+class NotRefined(AssertionError):
+    """A step of a core that the specification does not have."""
+
+    def __init__(self, node_id: NodeId, event: object, problem: str) -> None:
+        super().__init__(f"node {node_id}, {event!r}: {problem}")
+        self.problem = problem
+
+
+class Saved(NamedTuple):
+    """The values that a step of one node changes."""
+
+    state: State
+    committed: LongLog
+    arrived: tuple[values.InstallSnapshot, ...]
+    durable: int
+    released: int
+    pending: client_replies.Pending
+
+
+@dataclass(slots=True)
+class Counterpart:
+    """The state of the specification beside a cluster founded by ``voters``, with node ids up to ``servers``."""
+
+    servers: int
+    voters: tuple[NodeId, ...]
+    thinning: float = 0.0
+    """The time to evaluate a property of the whole state grows with the committed log. So there are ``thinning`` steps
+    for each committed entry between two evaluations. These properties are about the past, so a violation is still
+    visible then."""
+    features: Features = FEATURES
+    judging: bool = True  # whether the properties of the specification are evaluated, too
+    constants: Constants = field(init=False)
+    state: State = field(init=False)
+    sent: set[values.Message] = field(init=False, default_factory=set)
+    arrived: dict[NodeId, list[values.InstallSnapshot]] = field(init=False, default_factory=dict)
+    durable: Counter[NodeId] = field(init=False, default_factory=Counter)  # batches reported since the last start
+    released: Counter[NodeId] = field(init=False, default_factory=Counter)  # index of the last entry handed out
+    pending: dict[NodeId, client_replies.Pending] = field(
+        init=False, default_factory=dict
+    )  # requests without an answer yet
+    committed: LongLog = field(init=False)  # the log of the whole cluster
+    taken: Counter[str] = field(init=False, default_factory=Counter)  # actions, by name; "stutter" for none
+    path: list[Action] = field(init=False, default_factory=list)  # the actions of the last step, in order
+    properties: tuple[Property, ...] = field(init=False)
+    judged: int = field(init=False, default=0)  # evaluations of the properties of the whole state
+    _unjudged: int = field(init=False, default=0)  # steps since
+
+    def __post_init__(self) -> None:
+        self.constants = Constants(
+            servers=self.servers,
+            voters=self.voters,
+            features=self.features,
+            initial_term=0,
+            max_entries=1 << 30,
+        )
+        (state,) = raft.initial(self.constants)
+        self.committed = empty()
+        self.state = state._replace(servers=tuple(_with_long_log(server, self.committed) for server in state.servers))
+        self.properties = tuple(raft.properties(self.constants))
+
+    def sends(self, message: Message) -> None:
+        """A driver has sent a piece of a snapshot. Raises ``NotRefined`` if the specification does not allow it."""
+        said = self.translated(message)
+        assert isinstance(said, values.InstallSnapshot)
+        held = self.server(said.source).snapshot_index
+        if len(said.log) < said.last_included_index or said.last_included_index > held:
+            raise NotRefined(said.source, message, f"its newest snapshot is of entry {held}")
+        self.sent.add(said)
+        self.taken["SendSnapshot"] += 1
+
+    # --- actions ----------------------------------------------------------------------------------------------------
+
+    def server(self, node_id: NodeId) -> Server:
+        return self.state.servers[node_id - 1]
+
+    def translated(self, message: Message) -> values.Message | None:
+        said = refinement.message(message, self.committed)  # type: ignore[arg-type]
+        return said if self.features.reads else refinement.without_round(said)
+
+    def take(self, node_id: NodeId, action: Action) -> StepResult:
+        """Take an action, and return its result. Raises ``Disabled``."""
+        server = self.server(node_id)
+        outcome = act(self.constants, node_id, server, action, len(self.state.history.committed))
+        history = recorded(self.constants, node_id, server, self.state.history, action, outcome)
+        if len(history.committed) > len(self.committed):
+            self.committed += tuple(one.entry for one in history.committed[len(self.committed) :])
+        self.replace(node_id, outcome.server)
+        self.path.append(action)
+        self.state = self.state._replace(history=history._replace(restarts=0, losses=0, requests=0))
+        return outcome
+
+    def replace(self, node_id: NodeId, server: Server) -> None:
+        servers = (*self.state.servers[: node_id - 1], server, *self.state.servers[node_id:])
+        self.state = self.state._replace(servers=servers)
+
+    def receive_again(self, node_id: NodeId, index: int, said: tuple[int, int, int, int] | None) -> None:
+        """Pieces of several snapshots may have arrived: choose the one that is processed now. ``said`` identifies the
+        message that the core answers; with None any snapshot of this index will do, and no answer is sent."""
+        arrived = [
+            one
+            for one in self.arrived.get(node_id, [])
+            if one.last_included_index == index
+            and (said is None or said == (one.source, one.term, one.last_included_index, one.round))
+        ]
+        receiving = arrived[-1] if arrived else None
+        if receiving is not None and said is None:
+            receiving = receiving._replace(term=-1)
+        self.replace(node_id, self.server(node_id)._replace(receiving=receiving))
+
+    # --- comparisons ------------------------------------------------------------------------------------------------
+
+    def compare(self, node_id: NodeId, event: object, after: Observed) -> None:
+        server = self.server(node_id)
+        expected = refinement.seen(server, stable_index(server.disk))
+        if after == expected:
+            return
+        for name in Observed.__struct_fields__:
+            theirs, ours = getattr(after, name), getattr(expected, name)
+            if theirs != ours:
+                raise NotRefined(node_id, event, f"{name} is {theirs!r}, and {ours!r} in the specification")
+
+    def judge(self, node_id: NodeId, event: object, before: State) -> None:
+        """Evaluate the properties of the specification on the new state and on the step that led there."""
+        after, constants = self.state, self.constants
+        if before is after or not self.judging:
+            return
+        step = Action("Restart" if event == "restart" else "Step", node_id)
+        was, now = before.servers[node_id - 1], self.server(node_id)
+        self._unjudged += 1
+        whole = self._unjudged > len(self.committed) * self.thinning
+        for property_ in self.properties:
+            holds = True
+            match property_:
+                case Always() if whole:
+                    holds = property_.holds(constants, after)
+                case EachServer():
+                    holds = property_.holds(constants, node_id, now)
+                case EachPair():
+                    holds = all(
+                        property_.holds(constants, node_id, now, j, other)
+                        for j, other in enumerate(after.servers, 1)
+                        if j != node_id
+                    )
+                case EachServerStep():
+                    holds = property_.holds(constants, node_id, was, step, now)
+            if not holds:
+                raise NotRefined(node_id, event, f"{property_.name} ({property_.source}) does not hold any more")
+        if whole:
+            self._unjudged = 0
+            self.judged += 1
+
+    def judge_whole(self, node_id: NodeId) -> None:
+        """Evaluate the properties of the whole state now. Raises ``NotRefined``."""
+        for property_ in self.properties:
+            if isinstance(property_, Always) and not property_.holds(self.constants, self.state):
+                raise NotRefined(node_id, "the end", f"{property_.name} ({property_.source}) does not hold")
+
+    # --- undoing a step ---------------------------------------------------------------------------------------------
+
+    def saved(self, node_id: NodeId) -> Saved:
+        arrived = tuple(self.arrived.get(node_id, ()))
+        pending = self.pending.get(node_id, client_replies.NOTHING)
+        return Saved(self.state, self.committed, arrived, self.durable[node_id], self.released[node_id], pending)
+
+    def restore(self, node_id: NodeId, saved: Saved) -> None:
+        self.state, self.committed = saved.state, saved.committed
+        self.arrived[node_id] = list(saved.arrived)
+        self.durable[node_id], self.released[node_id] = saved.durable, saved.released
+        self.pending[node_id] = saved.pending
+
+
+def _with_long_log(server: Server, log: LongLog) -> Server:
+    """The server, with a ``LongLog`` as its log."""
+    disk = tuple(image._replace(log=log) for image in server.disk)  # type: ignore[arg-type]
+    return server._replace(log=log, disk=disk)  # type: ignore[arg-type]
+
+
+def piece(node_id: NodeId, asked: events.SendChunk) -> InstallSnapshot:
+    """The message that a driver sends when the core asks for a piece of a snapshot; without its bytes, which are not
+    compared."""
+    return InstallSnapshot(0, node_id, asked.target, asked.term, asked.base, asked.offset, b"", 0, asked.round)
+
+
+def dense(entries: Sequence[Entry], after: int) -> bool:
+    """Whether the entries have consecutive indexes, beginning directly after ``after``."""
+    return all(one.index == index for index, one in enumerate(entries, after + 1))

@@ -1,0 +1,100 @@
+"""What is too rare for chance: a late answer, a question that is asked twice, two answers that are swapped."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from impl.raft.events import Effects, Event, Read, ReadReady, Receive, Refused, Tick
+from impl.raft.messages import ReadIndex, ReadIndexResponse
+from model_checks.conformance.client_replies import CoreStep, Pending, Question, Reader, WrongAnswer, settled
+from spec.raft import state
+from spec.raft.constants import Constants
+from spec.raft.server import new_server
+from spec.raft.state import Server
+
+CONSTANTS = Constants(servers=3)
+FOLLOWER = new_server(CONSTANTS)._replace(leader=1)
+LEADER = new_server(CONSTANTS)._replace(role=state.LEADER, leader=2)
+
+ASKED = Pending(question=Question(2, 77, 5), asked=(8, 9))
+
+
+def told(
+    event: Event,
+    effects: Effects,
+    server: Server = FOLLOWER,
+    after: Server | None = None,
+    arrived: Sequence[Reader] = (),
+    served: Sequence[state.Read] = (),
+) -> CoreStep:
+    """A step of node 2, in which the specification's server does not change unless ``after`` is given."""
+    founding = CONSTANTS.configuration
+    return CoreStep(2, event, effects, server, after or server, founding, (1, 3), arrived, served, changes=False)
+
+
+def answer(context: int, index: int = 4, *, run_id: int = 77, source: int = 1, granted: bool = True) -> Event:
+    return Receive(ReadIndexResponse(0, source, 2, 1, run_id, context, granted, index))
+
+
+def ready(*answers: tuple[int, int]) -> Effects:
+    return Effects(reads=[ReadReady(*one) for one in answers])
+
+
+def question(context: int) -> ReadIndex:
+    return ReadIndex(0, 2, 1, 1, 77, context)
+
+
+def test_the_answer_to_the_question_under_way() -> None:
+    pending = settled(ASKED, told(answer(5), ready((8, 4), (9, 4))))
+    assert pending == ASKED._replace(asked=())
+
+
+@pytest.mark.parametrize("late", [answer(4), answer(5, run_id=76), answer(5, source=7)])
+def test_no_other_answer_is_for_them(late: Event) -> None:
+    """Of an earlier question, of an earlier process, of somebody who does not count."""
+    assert settled(ASKED, told(late, Effects())) == ASKED
+    with pytest.raises(WrongAnswer, match="reads are answered, 8 at 4, 9 at 4, and in the specification none"):
+        settled(ASKED, told(late, ready((8, 4), (9, 4))))
+
+
+def test_a_refusal_of_the_leader_is_told_to_all() -> None:
+    with pytest.raises(WrongAnswer, match=r"the leader grants no read, and \[8, 9\] are not told"):
+        settled(ASKED, told(answer(5, granted=False), Effects(refused=[Refused(8, "not-leader")])))
+
+
+def test_one_question_is_under_way_at_a_time() -> None:
+    asks = Effects(send=[question(6)])
+    with pytest.raises(WrongAnswer, match=r"for \[8, 9\], for \[10\]"):
+        settled(ASKED, told(Read((10,)), asks))
+    with pytest.raises(WrongAnswer, match="is asked, after"):
+        settled(ASKED._replace(asked=()), told(Read((10,)), Effects(send=[question(5)])))
+    pending = settled(ASKED._replace(asked=()), told(Read((10,)), asks))
+    assert pending == Pending(question=Question(2, 77, 6), asked=(10,))
+
+
+def test_who_asked_a_leader_that_is_none_any_more_is_told() -> None:
+    after = FOLLOWER._replace(leader=3)
+    with pytest.raises(WrongAnswer, match=r"reads \[8, 9\] wait for a leader that is none any more"):
+        settled(ASKED, told(Tick(0), Effects(), after=after))
+
+
+def test_reads_are_served_in_the_order_of_their_arrival() -> None:
+    """Two rounds, two indexes: the later read is not served by the earlier round."""
+    waits = LEADER._replace(reads=(state.Read(2, 6, 0),))
+    pending = Pending(readers=(8, 9))
+    served = (state.Read(1, 5, 0),)
+    assert settled(pending, told(Tick(0), ready((8, 5)), LEADER, waits, served=served)) == Pending(readers=(9,))
+    with pytest.raises(WrongAnswer, match="reads are answered, 9 at 5, and in the specification 8 at 5"):
+        settled(pending, told(Tick(0), ready((9, 5)), LEADER, waits, served=served))
+
+
+def test_a_follower_that_asks_is_answered_once() -> None:
+    asks = Receive(ReadIndex(0, 3, 2, 1, 7, 1))
+    with pytest.raises(WrongAnswer, match=r"are granted no read, and .* wait in vain"):
+        settled(Pending(), told(asks, Effects()))
+    denied = ReadIndexResponse(0, 2, 3, 1, 7, 1, False, 0)
+    assert settled(Pending(), told(asks, Effects(send=[denied]))) == Pending()
+    with pytest.raises(WrongAnswer, match="are granted no read"):
+        settled(Pending(), told(asks, Effects(send=[denied, denied])))

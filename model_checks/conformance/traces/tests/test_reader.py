@@ -1,0 +1,216 @@
+"""What can be read of damaged files, and what is said of the rest; the command and its exit codes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from typer.testing import CliRunner
+
+from model_checks.cli import model_app
+from model_checks.conformance.traces.reader import TraceFile, Unreadable
+from model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful
+from model_checks.conformance.traces.trace_files import files_of
+from model_checks.conformance.traces.validation import validate
+
+
+@pytest.fixture(scope="module")
+def world() -> RecordedWorld:
+    return eventful()[0]
+
+
+def starts(lines: list[bytes]) -> list[int]:
+    return [at for at, line in enumerate(lines) if b'"record":"start"' in line]
+
+
+def spoilt(world: RecordedWorld, folder: Path, spoil: Callable[[list[bytes]], Any]) -> Path:
+    """The trace files, with something done to that of the node that has had most lives. Returns that file."""
+    world.write(folder)
+    node = max(world.lines, key=lambda node: len(starts(world.lines[node])))
+    lines = list(world.lines[node])
+    assert len(starts(lines)) > 1
+    spoil(lines)
+    path = folder / f"node-{node}.jsonl"
+    path.write_bytes(b"".join(lines))
+    return path
+
+
+def test_a_line_that_a_kill_has_cut_short_is_passed_over(world: RecordedWorld, tmp_path: Path) -> None:
+    """At the end of the file, and where the next life begins: what it told had not left the process."""
+
+    def tear(lines: list[bytes]) -> None:
+        lines.append(lines[-1].replace(b'"seq":', b'"seq":1')[:50])
+        lines.insert(starts(lines)[1], lines[1][:40] + b"\n")
+
+    spoilt(world, tmp_path, tear)
+    result = validate([tmp_path])
+    assert (result.verdict, result.torn_lines) == ("valid", 2)
+
+
+def test_a_torn_line_elsewhere_is_named(world: RecordedWorld, tmp_path: Path) -> None:
+    path = spoilt(world, tmp_path, lambda lines: lines.insert(7, lines[7][:40] + b"\n"))
+    with pytest.raises(Unreadable, match=rf"{path}:8: this is no JSON.*no start"):
+        validate([tmp_path])
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "said"),
+    [
+        (b'"type":"Tick"', b'"type":"Tock"', "there is no event 'Tock'"),
+        (b'"record":"step"', b'"record":"stop"', "Invalid value 'stop'"),
+        (b'"node":', b'"knot":', "missing required field `node`"),
+        (b'"seq":', b'"seq"', "this is no JSON"),
+        (b'"role":"', b'"role":7,"x":"', "Expected `str`, got `int`"),
+        (b'"type":"Tick"', b'"kind":"Tick"', "there is no 'type'"),
+        (b'"type":"Tick"', b'"type":"Persisted","sequence":"x"', "Expected `int`, got `str`"),
+    ],
+)
+def test_nonsense_is_named_with_file_and_line(
+    world: RecordedWorld, old: bytes, new: bytes, said: str, tmp_path: Path
+) -> None:
+    at = 0
+
+    def spoil(lines: list[bytes]) -> None:
+        nonlocal at
+        at = next(at for at, line in enumerate(lines) if at > 5 and b'"type":"Tick"' in line)
+        lines[at] = lines[at].replace(old, new, 1)
+
+    path = spoilt(world, tmp_path, spoil)
+    with pytest.raises(Unreadable) as raised:
+        validate([tmp_path])
+    assert str(raised.value).startswith(f"{path}:{at + 1}: ")
+    assert said in str(raised.value)
+
+
+def test_a_format_of_another_time_is_named(world: RecordedWorld, tmp_path: Path) -> None:
+    def spoil(lines: list[bytes]) -> None:
+        lines[0] = lines[0].replace(b'"format":1', b'"format":2')
+
+    spoilt(world, tmp_path, spoil)
+    with pytest.raises(Unreadable, match="format 2, and format 1 is known here"):
+        validate([tmp_path])
+
+
+def test_files_that_do_not_belong_together_are_refused(world: RecordedWorld, tmp_path: Path) -> None:
+    one, two, *_ = world.write(tmp_path)
+    one.rename(tmp_path / "a.jsonl")
+    (tmp_path / "b.jsonl").write_bytes((tmp_path / "a.jsonl").read_bytes())
+    with pytest.raises(Unreadable, match="another trace of node 1"):
+        validate([tmp_path / "a.jsonl", tmp_path / "b.jsonl"])
+    two.write_bytes(two.read_bytes().replace(b'"cluster":"world"', b'"cluster":"other"'))
+    with pytest.raises(Unreadable, match=r"several clusters: world \(.*\), other"):
+        validate([tmp_path / "a.jsonl", two])
+    two.write_bytes((tmp_path / "a.jsonl").read_bytes() + two.read_bytes())
+    with pytest.raises(Unreadable, match="a record of node 2 in the trace of node 1"):
+        validate([two])
+
+
+def test_a_founder_that_names_nobody_is_refused(world: RecordedWorld, tmp_path: Path) -> None:
+    def spoil(lines: list[bytes]) -> None:
+        lines[0] = lines[0].replace(b'"voters":[1,2,3]', b'"voters":[]')
+
+    path = spoilt(world, tmp_path, spoil)
+    with pytest.raises(Unreadable, match=rf"{path}:1: group.voters is empty, and node \d is among the founders"):
+        validate([tmp_path])
+
+
+def test_the_beginning_must_be_there(world: RecordedWorld, tmp_path: Path) -> None:
+    spoilt(world, tmp_path, lambda lines: lines.pop(0))
+    with pytest.raises(Unreadable, match="the beginning is missing"):
+        validate([tmp_path])
+
+
+def test_folders_stand_for_their_traces(world: RecordedWorld, tmp_path: Path) -> None:
+    run = tmp_path / "run"
+    (run / "traces").mkdir(parents=True)
+    world.write(run / "traces")
+    (run / "history.jsonl").write_text("this is no trace\n")
+    assert [path.name for path in files_of([run])] == ["node-1.jsonl", "node-2.jsonl", "node-3.jsonl"]
+    cluster = tmp_path / "cluster"
+    for node in world.lines:
+        (cluster / f"node-{node}").mkdir(parents=True)
+        (cluster / f"node-{node}" / "trace.jsonl").write_bytes(b"".join(world.lines[node]))
+    assert validate([run]).actions == validate([cluster]).actions
+    (tmp_path / "empty").mkdir()
+    with pytest.raises(Unreadable, match="record one with --trace"):
+        files_of([tmp_path / "empty"])
+
+
+@pytest.mark.parametrize(
+    ("command", "said"),
+    [
+        ("telegraft demo --seed 7", "Run it again with --trace: telegraft demo --seed 7 --trace$"),
+        ("telegraft demo --seed 7 --trace", "have written no traces; their logs are in nodes/"),
+        ("telegraft harness day --seed 7", "a day records no traces"),
+    ],
+)
+def test_a_run_without_traces_says_how_to_get_some(command: str, said: str, tmp_path: Path) -> None:
+    (tmp_path / "replay.txt").write_text(f"{command}\n\nRuns it again\n")
+    (tmp_path / "history.jsonl").write_text('{"index":0,"time":1}\n')
+    with pytest.raises(Unreadable, match=said):
+        files_of([tmp_path])
+    with pytest.raises(Unreadable, match="cannot be read"):
+        validate([tmp_path / "nothing.jsonl"])
+
+
+def test_what_was_written_is_what_is_read(world: RecordedWorld, tmp_path: Path) -> None:
+    """Nothing that a client wrote is in a trace, and everything else comes back as it was."""
+    paths = world.write(tmp_path)
+    events = [line.told for path in paths for line in TraceFile(path)]
+    assert len(events) == sum(len(lines) for lines in world.lines.values())
+    payloads = {entry.payload for entry in world.committed if entry.payload}
+    assert payloads
+    text = b"".join(path.read_bytes() for path in paths)
+    assert not [payload for payload in payloads if b'"' + payload + b'"' in text]
+
+
+# --- the command -----------------------------------------------------------------------------------------------------
+
+
+def run(*arguments: str) -> tuple[int, str, str]:
+    done = CliRunner().invoke(model_app, ["trace", *arguments])
+    return done.exit_code, done.stdout, done.stderr
+
+
+def test_the_command_says_valid(world: RecordedWorld, tmp_path: Path) -> None:
+    world.write(tmp_path)
+    code, out, _ = run(str(tmp_path))
+    assert (code, out.startswith("valid: every record is a step")) == (0, True)
+    code, out, err = run(str(tmp_path), "--json")
+    said = json.loads(out)
+    assert (code, said["verdict"], said["frontier"]) == (0, "valid", [])
+    assert said["explained"] == said["records"] == sum(len(lines) for lines in world.lines.values())
+    assert err.startswith("valid: ")
+
+
+def test_the_command_says_invalid(world: RecordedWorld, tmp_path: Path) -> None:
+    path = spoilt(
+        world, tmp_path, lambda lines: lines.__setitem__(10, lines[10].replace(b'"after":{', b'"after":{"round":9,'))
+    )
+    code, out, _ = run(str(tmp_path))
+    assert code == 1
+    assert out.startswith("invalid: node ")
+    assert f"{path}:11" in out
+    assert "actions that it might be, and why each does not fit:" in out
+    code, out, _ = run(str(tmp_path), "--json")
+    said = json.loads(out)
+    assert (code, said["verdict"]) == (1, "invalid")
+    (wrong,) = [stop for stop in said["frontier"] if stop["kind"] == "wrong"]
+    assert {refusal["action"] for refusal in wrong["refusals"]} > {"no action"}
+    assert all(refusal["why"] for refusal in wrong["refusals"])
+
+
+def test_the_command_says_unknown(tmp_path: Path) -> None:
+    (tmp_path / "node-1.jsonl").touch()
+    assert run(str(tmp_path))[0] == 3
+    code, out, _ = run(str(tmp_path), "--json")
+    assert (code, json.loads(out)["verdict"]) == (3, "unknown")
+
+
+def test_the_command_says_what_it_cannot_read(tmp_path: Path) -> None:
+    code, out, err = run(str(tmp_path / "nothing.jsonl"), "--json")
+    assert (code, json.loads(out)["verdict"]) == (2, "unknown")
+    assert "nothing.jsonl: cannot be read" in err

@@ -1,0 +1,79 @@
+"""Cores and logs for contracts, made directly from a few numbers, without the messages that a group would need."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from impl.raft.configuration import founding
+from impl.raft.core import Core
+from impl.raft.events import Event, Persisted
+from impl.raft.leader import Leader
+from impl.raft.log import RaftLog
+from impl.raft.messages import Base, Entry, HardState, Message
+from impl.raft.progress import Progress
+from impl.raft.settings import Settings
+from spec.raft import state
+
+GROUP = 0
+VOTERS = (1, 2, 3)
+OWN = b"own"
+THEIRS = b"theirs"
+
+
+def entries(terms: Sequence[int], first: int = 1, payload: bytes = OWN) -> tuple[Entry, ...]:
+    """Entries of these terms, the first at index ``first``."""
+    return tuple(Entry(first + offset, term, payload) for offset, term in enumerate(terms))
+
+
+def spec_log(terms: Sequence[int], payload: bytes = OWN) -> state.Log:
+    """The same entries as the specification has them."""
+    return tuple(state.Entry(term, payload) for term in terms)
+
+
+def contents(log: RaftLog) -> state.Log:
+    """The entries after the base of the log, as the specification has them."""
+    return tuple(state.Entry(entry.term, entry.payload) for entry in log.slice(log.base.index + 1, log.last_index))
+
+
+def base(index: int, term: int) -> Base:
+    return Base(index, term, founding(VOTERS))
+
+
+def follower(
+    term: int,
+    voted_for: int = 0,
+    terms: Sequence[int] = (),
+    *,
+    commit_index: int = 0,
+    beginning: Base | None = None,
+) -> Core:
+    """Server 1 of three, just started: entries of these ``terms`` behind ``beginning``."""
+    beginning = beginning or base(0, 0)
+    return Core(
+        Settings(node_id=1, voters=VOTERS, election_ticks=3, heartbeat_ticks=1),
+        HardState(term, voted_for),
+        entries(terms, beginning.index + 1),
+        commit_index if commit_index > beginning.index else beginning.index,
+        beginning,
+        beginning if beginning.index else None,
+    )
+
+
+def leader(term: int, terms: Sequence[int], match: Sequence[int], *, commit_index: int = 0) -> tuple[Core, Leader]:
+    """Server 1 of three as leader of ``term``, before it sends anything; ``match`` is that of servers 2 and 3."""
+    core = follower(term, 1, terms, commit_index=commit_index)
+    leader = Leader(core)
+    core.role, core.leader_id, core.leader = "leader", 1, leader
+    for peer, index in zip(VOTERS[1:], match, strict=True):
+        leader.progress[peer] = Progress(core.log.last_index + 1, window=4)
+        leader.progress[peer].match = index
+    return core, leader
+
+
+def step(core: Core, event: Event) -> list[Message]:
+    """The messages that the core sends on an event, including those that wait for its disk."""
+    effects = core.step(event)
+    said = list(effects.send)
+    if effects.persist is not None:
+        said += core.step(Persisted(effects.persist.sequence)).send
+    return said

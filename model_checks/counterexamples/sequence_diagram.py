@@ -1,0 +1,288 @@
+"""The sequence diagram of a story: a lane for each server, time downwards, an arrow for each message.
+
+Theory of operation
+-------------------
+Each step has a row, and in it a line of its own for each message that it receives or sends, so labels never lie on each
+other. An arrow runs from the row that sent the message to the row that received it; a reading that leaves it in flight
+is a dashed arrow. The arrow of a lost message ends in a cross halfway, that of a duplicate begins halfway, and a
+message that is still under way at the end has a dotted stub.
+
+Under a step that changed a server's log, and at the end, the log stands on the server's lane: a box for each entry.
+
+The diagram is made here as SVG and needs no script. Text is never measured: labels are cut to a counted number of
+columns of a fixed-width font. The heads of the lanes are a separate drawing, so that they stay visible while the rows
+scroll. Every row is a link to its step.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from linearizability.report.formatting import escaped, shortened, visible
+from model_checks.counterexamples.message_tracking import Flight
+from model_checks.counterexamples.narrative import Step, Story
+from model_checks.counterexamples.notation import action_name, brief_of, fields_of
+from model_checks.counterexamples.spec_introspection import Log
+
+LABEL_COLUMNS = 33
+"""The width of a step's label, left of the lanes."""
+
+CHARACTER = 7.2
+"""Width of one fixed-width character of 12 units: 0.6 of it, as in every common monospaced font."""
+
+NUMBER_WIDTH = 54
+LEFT = NUMBER_WIDTH + LABEL_COLUMNS * CHARACTER + 18
+"""The position of the first lane. No arrow goes to the left of it."""
+
+LANE_GAP = 162
+ARROW_COLUMNS = 22
+"""The width of an arrow's label, which ends before the next lane."""
+
+NAME_COLUMNS = 20
+RIGHT = 74
+"""The space to the right of the last lane, for half of its name."""
+
+RIGHT_OF_LABELS = 166
+"""The same if the last lane sends messages to itself, for their labels."""
+
+HEAD = 34
+LINE = 17
+"""The distance between two messages of a row: a label fits in between."""
+
+ROW_PADDING = 13
+TAIL = 20
+"""The space below the last row."""
+
+ENTRY = 17
+"""Width of the box of one entry."""
+
+ENTRIES = 8
+"""The number of boxes that fit between two lanes. Of a longer log the last entries are shown."""
+
+ENTRY_COLUMNS = 2
+LOGS = 24
+"""Height of the line of logs under a step."""
+
+STUB = 70
+"""Length of the stub of a message that never arrives."""
+
+BACKGROUND = 4000
+"""Width of the background of a row: the page may give the drawing more room than it needs."""
+
+LOOP_X = 13
+BULGE = 46
+"""The distance by which the arrow of a server's message to itself leaves the lane."""
+
+
+NO_LOG = Log((), 0)
+"""The log that each server is assumed to have before the first state, so that empty logs are not drawn there."""
+
+
+@dataclass(slots=True)
+class _Row:
+    top: float
+    height: float
+    arrivals: dict[int, float]  # position of the flight -> y of its end here
+    departures: dict[int, float]
+    logs: dict[int, Log]
+
+    @property
+    def middle(self) -> float:
+        return self.top + ROW_PADDING
+
+
+class Diagram:
+    """The drawing of one story. ``link`` gives the address of a step."""
+
+    def __init__(self, story: Story, link: Callable[[int], str]) -> None:
+        self._story = story
+        self._link = link
+        self._lanes = {id_: LEFT + position * LANE_GAP for position, (id_, _) in enumerate(story.lanes)}
+        self._rows = list(self._layout())
+        last = story.lanes[-1][0] if story.lanes else None
+        to_itself = any(story.narration.ends(flight.message) == (last, last) for flight in story.flights)
+        right = RIGHT_OF_LABELS if to_itself else RIGHT
+        self.width = LEFT + max(len(story.lanes) - 1, 0) * LANE_GAP + right
+        self.height = (self._rows[-1].top + self._rows[-1].height if self._rows else 0) + TAIL
+
+    def _layout(self) -> Iterator[_Row]:
+        top, shown = 0.0, dict[int, Log]()
+        last = len(self._story.steps)
+        for number in range(len(self._story.steps) + 1):
+            arrivals, departures, line = {}, {}, 0
+            for position, flight in enumerate(self._story.flights):
+                if number and number in (flight.arrived_at, flight.lost_at, *flight.readings):
+                    arrivals[position] = top + ROW_PADDING + line * LINE
+                    line += 1
+            for position, flight in enumerate(self._story.flights):
+                if flight.sent_at == number:
+                    departures[position] = top + ROW_PADDING + line * LINE
+                    line += 1
+            height = ROW_PADDING * 2 + max(line - 1, 0) * LINE
+            logs = self._story.narration.logs(self._story.path.states[number])
+            changed = {i: log for i, log in logs.items() if shown.get(i, NO_LOG) != log or number == last}
+            shown = logs
+            height += LOGS if changed else 0
+            yield _Row(top, height, arrivals, departures, changed)
+            top += height
+
+    def svg(self) -> str:
+        """The heads and the rows, one below the other."""
+        return self.heads() + self.rows()
+
+    def heads(self) -> str:
+        names = "".join(
+            f'<text x="{_n(self._lanes[id_])}" y="21" text-anchor="middle">{_cut(name, NAME_COLUMNS)}</text>'
+            for id_, name in self._story.lanes
+        )
+        return f"{self._open('heads', HEAD, '')}{names}</svg>"
+
+    def rows(self) -> str:
+        what = f"sequence diagram of {len(self._story.steps)} steps"
+        parts = [self._open("rows", self.height, f' role="img" aria-label="{what}"')]
+        parts += [self._row(number, row) for number, row in enumerate(self._rows)]
+        parts += [
+            f'<line class="lane" x1="{_n(x)}" y1="0" x2="{_n(x)}" y2="{_n(self.height)}"/>'
+            for x in self._lanes.values()
+        ]
+        parts += [self._loop()]
+        parts += [self._flight(position, flight) for position, flight in enumerate(self._story.flights)]
+        parts += [self._actor(step) for step in self._story.steps]
+        parts += [self._log(row, i, log) for row in self._rows for i, log in row.logs.items()]
+        return "".join(parts) + "</svg>"
+
+    def _open(self, name: str, height: float, more: str) -> str:
+        size = f'width="{_n(self.width)}" height="{_n(height)}" viewBox="0 0 {_n(self.width)} {_n(height)}"'
+        size += ' preserveAspectRatio="xMinYMin"'
+        return f'<svg class="{name}" {size}{more}>'
+
+    def _row(self, number: int, row: _Row) -> str:
+        step = self._story.steps[number - 1] if number else None
+        words = "in the beginning" if step is None else step.words
+        if step is not None and len(words) > LABEL_COLUMNS:
+            words = action_name(step.action)
+        kind = "row broken" if step is not None and step.violated else "row"
+        y = row.middle + 4
+        back = f'<rect x="0" y="{_n(row.top)}" width="{BACKGROUND}" height="{_n(row.height)}"/>'
+        who = "" if step is None else f"<title>{escaped(f'{number}  {step.headline()}')}</title>"
+        label = (
+            f'<text class="number" x="{NUMBER_WIDTH - 12}" y="{_n(y)}" text-anchor="end">{number}</text>'
+            f'<text x="{NUMBER_WIDTH}" y="{_n(y)}">{_cut(words, LABEL_COLUMNS)}</text>'
+        )
+        href = escaped(self._link(number))
+        lane = self._lanes.get(step.actor_id, LEFT) if step is not None else LEFT
+        data = f'data-step="{number}" data-lane="{_n(lane)}"'
+        return f'<a class="{kind}" {data} href="{href}">{who}{back}{label}</a>'
+
+    def _actor(self, step: Step) -> str:
+        x = self._lanes.get(step.actor_id)
+        if x is None:
+            return ""
+        kind = "actor broken" if step.violated else "actor"
+        return f'<circle class="{kind}" cx="{_n(x)}" cy="{_n(self._rows[step.number].middle)}" r="4.5"/>'
+
+    def _log(self, row: _Row, server: int, log: Log) -> str:
+        if server not in self._lanes:
+            return ""
+        shown = list(enumerate(log.entries, 1))[-ENTRIES:]
+        y = row.top + row.height - LOGS + 2
+        x = self._lanes[server] - ENTRY * max(len(shown), 1) / 2
+        if not shown:
+            return f'<text class="entry" x="{_n(x + ENTRY / 2)}" y="{_n(y + 12)}" text-anchor="middle">empty</text>'
+        boxes = "".join(
+            f'<rect class="entry{" committed" if index <= log.committed else ""}" x="{_n(x + ENTRY * place)}" '
+            f'y="{_n(y)}" width="{ENTRY}" height="16"/><text class="entry" x="{_n(x + ENTRY * (place + 0.5))}" '
+            f'y="{_n(y + 12)}" text-anchor="middle">{_cut(_entry_label(entry), ENTRY_COLUMNS)}</text>'
+            for place, (index, entry) in enumerate(shown)
+        )
+        whole = ", ".join(f"{index}: {brief_of(entry)}" for index, entry in shown)
+        return f'<g class="log"><title>{escaped(f"log, {whole}")}</title>{boxes}</g>'
+
+    def _loop(self) -> str:
+        path = self._story.path
+        if path.loop is None or not self._rows:
+            return ""
+        top, bottom = self._rows[path.loop].middle, self._rows[-1].middle
+        if path.stays:
+            top = bottom - ROW_PADDING
+            turn = f"M{LOOP_X + 9} {_n(bottom + 4)}h-9v-{_n(bottom - top + 4)}h9"
+        else:
+            turn = f"M{LOOP_X + 9} {_n(bottom)}h-9V{_n(top)}h9"
+        head = f"M{LOOP_X + 4} {_n(top - 4)}l6 4l-6 4z"
+        return f'<path class="loop" d="{turn}"/><path class="loop-head" d="{head}"/>'
+
+    # --- messages -------------------------------------------------------------------------------------------------
+
+    def _flight(self, position: int, flight: Flight) -> str:
+        ends = self._story.narration.ends(flight.message)
+        if ends is None:
+            return ""
+        source, dest = self._lanes[ends[0]], self._lanes[ends[1]]
+        start_y = self._rows[flight.sent_at].departures[position]
+        half = source + BULGE if source == dest else (source + dest) / 2
+        start_x = source if flight.copy_of is None else half
+        drawn: list[str] = []
+        for number in flight.readings:
+            drawn.append(self._line(start_x, start_y, dest, self._rows[number].arrivals[position], "arrow reading"))
+        if flight.arrived_at is not None:
+            y = self._rows[flight.arrived_at].arrivals[position]
+            drawn.append(self._line(start_x, start_y, dest, y, "arrow"))
+        elif flight.lost_at is not None:
+            y = self._rows[flight.lost_at].arrivals[position]
+            drawn.append(self._line(start_x, start_y, half, y, "arrow lost", head=False))
+            drawn.append(f'<path class="cross" d="M{_n(half - 5)} {_n(y - 5)}l10 10m0 -10l-10 10"/>')
+        elif not flight.readings:
+            towards = start_x + (STUB if dest >= start_x else -STUB)
+            drawn.append(self._line(start_x, start_y, towards, start_y + STUB / 5, "arrow open", head=False))
+        label = self._story.narration.label(flight.message)
+        content = self._story.narration.content(flight.message)
+        full = content if content.startswith(label) else f"{label}: {content}"
+        lines = "".join(drawn) + _label(start_x, start_y, dest, label)
+        return f'<g class="flight"><title>{escaped(full)}</title>{lines}</g>'
+
+    def _line(self, x1: float, y1: float, x2: float, y2: float, kind: str, *, head: bool = True) -> str:
+        if x1 == x2:
+            curve = f"M{_n(x1)} {_n(y1)}C{_n(x1 + BULGE)} {_n(y1)} {_n(x2 + BULGE)} {_n(y2)} {_n(x2)} {_n(y2)}"
+            return f'<path class="{kind}" d="{curve}"/>' + (_head(x2 + BULGE, y2, x2, y2) if head else "")
+        line = f'<path class="{kind}" d="M{_n(x1)} {_n(y1)}L{_n(x2)} {_n(y2)}"/>'
+        return line + (_head(x1, y1, x2, y2) if head else "")
+
+
+def _head(x1: float, y1: float, x2: float, y2: float) -> str:
+    """The head of an arrow that ends at (x2, y2)."""
+    length = ((x2 - x1) ** 2 + (y2 - y1) ** 2) ** 0.5 or 1.0
+    ux, uy = (x2 - x1) / length, (y2 - y1) / length
+    back_x, back_y = x2 - 9 * ux, y2 - 9 * uy
+    points = (
+        f"{_n(x2)},{_n(y2)} {_n(back_x - 4 * uy)},{_n(back_y + 4 * ux)} {_n(back_x + 4 * uy)},{_n(back_y - 4 * ux)}"
+    )
+    return f'<polygon class="head" points="{points}"/>'
+
+
+def _entry_label(entry: Any) -> str:
+    """The term of an entry; of another kind of entry its first field."""
+    fields = fields_of(entry) or {"": entry}
+    return brief_of(fields.get("term", next(iter(fields.values()), "")))
+
+
+def _label(x: float, y: float, dest: float, label: str) -> str:
+    left = dest < x
+    anchor = ' text-anchor="end"' if left else ""
+    at = f'x="{_n(x - 10 if left else x + 10)}" y="{_n(y - 3)}"'
+    return f'<text class="label" {at}{anchor}>{_cut(label, ARROW_COLUMNS)}</text>'
+
+
+def _cut(text: str, columns: int) -> str:
+    return escaped(shortened(visible(text), columns))
+
+
+def _n(number: float) -> str:
+    """A coordinate with at most one decimal, the same on every machine."""
+    return f"{number:.1f}".removesuffix(".0")
+
+
+def draw(story: Story, link: Callable[[int], str] = "#step-{}".format) -> str:
+    """The diagram of a story as markup: a box that scrolls, with the heads of the lanes on top."""
+    return f'<div class="diagram" tabindex="0">{Diagram(story, link).svg()}</div>'

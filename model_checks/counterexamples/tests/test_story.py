@@ -1,0 +1,122 @@
+"""Golden stories: the text of a path, to the letter; and the point of each, which no regeneration can change."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path as File
+
+import pytest
+
+from model_checks.counterexamples.narrative import Story, tell
+from model_checks.counterexamples.tests import lock, paths
+from model_checks.counterexamples.tests.lock import Ask, Constants, Take, Token, Use
+from model_checks.counterexamples.text import as_text
+from model_checks.explorer.result import Path
+
+FOLDER = File(__file__).parent / "stories"
+
+
+def staying() -> Path:
+    lost = paths.walk(paths.LOSSY, Ask(2, 1), lock.Drop(paths.REQUEST))
+    return Path(lost.states, (*lost.actions, None), 2)
+
+
+STORIES: dict[str, tuple[Constants, Callable[[], Path], tuple[str, ...]]] = {
+    "two_holders": (
+        paths.BUGGY,
+        paths.two_holders,
+        (
+            "Violated: MutualExclusion (Dijkstra 1965), at step 5.",
+            "servers[2].role: Role.WAITING -> Role.HOLDING",
+            "sends     server 1 -> server 2: Token(uses=0)",
+            "receives  server 2 -> server 1: Request",
+        ),
+    ),
+    "never_served": (
+        paths.LOSSY,
+        paths.never_served,
+        ("It is required since step 1, and never happens.", "... and from there back to step 1, for ever."),
+    ),
+    "doubled": (paths.LOSSY, paths.doubled, ("doubled   server 2 -> server 1: Request",)),
+    "overwritten": (paths.FORGETFUL, paths.overwritten, ("servers[1].log[1].use: 1 -> 2", "violates LogOnlyGrows")),
+    "staying": (paths.LOSSY, staying, ("... and so it stays for ever",)),
+}
+
+
+def told(name: str) -> Story:
+    constants, path, _ = STORIES[name]
+    return tell(lock, constants, path(), "lock")
+
+
+@pytest.mark.parametrize("name", STORIES)
+def test_golden(name: str, request: pytest.FixtureRequest) -> None:
+    text = as_text(told(name))
+    for point in STORIES[name][2]:
+        assert point in text
+    file = FOLDER / f"{name}.txt"
+    if request.config.getoption("regenerate_stories", default=False):
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(text, encoding="utf-8")
+    assert text == file.read_text(encoding="utf-8"), "if this is as it should be: pytest --regenerate-stories"
+
+
+def test_every_golden_file_is_a_story() -> None:
+    assert {file.stem for file in FOLDER.glob("*.txt")} == set(STORIES)
+
+
+@pytest.mark.long
+def test_the_same_text_in_every_process() -> None:
+    code = (
+        "from model_checks.counterexamples.tests.test_story import told; "
+        "from model_checks.counterexamples.text import as_text; "
+        "print(as_text(told('doubled')), end='')"
+    )
+    for seed in ("0", "4"):
+        run = subprocess.run(
+            [sys.executable, "-P", "-c", code],
+            env={**os.environ, "PYTHONHASHSEED": seed},
+            capture_output=True,
+            text=True,
+            check=True,
+        )
+        assert run.stdout == (FOLDER / "doubled.txt").read_text(encoding="utf-8")
+
+
+def test_only_what_changed_is_told() -> None:
+    story = told("two_holders")
+    assert [change.text() for change in story.steps[3].changes] == [
+        "servers[1].role: Role.IDLE -> Role.HOLDING",
+        "servers[1].uses: 0 -> 1",
+        "servers[1].log[1]: + Entry(use=1, by=1)",
+    ]
+    assert story.steps[3].actor == "server 1"
+    assert [arrow.what for arrow in story.steps[1].arrows] == ["receives", "sends"]
+
+
+def test_a_path_of_one_state() -> None:
+    start = next(lock.initial(Constants()))
+    story = tell(lock, Constants(), Path((start,), ()), "lock")
+    assert as_text(story).startswith("No property is violated in these 0 steps.")
+
+
+def test_a_step_that_changes_nothing_says_so() -> None:
+    start = next(lock.initial(Constants()))
+    story = tell(lock, Constants(), Path((start, start), (Use(1),)), "lock")
+    assert "(nothing changes)" in as_text(story)
+
+
+def test_equal_messages_arrive_in_the_order_of_departure() -> None:
+    story = told("doubled")
+    first, second = story.flights[0], story.flights[1]
+    assert (first.sent_at, first.arrived_at, second.sent_at, second.copy_of, second.lost_at) == (1, 3, 2, 0, 8)
+
+
+def test_a_message_that_stays_in_flight_arrives_again() -> None:
+    """As in specifications where a message, once sent, may arrive any number of times."""
+    state = next(lock.initial(Constants()))._replace(messages=(Token(1, 2, 0),))
+    path = Path((state, state, state), (Take(Token(1, 2, 0)), Take(Token(1, 2, 0))))
+    flight = tell(lock, Constants(), path, "lock").flights[0]
+    assert (flight.sent_at, flight.readings, flight.arrived_at, flight.lost_at) == (0, [1, 2], None, None)

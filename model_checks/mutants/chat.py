@@ -1,0 +1,61 @@
+"""Planted bugs of the chat service, as mistakes of its specification ``spec.chat``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeAlias
+
+from model_checks.mutants.injection import Bug, Replacement
+from spec import chat as spec
+
+Advance: TypeAlias = Callable[[spec.State, int], spec.State]
+
+
+def _without_answers(original: Advance) -> Advance:
+    return lambda state, stamp_ms: original(state, stamp_ms)._replace(answers=())
+
+
+def _without_removals(original: Callable[..., Any]) -> Callable[..., Any]:
+    def wrong(state: spec.State, chat: spec.Chat, new_id: int, kind: str, *more: Any) -> Any:
+        *others, members = more
+        return original(state, chat, new_id, kind, *others, chat.members if kind == "remove" else members)
+
+    return wrong
+
+
+def _moderators_first(original: Callable[[spec.Chat, int], int]) -> Callable[[spec.Chat, int], int]:
+    return lambda chat, user_id: 3 if user_id in chat.moderators else original(chat, user_id)
+
+
+ANSWERS_LOST = Bug(
+    "answers-lost",
+    "First answers to transactions are lost, as after a restore without them: a retry is carried out again.",
+    source="C8",
+    replaces=(Replacement(spec, "advance", _without_answers),),
+)
+
+CLOCK_EXPIRES_ANSWERS = Bug(
+    "clock-expires-answers",
+    "One command of a leader whose clock is a day ahead makes the service forget every first answer.",
+    replaces=(Replacement(spec, "LOG_TIME_STEP_MS", lambda original: 1 << 62),),
+)
+
+KEPT_SEAT = Bug(
+    "kept-seat",
+    "A removed user stays a member.",
+    replaces=(Replacement(spec, "post", _without_removals),),
+)
+
+MUTINY = Bug(
+    "mutiny",
+    "A moderator may remove the owner.",
+    replaces=(Replacement(spec, "rank_of", _moderators_first),),
+)
+
+KEPT_TEXT = Bug(
+    "kept-text",
+    "The text of a deleted message stays.",
+    replaces=(Replacement(spec, "empty", lambda _: lambda state, chat_id, seq: state),),
+)
+
+CHAT_BUGS = (ANSWERS_LOST, CLOCK_EXPIRES_ANSWERS, KEPT_SEAT, MUTINY, KEPT_TEXT)

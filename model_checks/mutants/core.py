@@ -1,0 +1,575 @@
+"""Bugs that Raft implementations really had, planted in the core.
+
+Each function below is a bug: it takes the place of a method and receives the original one first. The decorator names
+the entry of the catalogue: V votes and terms, P pre-vote and leader liveness, R replication and commit, D durability, N
+snapshots, M membership, C reads and clients. A golden trace (``impl/raft/tests/traces``) names each bug in its header
+and rejects it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from typing import Any, TypeAlias
+
+from msgspec.structs import replace
+
+from impl.raft import core, leader, quorum
+from impl.raft.core import Core
+from impl.raft.durability import Durability
+from impl.raft.errors import ProtocolViolation
+from impl.raft.events import Effects, Event, Persist, ReadReady, Refused, Token
+from impl.raft.follower import Follower
+from impl.raft.leader import Leader
+from impl.raft.log import RaftLog
+from impl.raft.messages import (
+    NOBODY,
+    AppendEntries,
+    AppendEntriesResponse,
+    Base,
+    Configuration,
+    Entry,
+    HardState,
+    InstallSnapshot,
+    Message,
+    NodeId,
+    RequestVote,
+    RequestVoteResponse,
+    TimeoutNow,
+)
+from impl.raft.progress import Progress
+from impl.raft.read_index_requests import Questions
+from impl.raft.reads import PendingReads
+from model_checks.mutants.injection import Bug, Replacement
+
+Original: TypeAlias = Callable[..., Any]
+
+BUGS: dict[str, Bug] = {}
+"""By name: that of the function, with dashes."""
+
+
+def bug(source: str, *places: tuple[object, str]) -> Callable[[Original], Original]:
+    """Register a function as bug ``source`` of the catalogue. It replaces these attributes of classes or modules."""
+
+    def enter(function: Original) -> Original:
+        def wrong(original: Any) -> Any:
+            if isinstance(original, property):
+                return property(lambda self: function(original.fget, self))
+            return lambda *args, **kwargs: function(original, *args, **kwargs)
+
+        name = function.__name__.replace("_", "-")
+        effect = (function.__doc__ or "").strip()
+        BUGS[name] = Bug(name, effect, tuple(Replacement(*place, wrong) for place in places), source)
+        return function
+
+    return enter
+
+
+# --- votes and terms -------------------------------------------------------------------------------------------------
+
+
+@bug("V1", (Durability, "batch"))
+def vote_not_persisted(original: Original, self: Durability, hard_state: HardState) -> Any:
+    """The vote is not written."""
+    return original(self, HardState(hard_state.term, NOBODY))
+
+
+@bug("V1", (Core, "send_gated"))
+def vote_before_fsync(original: Original, self: Core, message: Message) -> None:
+    """A vote is sent before it is durable."""
+    _send_at_once(RequestVoteResponse, original, self, message)
+
+
+@bug("V10", (Core, "send_gated"))
+def candidate_asks_before_fsync(original: Original, self: Core, message: Message) -> None:
+    """A candidate asks for votes before its own is durable."""
+    _send_at_once(RequestVote, original, self, message)
+
+
+def _send_at_once(kind: type[Message], original: Original, self: Core, message: Message) -> None:
+    if isinstance(message, kind):
+        self.effects.send.append(message)
+    else:
+        original(self, message)
+
+
+@bug("V2", (Durability, "batch"))
+def entries_persisted_before_term(original: Original, self: Durability, hard_state: HardState) -> Any:
+    """Entries are written without the new term and the vote."""
+    batch: Persist | None = original(self, hard_state)
+    return replace(batch, hard_state=None) if batch is not None and batch.entries else batch
+
+
+@bug("V4", (Durability, "batch"))
+def vote_forgotten_with_snapshot(original: Original, self: Durability, hard_state: HardState) -> Any:
+    """The log that is rewritten behind a snapshot lacks the vote."""
+    batch: Persist | None = original(self, hard_state)
+    if batch is None or batch.base is None:
+        return batch
+    return replace(batch, hard_state=HardState(hard_state.term))
+
+
+@bug("V5", (Core, "become_follower"))
+def vote_cleared_in_same_term(original: Original, self: Core, term: int, leader_id: NodeId) -> None:
+    """A node that steps down within a term may vote again in it."""
+    self.voted_for = NOBODY
+    original(self, term, leader_id)
+
+
+@bug("V6", (Core, "_receive_vote"))
+def stale_votes_counted(original: Original, self: Core, message: RequestVoteResponse) -> None:
+    """Votes of an earlier election count in this one."""
+    stale = not message.pre_vote and message.term < self.term
+    original(self, replace(message, term=self.term, round=self.term) if stale else message)
+
+
+@bug("V6", (Core, "_receive_vote"))
+def pre_votes_counted_as_votes(original: Original, self: Core, message: RequestVoteResponse) -> None:
+    """A late pre-vote counts as a vote."""
+    late = message.pre_vote and self.role == "candidate"
+    original(self, replace(message, pre_vote=False, term=self.term) if late else message)
+
+
+@bug("V7", (Core, "hears_leader"))
+def leader_helps_candidates(original: Original, self: Core) -> bool:
+    """A leader votes for others."""
+    return self.leader is None and original(self)
+
+
+@bug("V8", (RaftLog, "is_up_to_date"))
+def up_to_date_by_length_first(original: Original, self: RaftLog, last_index: int, last_term: int) -> bool:
+    """The longer log wins, whatever its last term is."""
+    return (last_index, last_term) >= (self.last_index, self.last_term)
+
+
+@bug("V9", (Core, "_receive_vote"))
+def refusals_counted_as_votes(original: Original, self: Core, message: RequestVoteResponse) -> None:
+    """Any answer to a request for a vote counts as a vote."""
+    original(self, replace(message, granted=True))
+
+
+@bug("V11", (Core, "become_follower"))
+def leader_goes_on_in_a_newer_term(original: Original, self: Core, term: int, leader_id: NodeId) -> None:
+    """A leader that hears of a newer term writes entries in it."""
+    if self.leader is not None and term > self.term:
+        self.term = self.leader.term = term
+    else:
+        original(self, term, leader_id)
+
+
+@bug("V12", (quorum, "majority"))
+def majority_is_half(original: Original, voters: Sequence[NodeId]) -> int:
+    """Half of an even group decides."""
+    return (len(voters) + 1) // 2
+
+
+# --- pre-vote, check-quorum, leadership transfer ---------------------------------------------------------------------
+
+
+@bug("P1, P4", (Core, "_receive_vote"))
+def term_in_refused_pre_vote_ignored(original: Original, self: Core, message: RequestVoteResponse) -> None:
+    """A refused pre-vote does not tell the newer term."""
+    original(self, replace(message, term=min(message.term, self.term)) if message.pre_vote else message)
+
+
+@bug("P1", (Follower, "_answer_old"))
+def old_append_not_answered(original: Original, self: Follower, message: AppendEntries) -> None:
+    """A deposed leader is not told the newer term."""
+
+
+@bug("P6", (Core, "_receive_request_vote"))
+def transfer_refused(original: Original, self: Core, message: RequestVote) -> None:
+    """Voters refuse the candidate that their leader has asked to take over."""
+    original(self, replace(message, transfer=False))
+
+
+@bug("P7", (Core, "_become_pre_candidate"))
+def no_pre_vote(original: Original, self: Core) -> None:
+    """A node that was cut off comes back with a higher term."""
+    self._become_candidate(transfer=False)
+
+
+@bug("P7", (leader, "has_quorum"))
+def no_check_quorum(original: Original, configuration: Configuration, agreeing: Sequence[NodeId]) -> bool:
+    """A leader that hears nobody leads on."""
+    return True
+
+
+@bug("P8", (Durability, "tick"))
+def leader_with_hung_disk_stays(original: Original, self: Durability) -> None:
+    """A leader whose disk hangs sends heartbeats for ever."""
+    original(self)
+    self.stalled_ticks = 0
+
+
+@bug("P8", (Core, "disk_lacks_only_entries"))
+def heartbeats_wait_for_the_disk(original: Original, self: Core) -> bool:
+    """A follower whose disk is full confirms no leader."""
+    return False
+
+
+@bug("P9", (Leader, "_end_transfer"))
+def transfer_never_given_up(original: Original, self: Leader, *, done: bool) -> None:
+    """A transfer that failed keeps the leader from taking proposals."""
+    if done:
+        original(self, done=done)
+
+
+@bug("P9", (Core, "_receive_timeout_now"))
+def late_timeout_now_obeyed(original: Original, self: Core, message: TimeoutNow) -> None:
+    """The order to stand for election is obeyed in a later term."""
+    original(self, replace(message, term=self.term, source=self.leader_id))
+
+
+@bug("P10", (Leader, "_begin_transfer"))
+def transfer_before_caught_up(original: Original, self: Leader, token: Token | None, target: NodeId) -> None:
+    """The target stands for election before it has all of the log."""
+    original(self, token, target)
+    self._send_timeout_now(target)
+
+
+# --- replication and commitment --------------------------------------------------------------------------------------
+
+
+@bug("R1", (Leader, "maybe_commit"))
+def commit_counts_older_terms(original: Original, self: Leader) -> None:
+    """An entry of an older term is committed because a majority has it."""
+    reached = {peer: progress.match for peer, progress in self.progress.items()}
+    reached[self._core.node_id] = self._log.stable
+    index = quorum.quorum_index(self._core.configuration, reached)
+    if self._log.term_at(index) != self.term:
+        self._core.advance_commit(index)
+    original(self)
+
+
+@bug("R2", (Leader, "maybe_commit"))
+def commit_stops_at_older_terms(original: Original, self: Leader) -> None:
+    """Entries of an older term are never committed, nor is what follows them."""
+    if self._log.term_at(self._core.commit_index + 1) == self.term:
+        original(self)
+
+
+@bug("R3", (Core, "advance_commit"))
+def commit_index_goes_back(original: Original, self: Core, index: int) -> None:
+    """A late append lowers the commit index."""
+    self.commit_index = index
+
+
+@bug("R4", (Progress, "succeeded"))
+def match_index_goes_back(original: Original, self: Progress, index: int) -> Any:
+    """A late answer lowers what is known of a follower."""
+    news = original(self, index)
+    self.match = index
+    return news
+
+
+@bug("R5", (Follower, "_store"))
+def truncate_on_every_append(original: Original, self: Follower, entries: Sequence[Entry]) -> None:
+    """A late append cuts entries that were acknowledged."""
+    if entries:
+        self._core.append(entries)
+
+
+@bug("R6", (Follower, "append_entries"))
+def commit_to_last_index(original: Original, self: Follower, message: AppendEntries) -> None:
+    """A follower commits the end of its log, which was not compared with the leader's."""
+    original(self, message)
+    if message.term == self._core.term:
+        self._core.advance_commit(min(message.leader_commit, self._log.last_index))
+
+
+@bug("R7", (Core, "_receive"))
+def answers_of_older_terms_counted(original: Original, self: Core, message: Message) -> None:
+    """An acknowledgement from an earlier term counts in this one."""
+    late = isinstance(message, AppendEntriesResponse) and message.term < self.term
+    original(self, replace(message, term=self.term) if late else message)
+
+
+@bug("R9", (RaftLog, "agreement_before"))
+def back_tracking_entry_by_entry(original: Original, self: RaftLog, index: int, term: int) -> int:
+    """A conflict costs a round trip for each entry."""
+    return max(min(index, self.last_index) - 1, 0)
+
+
+@bug("R10", (Follower, "_store"))
+def conflict_with_committed_entry_ignored(original: Original, self: Follower, entries: Sequence[Entry]) -> None:
+    """An append that contradicts a committed entry is passed over."""
+    with contextlib.suppress(ProtocolViolation):
+        original(self, entries)
+
+
+@bug("R11", (Core, "send_gated"))
+def follower_acknowledges_before_fsync(original: Original, self: Core, message: Message) -> None:
+    """A follower acknowledges entries that its disk lacks."""
+    _send_at_once(AppendEntriesResponse, original, self, message)
+
+
+@bug("R13", (Progress, "probe"))
+def window_not_emptied(original: Original, self: Progress, next_index: int) -> None:
+    """Appends that were lost stay in the account of what is in flight."""
+    in_flight = self._in_flight.copy()
+    original(self, next_index)
+    self._in_flight = in_flight
+
+
+@bug("R14", (Leader, "_send_append"))
+def lost_probe_not_repeated(original: Original, self: Leader, peer: NodeId, entries: tuple[Entry, ...]) -> None:
+    """A follower whose probe was lost is never asked again."""
+    progress = self.progress[peer]
+    if progress.replicating or not progress.probe_pending:
+        original(self, peer, entries)
+
+
+@bug("R15", (Leader, "propose"))
+def proposals_never_settled(original: Original, self: Leader, proposals: Sequence[tuple[Token, bytes]]) -> None:
+    """Committed proposals still count towards the bound of uncommitted ones."""
+    commit_index, self._core.commit_index = self._core.commit_index, 0
+    original(self, proposals)
+    self._core.commit_index = commit_index
+
+
+@bug("R19", (Core, "follow"))
+def second_leader_followed(original: Original, self: Core, term: int, source: NodeId) -> None:
+    """Two leaders of one term are not noticed."""
+    self.leader_id = source
+    original(self, term, source)
+
+
+# --- durability ------------------------------------------------------------------------------------------------------
+
+
+@bug("D1", (Core, "_release_committed"))
+def applied_before_durable(original: Original, self: Core) -> None:
+    """Entries are applied before the node's own disk has them."""
+    _with_memory_taken_for_disk(self.log, lambda: original(self))
+
+
+@bug("D4", (Leader, "maybe_commit"))
+def leader_counts_before_fsync(original: Original, self: Leader) -> None:
+    """A leader counts entries that its own disk lacks."""
+    _with_memory_taken_for_disk(self._log, lambda: original(self))
+
+
+def _with_memory_taken_for_disk(log: RaftLog, action: Callable[[], None]) -> None:
+    stable, log.stable = log.stable, log.last_index
+    action()
+    log.stable = stable
+
+
+@bug("D2", (Core, "__init__"))
+def applied_again_after_restart(original: Original, self: Core, *args: Any, **kwargs: Any) -> None:
+    """Entries are applied a second time after a restart."""
+    original(self, *args, **kwargs)
+    self.released_index = self.log.base.index
+
+
+@bug("D4", (RaftLog, "append"))
+def overtaken_write_counts(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
+    """The report of an older write confirms the entries that replaced it."""
+    open_writes = self._open.copy()
+    changed = original(self, entries)
+    self._open = open_writes
+    return changed
+
+
+@bug("D5", (RaftLog, "append"))
+def stable_not_cut_by_truncation(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
+    """Entries that replace durable ones count as durable."""
+    stable = self.stable
+    changed = original(self, entries)
+    self.stable = min(stable, self.last_index)
+    return changed
+
+
+@bug("D9", (Core, "_counts"))
+def wiped_node_counts(original: Original, self: Core, source: NodeId, incarnation: int) -> bool:
+    """A node that lost its disk votes and acknowledges as before."""
+    return self.configuration.member(source) is not None
+
+
+# --- snapshots -------------------------------------------------------------------------------------------------------
+
+
+@bug("N1", (RaftLog, "matches"))
+def gap_accepted(original: Original, self: RaftLog, index: int, term: int) -> Any:
+    """An append behind the end of the log is taken without a check of what comes before it."""
+    return index > self.last_index or original(self, index, term)
+
+
+@bug("N2", (RaftLog, "term_at"))
+def term_of_the_base_forgotten(original: Original, self: RaftLog, index: int) -> Any:
+    """The entry at the end of a snapshot is taken for one of term 0."""
+    return 0 if index == self.base.index else original(self, index)
+
+
+@bug("N3", (Core, "install"))
+def snapshot_sets_the_term(original: Original, self: Core, base: Base) -> None:
+    """A snapshot of an older term lowers the term."""
+    original(self, base)
+    self.term = base.term
+
+
+@bug("N4", (RaftLog, "last_term"))
+def empty_log_ends_with_term_0(original: Original, self: RaftLog) -> Any:
+    """A log that is nothing but a snapshot wins no election."""
+    return original(self) if self.last_index > self.base.index else 0
+
+
+@bug("N6", (Follower, "install_snapshot"))
+def old_snapshot_received(original: Original, self: Follower, message: InstallSnapshot) -> None:
+    """A snapshot is received although all that is in it is committed here."""
+    commit_index, self._core.commit_index = self._core.commit_index, 0
+    original(self, message)
+    self._core.commit_index = commit_index
+
+
+@bug("N7", (RaftLog, "install"))
+def conflicting_suffix_kept(original: Original, self: RaftLog, base: Base) -> Any:
+    """Entries of another history stay behind a snapshot."""
+    return original(self, replace(base, term=self.term_at(base.index) or base.term))
+
+
+@bug("N8", (RaftLog, "base_at"))
+def snapshot_without_group(original: Original, self: RaftLog, index: int) -> Any:
+    """A snapshot does not say who belongs to the group."""
+    before = self.base
+    return replace(
+        original(self, index),
+        configuration=before.configuration,
+        configuration_index=before.configuration_index,
+    )
+
+
+@bug("N9", (Leader, "_tick_snapshots"))
+def piece_not_sent_again(original: Original, self: Leader) -> None:
+    """A snapshot stops when one of its pieces is lost."""
+
+
+@bug("N11", (RaftLog, "base_at"))
+def configuration_index_of_the_snapshot(original: Original, self: RaftLog, index: int) -> Any:
+    """After a snapshot, changes that start from the right configuration are refused."""
+    return replace(original(self, index), configuration_index=index)
+
+
+# --- membership ------------------------------------------------------------------------------------------------------
+
+COUNTING = ((core, "has_quorum"), (leader, "has_quorum"), (leader, "quorum_index"))
+"""Where votes, acknowledgements and reads are counted."""
+
+
+@bug("M1, C2", (Leader, "_has_committed"))
+def own_term_not_awaited(original: Original, self: Leader) -> bool:
+    """A new leader changes the group, and serves reads, before an entry of its own term is committed."""
+    return True
+
+
+@bug("M2", (Core, "configuration"))
+def committed_configuration_in_force(original: Original, self: Core) -> Configuration:
+    """Votes are counted by the newest committed configuration, not by the newest in the log."""
+    return self.log.configurations_since(self.commit_index)[0]
+
+
+@bug("M3", (Core, "_receive_request_vote"))
+def voter_that_does_not_know_refuses(original: Original, self: Core, message: RequestVote) -> None:
+    """A node that does not know yet that it is a voter refuses to vote."""
+    if self.is_voter:
+        original(self, message)
+
+
+@bug("M4", (Leader, "_configuration_committed"))
+def joint_never_left(original: Original, self: Leader) -> None:
+    """A joint configuration stays."""
+    if not self._core.configuration.joint:
+        original(self)
+
+
+@bug("M5", (Leader, "_configuration_committed"))
+def removed_leader_leads_on(original: Original, self: Leader) -> None:
+    """A leader that was removed leads on."""
+    configuration = self._core.configuration
+    if configuration.joint or self._core.node_id in configuration.voters:
+        original(self)
+
+
+@bug("M6", *COUNTING)
+def majority_of_the_union(original: Original, configuration: Configuration, counted: Any) -> Any:
+    """A joint configuration needs one majority of old and new voters together."""
+    union = tuple({*configuration.voters, *configuration.outgoing})
+    return original(replace(configuration, voters=union, outgoing=()), counted)
+
+
+@bug("M7", *COUNTING)
+def leaving_voters_not_asked(original: Original, configuration: Configuration, counted: Any) -> Any:
+    """Voters that are to leave have no say from the beginning of the change on."""
+    return original(replace(configuration, outgoing=()), counted)
+
+
+@bug("M8", (RaftLog, "append"))
+def configuration_not_rolled_back(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
+    """A configuration whose entry was cut off the log stays in force."""
+    before = self._configurations.copy()
+    changed = original(self, entries)
+    self._configurations = before + [found for found in self._configurations if found not in before]
+    return changed
+
+
+# --- reads and clients -----------------------------------------------------------------------------------------------
+
+
+@bug("C1", (Leader, "read"))
+def reads_without_confirmation(original: Original, self: Leader, tokens: Sequence[Token], lease: bool) -> None:
+    """A leader answers reads by itself."""
+    self._core.effects.reads.extend(ReadReady(token, self._core.commit_index) for token in tokens)
+
+
+@bug("C3", (Leader, "answered"))
+def any_answer_confirms_reads(original: Original, self: Leader, message: AppendEntriesResponse) -> None:
+    """A late answer to a heartbeat confirms a later read."""
+    original(self, replace(message, round=self.round))
+
+
+@bug("C3", (Follower, "_answer_old"))
+def old_append_confirms_reads(original: Original, self: Follower, message: AppendEntries) -> None:
+    """The answer to an append of an older term confirms a read of this one."""
+    self._answer_append(message, success=False, index=0)
+
+
+@bug("C3", (Questions, "answered"))
+def late_read_index_believed(original: Original, self: Questions, context: int) -> Any:
+    """The answer to an earlier question of a follower serves its later reads."""
+    return original(self, self._context)
+
+
+@bug("C4", (PendingReads, "has_lease"))
+def lease_without_end(original: Original, self: PendingReads, now_ms: int, lease_ms: int) -> Any:
+    """A lease that was confirmed once never ends."""
+    return original(self, now_ms, 1 << 62)
+
+
+@bug("C4", (PendingReads, "forget_lease"))
+def lease_kept_after_handing_over(original: Original, self: PendingReads, *, for_good: bool) -> None:
+    """A leader that has asked another node to take over still serves lease reads."""
+    if not for_good:
+        original(self, for_good=for_good)
+
+
+@bug("C4", (Core, "__init__"))
+def restarted_node_votes_at_once(original: Original, self: Core, *args: Any, **kwargs: Any) -> None:
+    """A node that was restarted votes while a leader counts on its lease."""
+    original(self, *args, **kwargs)
+    self._hears_leader_ticks = 0
+
+
+@bug("C5", *COUNTING)
+def learners_counted(original: Original, configuration: Configuration, counted: Any) -> Any:
+    """Learners count towards a majority."""
+    everybody = tuple(member.node_id for member in configuration.members)
+    return original(replace(configuration, voters=everybody), counted)
+
+
+@bug("C6", (Core, "step"))
+def refused_but_done(original: Original, self: Core, event: Event) -> Any:
+    """A proposal that was taken is refused as certainly not done."""
+    effects: Effects = original(self, event)
+    effects.refused += [Refused(accepted.token, "overloaded") for accepted in effects.accepted]
+    return effects

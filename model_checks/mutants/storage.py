@@ -1,0 +1,119 @@
+"""Bugs of logs, snapshots and state machines on disk.
+
+Crashes at every operation, and damage, find each of them (``model_checks/mutants/tests/test_storage.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any
+
+from impl.chat.state_machine import ChatStateMachine
+from impl.raft.messages import Base, Entry, HardState
+from impl.storage import wal
+from impl.storage.codec import SegmentHeader
+from impl.storage.errors import LogDamaged, StorageFailed
+from impl.storage.identity import Identity
+from impl.storage.record_validation import LogEnd
+from impl.storage.recovery import Recovery
+from impl.storage.snapshots import SnapshotStore
+from impl.storage.wal import Wal
+from model_checks.mutants.injection import Bug, Replacement
+
+
+def _nothing(_original: object) -> Callable[..., None]:
+    return lambda *_arguments: None
+
+
+def _synced_again(sync: Callable[[Wal], None]) -> Callable[[Wal], None]:
+    def wrong(self: Wal) -> None:
+        try:
+            sync(self)
+        except StorageFailed:
+            self._failure = None
+            sync(self)
+
+    return wrong
+
+
+def _in_two_frames(append: Callable[..., None]) -> Callable[..., None]:
+    def wrong(self: Wal, hard_state: HardState | None, entries: Sequence[Entry], base: Base | None = None) -> None:
+        append(self, hard_state, [], base)
+        append(self, None, entries)
+
+    return wrong
+
+
+def _without_hard_state(segment_header: Callable[..., SegmentHeader]) -> Callable[..., SegmentHeader]:
+    def wrong(identity: Identity, sequence: int, crc: int, end: LogEnd, size_bytes: int) -> SegmentHeader:
+        forgetful = LogEnd(None, end.base, end.last_index, end.last_term)
+        return segment_header(identity, sequence, crc, forgetful, size_bytes)
+
+    return wrong
+
+
+def _damage_ignored(check_torn: Callable[..., None]) -> Callable[..., None]:
+    def wrong(self: Recovery, *arguments: Any) -> None:
+        with suppress(LogDamaged):
+            check_torn(self, *arguments)
+
+    return wrong
+
+
+def _index_saved_after(apply: Callable[..., Any]) -> Callable[..., Any]:
+    def wrong(self: ChatStateMachine, entries: Sequence[Entry]) -> Any:
+        save, self._save = self._save, lambda progress: None  # type: ignore[method-assign]
+        try:
+            replies = apply(self, entries)
+        finally:
+            self._save = save  # type: ignore[method-assign]
+        with self.database.atomic():
+            save(self._progress)
+        return replies
+
+    return wrong
+
+
+NEVER_SYNCED = Bug(
+    "log-never-synced",
+    "What is acknowledged is in the system's cache only.",
+    (Replacement(Wal, "sync", _nothing),),
+    source="D3, D10",
+)
+SYNCED_AGAIN = Bug(
+    "failed-sync-tried-again",
+    "A sync that succeeds after one that failed is trusted, although the system has dropped the pages.",
+    (Replacement(Wal, "sync", _synced_again),),
+    source="PostgreSQL's fsyncgate, 2018",
+)
+IN_TWO_FRAMES = Bug(
+    "term-apart-from-entries",
+    "A crash separates the term and vote from the entries that were written with them.",
+    (Replacement(Wal, "append", _in_two_frames),),
+    source="V2",
+)
+VOTE_GOES_WITH_SEGMENTS = Bug(
+    "vote-lost-with-compaction",
+    "When old segments are removed, term and vote go with them.",
+    (Replacement(wal, "segment_header", _without_hard_state),),
+    source="V4",
+)
+DAMAGE_IS_THE_END = Bug(
+    "damage-taken-for-the-end",
+    "A log that is damaged in the middle is read as a shorter one.",
+    (Replacement(Recovery, "_check_torn", _damage_ignored),),
+    source="D7",
+)
+SNAPSHOT_NOT_CHECKED = Bug(
+    "snapshot-not-checked",
+    "A damaged snapshot is sent to other nodes.",
+    (Replacement(SnapshotStore, "_verify", _nothing),),
+    source="D8",
+)
+INDEX_APART = Bug(
+    "applied-index-apart",
+    "The applied index is committed after the effects: a crash in between has entries applied twice.",
+    (Replacement(ChatStateMachine, "apply", _index_saved_after),),
+    source="D2",
+)

@@ -1,0 +1,37 @@
+"""Each planted bug of the storage is found by a test of the real code."""
+
+from pathlib import Path
+
+import pytest
+
+from impl.chat.tests.test_database import check_every_transaction
+from impl.storage.tests import test_damage, test_snapshots
+from impl.storage.tests.crash_checks import BASE_SCRIPT, after_failures, after_power_losses, check_recovery
+from model_checks.mutants import Bug, planted, storage
+
+
+def power_losses():
+    check_recovery(after_power_losses(BASE_SCRIPT, seeds=4))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("bug", "check"),
+    [
+        (storage.NEVER_SYNCED, power_losses),
+        (storage.SYNCED_AGAIN, lambda: check_recovery(after_failures(BASE_SCRIPT, "sync"))),
+        (storage.IN_TWO_FRAMES, power_losses),
+        (storage.VOTE_GOES_WITH_SEGMENTS, power_losses),
+        (storage.DAMAGE_IS_THE_END, test_damage.test_zeros_where_frames_were_are_damage),
+        (storage.SNAPSHOT_NOT_CHECKED, test_snapshots.test_every_flipped_byte_is_found_and_named),
+    ],
+    ids=lambda value: value.name if isinstance(value, Bug) else "",
+)
+def test_a_bug_of_log_or_snapshots_is_found(bug, check):
+    with planted(bug), pytest.raises((AssertionError, ValueError, pytest.fail.Exception)):
+        check()
+
+
+def test_an_applied_index_apart_from_the_effects_is_found(tmp_path: Path):
+    with planted(storage.INDEX_APART), pytest.raises(AssertionError):
+        check_every_transaction(tmp_path)

@@ -1,0 +1,100 @@
+"""What is done when an account is closed, a chat is deleted, or a user's texts are. See ``spec.chat.accounts``."""
+
+from __future__ import annotations
+
+from spec import chat
+from spec.chat import Rejected, user_views
+from spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, ForgetTexts, Reply, State
+from spec.chat.sessions import password_of, without_others
+
+DELETED_AT_ONCE = 1000
+"""The most messages of a chat that one ``DeleteChat`` deletes."""
+
+LOOKED_THROUGH = 10_000
+"""The messages that one ``ForgetTexts`` searches for those of the user."""
+
+
+def close_account(state: State, command: CloseAccount) -> tuple[State, Reply]:
+    """Forget a user, who leaves its chats."""
+    user_id = command.user_id
+    if command.actor != user_id and state.needs_sessions and command.actor not in state.administrators:
+        return state, Rejected("not-an-administrator", 0)
+    if command.actor == user_id and password_of(state, user_id) != command.password:
+        return state, Rejected("password-changed", 0)
+    if state.administrators == {user_id}:
+        return state, Rejected("last-administrator", 0)
+    if not chat.user_exists(state.chat, user_id):
+        return state, Done()
+
+    now = state.chat
+    for each in state.chat.chats:
+        for step in way_out(each, user_id):
+            now, _ = chat.write(now, step, max(now.last_id + 1, command.proposed_id))
+    (name,) = (user.username for user in now.users if user.user_id == user_id)
+    now = now._replace(
+        users=tuple(user for user in now.users if user.user_id != user_id),
+        answers=tuple(answer for answer in now.answers if answer.scope[:2] != ("user", name)),
+        closed_names=now.closed_names | {name},
+    )
+    state = state._replace(
+        chat=now,
+        passwords=tuple(password for password in state.passwords if password.user_id != user_id),
+        administrators=state.administrators - {user_id},
+        personal=user_views.without(state.personal, user_id),
+    )
+    return without_others(state, user_id, 0), Done()
+
+
+def way_out(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
+    """The commands by which a member who closes its account leaves a chat. An owner first hands the chat over: to a
+    moderator if there is one, else to the oldest account. Nobody leaves a direct chat: the other user keeps it."""
+    if user_id not in subject.members or not subject.owner:
+        return ()
+    leave = chat.Leave(user_id, subject.chat_id, "")
+    successors = (subject.moderators or subject.members) - {user_id}
+    if subject.owner != user_id or not successors:
+        return (leave,)
+    return chat.Manage(user_id, subject.chat_id, "", "owner", min(successors)), leave
+
+
+def delete_chat(state: State, command: DeleteChat) -> tuple[State, Reply]:
+    """Delete the last messages of a chat, and the chat itself once none is left."""
+    subject = chat.chat_of(state.chat, command.chat_id)
+    if not subject.as_of:
+        return state, Done()
+    if command.actor != subject.owner and command.actor not in state.administrators:
+        return state, Rejected("not-allowed", 0)
+    left = subject._replace(
+        messages=subject.messages[:-DELETED_AT_ONCE],
+        members=frozenset(),
+        guests=frozenset(),
+        moderators=frozenset(),
+    )
+    others = tuple(each for each in state.chat.chats if each.chat_id != subject.chat_id)
+    chats = tuple(sorted((*others, left), key=lambda each: each.chat_id)) if left.messages else others
+    markers = tuple(marker for marker in state.personal.markers if marker.chat_id != subject.chat_id)
+    state = state._replace(chat=state.chat._replace(chats=chats), personal=state.personal._replace(markers=markers))
+    return state, DoneInPart(0) if left.messages else Done()
+
+
+def forget_texts(state: State, command: ForgetTexts) -> tuple[State, Reply]:
+    """Empty what the user wrote among the next messages. They keep their places."""
+    if command.actor != command.user_id and command.actor not in state.administrators:
+        return state, Rejected("not-an-administrator", 0)
+    following = sorted(
+        message.message_id
+        for each in state.chat.chats
+        for message in each.messages
+        if message.message_id > command.after
+    )
+    looked_through = frozenset(following[:LOOKED_THROUGH])
+
+    def without_own(message: chat.Message) -> chat.Message:
+        is_own = message.author == command.user_id and message.kind in ("text", "reply", "edit")
+        if not is_own or message.message_id not in looked_through:
+            return message
+        return message._replace(text=chat.without_text(message.kind, message.text))
+
+    chats = tuple(each._replace(messages=tuple(map(without_own, each.messages))) for each in state.chat.chats)
+    state = state._replace(chat=state.chat._replace(chats=chats))
+    return state, Done() if len(following) <= LOOKED_THROUGH else DoneInPart(following[LOOKED_THROUGH - 1])

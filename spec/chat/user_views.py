@@ -1,0 +1,342 @@
+"""What a client shows to its user, beside the logs of the chats: read markers, mentions, profiles, old messages.
+
+Theory of operation
+-------------------
+A *read marker* is the sequence number of the last message that a user has read in a chat. It is part of the replicated
+state, so all devices of the user see the same one.
+
+A marker never goes back. So these commands need no transaction id: one that is carried out twice, or late, does no
+harm. ``spec.chat.accounts`` says who may ask; only members of a chat have a marker there that they can move.
+
+A text or a reply *mentions* a user with ``@`` and the username. A user is never mentioned by its own messages, nor by
+messages that are older than the user: they meant another user of that name.
+
+A *profile* is what users say of themselves: a name to be shown, which need not be unique, and a line about them. Both
+are texts without a meaning to the service. Everybody who can look up a user sees them.
+
+*Roles* follow from the log of a chat. A client may ask for them, and need not read the log from its beginning.
+
+*Old messages* can be read without the rest of the log, too: those around a message that was searched for, or replied
+to. A later entry may have edited them, so ``ReadAround`` gives each text as last edited.
+
+At most ``COUNTED`` messages of a chat are counted: the newest that came after the marker. So the cost of an answer does
+not depend on the length of the chat.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import NamedTuple, TypeAlias
+
+from spec import chat
+from spec.chat import Message, Page, Rejected
+
+COUNTED = 100
+"""The number of newest messages of a chat among which the unread ones are counted. Unread mentions are counted up to
+the same number."""
+
+LOOKED_AT = 1000
+"""The most mentions that are looked at for one page, including those in chats that the user has left."""
+
+MAX_MENTIONS = 50
+"""The most names that a message can mention; further ones do not count."""
+
+NAME = re.compile(r"(?<![a-z0-9._-])@([a-z0-9][a-z0-9._-]*)", re.ASCII | re.IGNORECASE)
+"""A mention. An ``@`` within a word, as in an e-mail address, is none."""
+
+
+class Marker(NamedTuple):
+    user_id: int
+    chat_id: int
+    seq: int  # of the last message that the user has read
+
+
+class Profile(NamedTuple):
+    """What a user says of itself."""
+
+    user_id: int
+    name: str = ""
+    about: str = ""
+
+
+class State(NamedTuple):
+    markers: tuple[Marker, ...] = ()
+    profiles: tuple[Profile, ...] = ()
+
+
+# --- commands and queries of clients ---------------------------------------------------------------------------
+
+
+class MoveMarker(NamedTuple):
+    """The actor has read the chat up to this message."""
+
+    actor: int
+    chat_id: int
+    seq: int
+    proposed_id: int = 0
+
+
+class ListOwnChats(NamedTuple):
+    """The chats of which the actor is a member, and what is new in each."""
+
+    actor: int
+    page: Page
+
+
+class ListMentions(NamedTuple):
+    """Messages of others that mention the actor, the newest first: a page of those with ids below ``before``."""
+
+    actor: int
+    before: int
+    limit: int
+
+
+class ListRoles(NamedTuple):
+    """The owner and the moderators of a chat of which the actor is a member."""
+
+    actor: int
+    chat_id: int
+    page: Page | None = None  # of the moderators; None: all of them
+
+
+class ReadAround(NamedTuple):
+    """The messages around the one with the number ``seq``, as they are now: at most ``limit`` of them.
+
+    The message is in their middle, except near an end of the chat: there the page is as long as any other.
+    """
+
+    actor: int
+    chat_id: int
+    seq: int
+    limit: int
+
+
+class SetProfile(NamedTuple):
+    """Replace the actor's profile."""
+
+    actor: int
+    name: str
+    about: str
+    proposed_id: int = 0
+
+
+PersonalWrite: TypeAlias = MoveMarker | SetProfile
+
+
+class MaySearch(NamedTuple):
+    """Whether the actor may search in its chats: ``spec.chat.search`` says what is found."""
+
+    actor: int
+
+
+PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles | ReadAround
+
+
+# --- replies ---------------------------------------------------------------------------------------------------
+
+
+class MarkerMoved(NamedTuple):
+    """The marker is at this message, or was further already."""
+
+    read: int  # where it is now
+    as_of: int  # of the chat
+
+
+class OwnChat(NamedTuple):
+    chat_id: int
+    name: str
+    as_of: int  # of that chat
+    read: int  # the marker; 0: the user has read nothing
+    unread: int  # texts and replies of others after it that were not deleted, see ``COUNTED``
+    mentions: int  # those after it that mention the user
+    topic: str
+    user_id: int  # of a direct chat: the other user; else 0
+
+
+class OwnChats(NamedTuple):
+    items: tuple[OwnChat, ...]  # ascending by chat id
+    as_of: int  # of the directory
+
+
+class Roles(NamedTuple):
+    owner: int  # 0: nobody
+    moderators: tuple[int, ...]  # ascending
+    as_of: int  # of the chat
+
+
+class Found(NamedTuple):
+    """A message out of one of the user's chats."""
+
+    chat_id: int
+    message: Message
+
+
+class FoundMessages(NamedTuple):
+    items: tuple[Found, ...]  # the newest first
+    next: int  # the ``before`` of the next page; 0: there is none
+    as_of: int  # of the directory
+
+
+class Granted(NamedTuple):
+    """The command was carried out, or the actor may do what it asked about."""
+
+    as_of: int  # of the directory
+
+
+class User(NamedTuple):
+    """A user who was looked up, with its profile."""
+
+    user_id: int
+    username: str
+    name: str
+    about: str
+
+
+class Users(NamedTuple):
+    """``chat.Users`` with profiles, as the caller gets it."""
+
+    items: tuple[User, ...]
+    as_of: int
+
+
+PersonalReply: TypeAlias = MarkerMoved | OwnChats | Roles | FoundMessages | Granted | Users
+
+
+# --- the specification -----------------------------------------------------------------------------------------
+
+
+def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[State, PersonalReply | Rejected]:
+    """Carry out one command that is allowed; ``service`` has the chats and their members."""
+    if isinstance(command, SetProfile):
+        if not chat.user_exists(service, command.actor):
+            return state, Rejected("unknown-user", len(service.users))
+        profiles = tuple(p for p in state.profiles if p.user_id != command.actor)
+        mine = Profile(command.actor, command.name, command.about)
+        return state._replace(profiles=(*profiles, mine)), Granted(len(service.users))
+    subject = chat.chat_of(service, command.chat_id)
+    refusal = refuse(service, command.actor, subject, command.chat_id)
+    if refusal is not None:
+        return state, refusal
+    if command.seq > subject.as_of:
+        return state, Rejected("no-such-message", subject.as_of)
+    before = marker_of(state, command.actor, command.chat_id)
+    if command.seq <= before:
+        return state, MarkerMoved(before, subject.as_of)
+    others = tuple(m for m in state.markers if (m.user_id, m.chat_id) != (command.actor, command.chat_id))
+    moved = Marker(command.actor, command.chat_id, command.seq)
+    return state._replace(markers=(*others, moved)), MarkerMoved(command.seq, subject.as_of)
+
+
+def refuse(service: chat.State, actor: int, subject: chat.Chat, chat_id: int) -> Rejected | None:
+    """Why something cannot be asked about a chat, as the caller is told, or None. For members only."""
+    refusal = chat.refuse(service, actor, chat_id)
+    if refusal is None and actor not in subject.members:
+        refusal = Rejected("not-a-member", subject.as_of)
+    return refusal and refusal._replace(as_of=chat.known_length(subject, actor, refusal.as_of))
+
+
+def query(state: State, service: chat.State, command: PersonalQuery) -> PersonalReply | chat.Messages | Rejected:
+    """Answer a question that is allowed."""
+    if isinstance(command, ReadAround):
+        subject = chat.chat_of(service, command.chat_id)
+        return refuse(service, command.actor, subject, command.chat_id) or messages_around(subject, command)
+    if isinstance(command, ListRoles):
+        subject = chat.chat_of(service, command.chat_id)
+        roles = Roles(subject.owner, chat.page_of(subject.moderators, command.page), subject.as_of)
+        return refuse(service, command.actor, subject, command.chat_id) or roles
+    if not chat.user_exists(service, command.actor):
+        return Rejected("unknown-user", len(service.users))
+    if isinstance(command, MaySearch):
+        return Granted(len(service.users))
+    if isinstance(command, ListMentions):
+        return mentions_of(service, command)
+    mine = {c.chat_id: c for c in service.chats if command.actor in c.members}
+    name = username_of(service, command.actor)
+    items = tuple(own_chat(state, mine[chat_id], command.actor, name) for chat_id in chat.page_of(mine, command.page))
+    return OwnChats(items, len(service.users))
+
+
+def with_profiles(state: State, found: chat.Users) -> Users:
+    """The users who were looked up, with their profiles."""
+    known = {profile.user_id: profile for profile in state.profiles}
+    items = (User(*user, *known.get(user.user_id, Profile(user.user_id))[1:]) for user in found.items)
+    return Users(tuple(items), found.as_of)
+
+
+def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> OwnChat:
+    """A chat as one of its members sees it."""
+    read = marker_of(state, user_id, subject.chat_id)
+    new = subject.messages[max(read, subject.as_of - COUNTED) :]
+    unread = sum(m.author != user_id and m.kind in ("text", "reply") and not chat.is_deleted(m) for m in new)
+    mentions = sum(is_mentioned(user_id, username, m) for m in subject.messages[read:])
+    other = chat.other_in(subject, user_id)
+    said = (subject.chat_id, subject.name, subject.as_of, read, unread, min(mentions, COUNTED))
+    return OwnChat(*said, subject.topic, other)
+
+
+def messages_around(subject: chat.Chat, command: ReadAround) -> chat.Messages:
+    """One page, the oldest message first."""
+    limit = max(command.limit, 0)
+    begin = max(min(command.seq - 1 - limit // 2, subject.as_of - limit), 0)
+    items = subject.messages[begin : begin + limit]
+    return chat.Messages(tuple(as_edited(subject, message) for message in items), subject.as_of)
+
+
+def as_edited(subject: chat.Chat, message: Message) -> Message:
+    """The message with the text of its last edit. Its earlier edits have that text, too: so a client that carries them
+    out, and has not read the last one, ends with the right text. A deleted message has none."""
+    if message.kind not in ("text", "reply", "edit") or chat.is_deleted(message):
+        return message
+    edited = message.text.partition(" ")[0] if message.kind == "edit" else str(message.seq)
+    edits = [m for m in subject.messages if m.kind == "edit" and m.text.startswith(f"{edited} ")]
+    if not edits:
+        return message
+    return message._replace(text=chat.without_text(message.kind, message.text) + edits[-1].text.partition(" ")[2])
+
+
+def mentions_of(service: chat.State, command: ListMentions) -> FoundMessages:
+    """One page. It may have fewer items than were asked for, even none, though there are more behind it."""
+    name = username_of(service, command.actor)
+    all_of_them = (
+        Found(c.chat_id, m)
+        for c in service.chats
+        for m in c.messages
+        if is_mentioned(command.actor, name, m) and m.message_id < command.before
+    )
+    looked_at = sorted(all_of_them, key=lambda found: -found.message.message_id)[:LOOKED_AT]
+    limit = max(command.limit, 0)
+    items = tuple(f for f in looked_at if command.actor in chat.chat_of(service, f.chat_id).members)[:limit]
+    if len(items) == limit:
+        return FoundMessages(items, items[-1].message.message_id if items else 0, len(service.users))
+    following = looked_at[-1].message.message_id if len(looked_at) == LOOKED_AT else 0
+    return FoundMessages(items, following, len(service.users))
+
+
+def is_mentioned(user_id: int, username: str, message: Message) -> bool:
+    """Whether the message mentions this user."""
+    if message.kind not in ("text", "reply") or message.author == user_id or message.message_id < user_id:
+        return False
+    return username in names_in(message.text)
+
+
+def names_in(text: str) -> Iterable[str]:
+    """The names that a text mentions. Dots and dashes at the end of a name are those of the sentence."""
+    return tuple(dict.fromkeys(match[1].rstrip("._-").lower() for match in NAME.finditer(text)))[:MAX_MENTIONS]
+
+
+def without(state: State, user_id: int) -> State:
+    """The state without the data of a user who is gone."""
+    return State(
+        tuple(marker for marker in state.markers if marker.user_id != user_id),
+        tuple(profile for profile in state.profiles if profile.user_id != user_id),
+    )
+
+
+def username_of(service: chat.State, user_id: int) -> str:
+    return next(u.username for u in service.users if u.user_id == user_id)
+
+
+def marker_of(state: State, user_id: int, chat_id: int) -> int:
+    """The last message that the user has read; 0: none."""
+    return next((m.seq for m in state.markers if (m.user_id, m.chat_id) == (user_id, chat_id)), 0)

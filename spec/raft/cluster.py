@@ -1,0 +1,181 @@
+"""The actions that can happen in a cluster, and the cluster and its history after each.
+
+Theory of operation
+-------------------
+An action concerns one server, or the network alone. ``candidates`` lists the actions that a server might take;
+``server_step`` takes one, and raises ``Disabled`` if a guard of ``spec.raft.server`` forbids it. The history notes what
+the properties are about and no server remembers: who was elected, which entries were committed, which read was
+answered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from spec.raft.constants import Constants
+from spec.raft.network import deliverable, in_order, without
+from spec.raft.rules import configuration_of
+from spec.raft.server import act
+from spec.raft.state import (
+    LEADER,
+    Action,
+    Command,
+    Committed,
+    History,
+    Id,
+    Message,
+    RequestVoteRequest,
+    Served,
+    Server,
+)
+from spec.raft.step_builder import StepResult, require
+
+
+def server_step(
+    constants: Constants, i: Id, server: Server, messages: tuple[Message, ...], history: History, action: Action
+) -> tuple[Server, tuple[Message, ...], History]:
+    """Server ``i``, the network and the history after an action of that server. Raises ``Disabled``."""
+    if action.name in ("Receive", "Disregard"):
+        (message,) = action.arguments
+        require(message in messages, "there is no such message")
+        require(message.dest == i, "the message is for another server")  # type: ignore[attr-defined]
+        require(message in deliverable(constants, messages), "an earlier message of that sender comes first")
+        messages = without(messages, message)  # type: ignore[arg-type]
+    outcome = act(constants, i, server, action, len(history.committed))
+    if outcome.sent:
+        messages = in_order(constants, (*messages, *outcome.sent))
+    return outcome.server, messages, recorded(constants, i, server, history, action, outcome)
+
+
+# --- the history -----------------------------------------------------------------------------------------------------
+
+
+def recorded(
+    constants: Constants, i: Id, before: Server, history: History, action: Action, outcome: StepResult
+) -> History:
+    """The history after an action of server ``i``."""
+    after = outcome.server
+    if after.role == LEADER and (before.role != LEADER or before.current_term != after.current_term):
+        history = history._replace(elections=tuple(sorted({*history.elections, (after.current_term, i)})))
+    for index in range(before.commit_index + 1, after.commit_index + 1):
+        if index > len(after.log):
+            break  # it considers an entry committed that it does not have: a property is violated
+        entry = after.log[index - 1]
+        if index > len(history.committed):
+            history = history._replace(committed=(*history.committed, Committed(after.current_term, entry)))
+            if constants.features.membership:
+                history = history._replace(deciding=configuration_of(after.log, constants.configuration))
+        elif history.committed[index - 1].entry != entry:
+            # A snapshot that was stored and not installed proves nothing about a log with other entries.
+            require(action.name != "Restart" or index <= after.base_index, "the snapshot holds other entries")
+            history = history._replace(conflicts=tuple(sorted({*history.conflicts, index})))
+    for read in outcome.served:
+        served = Served(read.read_index, read.floor)
+        if history.served is None or history.served.read_index >= history.served.floor:  # a stale one is kept
+            history = history._replace(served=served)
+    return counted(_ticked(constants, i, history, action), action)
+
+
+def counted(history: History, action: Action) -> History:
+    """Rare actions are counted, so that a model can bound how many there are in one behaviour."""
+    match action.name:
+        case "Restart":
+            return history._replace(restarts=history.restarts + 1)
+        case "DropMessage" | "DuplicateMessage":
+            return history._replace(losses=history.losses + 1)
+        case "ReadRequest" | "LeaseRead" | "Reconfigure" | "Transfer" | "StepDown":
+            return history._replace(requests=history.requests + 1)
+    return history
+
+
+def _ticked(constants: Constants, i: Id, history: History, action: Action) -> History:
+    """Clocks: how far each is ahead of the slowest."""
+    if action.name != "Tick":
+        return history
+    clocks = (*history.clocks[: i - 1], history.clocks[i - 1] + 1, *history.clocks[i:])
+    require(max(clocks) - min(clocks) <= constants.max_drift, "this clock would be too far ahead of the slowest")
+    return history._replace(clocks=tuple(clock - min(clocks) for clock in clocks))
+
+
+# --- which actions a server might take -------------------------------------------------------------------------------
+
+
+def candidates(
+    constants: Constants, i: Id, server: Server, messages: tuple[Message, ...], history: History
+) -> Iterator[Action]:
+    """The actions of server ``i`` that may be enabled: their guards decide.
+
+    A restarted server knows no more to be committed than the part of its log that only the snapshot holds. An
+    implementation may know more, and ``server_step`` accepts that, too.
+    """
+    features = constants.features
+    leads = server.role == LEADER
+    if not leads:
+        yield Action("Timeout", i)
+        if features.membership and constants.tracks_leader:
+            yield Action("Abandon", i)
+    for message in deliverable(constants, messages):
+        if message.dest == i:
+            yield Action("Receive", i, (message,))
+            if isinstance(message, RequestVoteRequest) and (features.pre_vote or features.leases):
+                yield Action("Disregard", i, (message,))
+    if leads:
+        yield from _leader_candidates(constants, i, server)
+    if features.restarts:
+        for image in range(max(len(server.disk), 1)):
+            base_index = server.disk[image].base_index if features.fsync else server.base_index
+            yield Action("Restart", i, (image, base_index))
+    for writes in range(1, len(server.disk)):
+        yield Action("Fsync", i, (writes,))
+    if features.snapshots and server.commit_index > server.snapshot_index:
+        yield Action("Compact", i, (server.commit_index, server.commit_index))
+    if server.receiving is not None:
+        yield Action("Install", i)
+        if features.chunks:
+            yield Action("Store", i)
+            yield Action("Acknowledge", i)
+    if features.leases:
+        yield Action("Tick", i)
+
+
+def _leader_candidates(constants: Constants, i: Id, server: Server) -> Iterator[Action]:
+    features = constants.features
+    if features.sessions:
+        for client in range(1, constants.clients + 1):
+            for number in range(1, constants.values + 1):
+                yield Action("ClientRequest", i, (Command(client, number),))
+    else:
+        for value in range(1, constants.values + 1):
+            yield Action("ClientRequest", i, (value,))
+    for j in range(1, constants.servers + 1):
+        if j != i:
+            for prev_log_index, count in _windows(constants, server, j):
+                yield Action("AppendEntries", i, (j, prev_log_index, count))
+            if server.base_index > server.match_index[j - 1]:
+                yield Action("SendSnapshot", i, (j,))
+            if features.transfer:
+                yield Action("Transfer", i, (j,))
+    if features.membership:
+        current = configuration_of(server.log, constants.configuration)
+        for voters in constants.groups:
+            if voters != current.voters:
+                yield Action("Reconfigure", i, (voters, ()))
+    if features.check_quorum or features.membership:
+        yield Action("StepDown", i)
+    if features.reads:
+        yield Action("ReadRequest", i)
+    if constants.has_rounds:
+        yield Action("BeginRound", i)
+    if features.leases:
+        yield Action("LeaseRead", i)
+
+
+def _windows(constants: Constants, server: Server, j: Id) -> Iterator[tuple[int, int]]:
+    """Each append that a leader may send to ``j``, as (prevLogIndex, number of entries)."""
+    if constants.features.pipelining:
+        for prev_log_index in range(max(server.match_index[j - 1], server.base_index), len(server.log) + 1):
+            for count in range(min(constants.max_entries, len(server.log) - prev_log_index) + 1):
+                yield prev_log_index, count
+    else:
+        prev_log_index = server.next_index[j - 1] - 1
+        yield prev_log_index, max(min(len(server.log) - prev_log_index, constants.max_entries), 0)

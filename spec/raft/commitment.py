@@ -1,0 +1,99 @@
+"""The leader's log and the configuration of the group (paper 5.3, 5.4, section 6).
+
+Theory of operation
+-------------------
+Both are in one module because each needs the other. A configuration is an entry of the log, and in force as soon as it
+is in the log. It says which servers have to store an entry to commit it. And when a joint configuration is committed,
+the leader appends the final one.
+"""
+
+from __future__ import annotations
+
+from spec.raft.rules import (
+    all_members,
+    applied,
+    before_change,
+    commits,
+    configuration_index,
+    final,
+    greatest_agreed,
+    joint,
+    term_at,
+)
+from spec.raft.state import LEADER, Entry, Id, Value
+from spec.raft.step_builder import Step, replaced, require
+
+
+def append(step: Step, value: Value) -> None:
+    log = step.server.log
+    log += (Entry(step.server.current_term, value),)
+    step.become(log=log)
+
+
+def advance_commit_index(step: Step) -> None:
+    """Commit the entries that are durable on a quorum, if the last of them is of the leader's own term (5.3, 5.4.2)."""
+    server = step.server
+    agreed = greatest_agreed(step.configuration, replaced(server.match_index, step.id, step.stable))
+    commit_index = commits(server.commit_index, agreed, term_at(server.log, agreed), server.current_term)
+    if commit_index == server.commit_index:
+        return
+    set_commit_index(step, commit_index)
+    if step.features.membership and configuration_index(server.log) <= commit_index:
+        configuration_committed(step)
+
+
+def set_commit_index(step: Step, commit_index: int) -> None:
+    server = step.server
+    machine = server.machine
+    if machine is not None:
+        machine = applied(machine, server.log[server.commit_index : commit_index])
+    step.become(commit_index=commit_index, machine=machine)
+
+
+def has_committed(step: Step) -> bool:
+    """Whether the leader has committed an entry of its own term. Before, an earlier leader may have committed more."""
+    return term_at(step.server.log, step.server.commit_index) == step.server.current_term
+
+
+def reconfigure(step: Step, voters: tuple[Id, ...], learners: tuple[Id, ...]) -> None:
+    """Begin a change of the group. There is only one at a time, and none before the leader has committed an entry of
+    its own term (the correction of 2015)."""
+    server, current = step.server, step.configuration
+    require(step.features.membership, "the group is fixed in this model")
+    require(server.role == LEADER, "only a leader changes the group")
+    require(not current.outgoing, "a change is under way")
+    require(configuration_index(server.log) <= server.commit_index, "the configuration before is not committed")
+    require(has_committed(step), "no entry of this term is committed")
+    require(bool(voters), "a group needs a voter")
+    append(step, joint(current, voters, learners))
+    advance_commit_index(step)
+
+
+def configuration_committed(step: Step) -> None:
+    """After a joint configuration is committed, the leader appends the final one. After the final one is committed, the
+    leader forgets the progress of removed members; a leader that is removed itself steps down later."""
+    current = step.configuration
+    if current.outgoing:
+        append(step, final(current))
+        advance_commit_index(step)
+        return
+    members = all_members(current)
+    step.become(
+        match_index=tuple(match if j in members else 0 for j, match in enumerate(step.server.match_index, 1)),
+        acked=tuple(acked if j in members else 0 for j, acked in enumerate(step.server.acked, 1)),
+    )
+
+
+def recipients(step: Step) -> tuple[Id, ...]:
+    """The servers that are sent the log: all members, and the members before the last change, which have to learn of
+    it."""
+    before = before_change(step.server.log, step.constants.configuration)
+    return tuple(sorted({*all_members(step.configuration), *all_members(before)} - {step.id}))
+
+
+def counts(step: Step, j: Id) -> bool:
+    """Whether answers of ``j`` are taken into account: those of members, and at a leader also those of removed members
+    until their removal is committed."""
+    server = step.server
+    leaving = server.role == LEADER and configuration_index(server.log) > server.commit_index
+    return j in (recipients(step) if leaving else all_members(step.configuration))

@@ -1,0 +1,574 @@
+"""What must hold of Raft: each property with its name and its source, and with the features that it is about.
+
+Theory of operation
+-------------------
+Five properties are those of figure 3 of the paper. Two are about clients: reads are linearizable, and commands are
+applied exactly once. The others are assumptions of figure 2 that implementations broke most often: numbers that must
+never go back. A property of one or two servers says so, and a model checker can remember its answers.
+
+A property is written as a search for what is wrong, so that a counterexample can say it in words, such as "server 2
+leads term 5 without entry 1".
+
+A property that holds because nothing happens is worthless: ``Sometimes`` names what a model has to reach.
+
+*Refinement.* The whole cluster behaves like one log to which entries are only ever appended, one at a time
+(``spec.atomic_log``): ``atomic_log`` says which log a state stands for, and an explorer checks each step against that
+specification.
+
+*Liveness* is judged under weak fairness: messages are received, entries are sent and writes reach the disk at some
+time. Timeouts have to happen only at the servers that stand for election in the model; crashes and losses never have
+to. It needs models without pipelining (or else a leader may send the same entry for ever), and bounds that a healthy
+cluster does not reach.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Hashable, Iterator
+from functools import wraps
+from typing import Any, TypeAlias
+
+from spec.atomic_log import refined_by
+from spec.language import (
+    Always,
+    EachPair,
+    EachServer,
+    EachServerStep,
+    EachStep,
+    Eventually,
+    Property,
+    Sometimes,
+    SometimesStep,
+)
+from spec.raft.constants import Constants
+from spec.raft.formatting import entry_at, entry_text, first_difference, group_text, server_text, value_text
+from spec.raft.rules import all_members, applied, common_length, configuration_of, is_quorum, stable_index, term_at
+from spec.raft.state import (
+    CANDIDATE,
+    LEADER,
+    NOBODY,
+    Action,
+    Command,
+    Id,
+    Image,
+    Log,
+    Machine,
+    Server,
+    State,
+    TimeoutNow,
+)
+
+Problems: TypeAlias = Iterator[str]
+"""What is wrong, in words, the clearest first: the first is told with a counterexample."""
+
+
+def unless(problems: Callable[..., Problems]) -> Callable[..., bool]:
+    """The property that holds unless ``problems`` finds one."""
+
+    @wraps(problems)
+    def holds(*about: Any) -> bool:
+        return next(problems(*about), None) is None
+
+    holds.problems = problems  # type: ignore[attr-defined]
+    return holds
+
+
+# --- safety: figure 3 ------------------------------------------------------------------------------------------------
+
+
+@unless
+def election_safety(constants: Constants, state: State) -> Problems:
+    """At most one leader can be elected in a given term."""
+    for (term, one), (other_term, other) in itertools.combinations(state.history.elections, 2):
+        if term == other_term:
+            yield f"servers {one} and {other} were both elected leader of term {term}"
+
+
+@unless
+def leader_append_only(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
+    """A leader never overwrites or deletes entries in its log; it only appends new entries."""
+    stays = before.role == after.role == LEADER and before.current_term == after.current_term
+    if stays and after.log[: len(before.log)] != before.log:
+        index = first_difference(before.log, after.log)
+        changed = f"it had {entry_at(before.log, index)} and has {entry_at(after.log, index)}"
+        yield f"server {i} leads term {after.current_term}; {changed}"
+
+
+@unless
+def log_matching(constants: Constants, i: Id, one: Server, j: Id, other: Server) -> Problems:
+    """If two logs contain an entry with the same index and term, then the logs are identical up to that index."""
+    common = range(min(len(one.log), len(other.log)), 0, -1)
+    last = next((index for index in common if term_at(one.log, index) == term_at(other.log, index)), 0)
+    if one.log[:last] != other.log[:last]:
+        apart = first_difference(one.log, other.log)
+        yield (
+            f"servers {i} and {j} both have an entry {last} of term {term_at(one.log, last)}, yet server {i} "
+            f"has {entry_at(one.log, apart)} and server {j} has {entry_at(other.log, apart)}"
+        )
+
+
+@unless
+def leader_completeness(constants: Constants, state: State) -> Problems:
+    """An entry that is committed in a given term is in the logs of the leaders of all higher terms."""
+    for i, server in enumerate(state.servers, 1):
+        if server.role != LEADER:
+            continue
+        committed = tuple(one.entry for one in state.history.committed if one.term < server.current_term)
+        if server.log[: len(committed)] != committed:
+            index = first_difference(server.log, committed)
+            when = f"which was committed in term {state.history.committed[index - 1].term}"
+            yield f"server {i} leads term {server.current_term} without {entry_at(committed, index)}, {when}"
+
+
+@unless
+def state_machine_safety(constants: Constants, state: State) -> Problems:
+    """If a server has applied an entry at an index, no other server will ever apply a different one there."""
+    committed = atomic_log(state)
+    for i, server in enumerate(state.servers, 1):
+        applied_log = server.log[: server.commit_index]
+        if applied_log != committed[: server.commit_index]:
+            index = first_difference(applied_log, committed)
+            yield (
+                f"server {i} has applied {entry_at(server.log, index)}, and what was committed there is "
+                f"{entry_at(committed, index)}"
+            )
+    for index in state.history.conflicts:
+        yield f"two servers have applied different entries {index}"
+
+
+# --- safety: durability ----------------------------------------------------------------------------------------------
+
+
+def durable_log(constants: Constants, server: Server) -> Log:
+    """The part of the log that no crash can take."""
+    return server.log[: stable_index(server.disk)] if constants.features.fsync else server.log
+
+
+@unless
+def committed_is_durable(constants: Constants, state: State) -> Problems:
+    """Every committed entry is on the disks of a quorum, and stays there (5.4.3 assumes it).
+
+    Once the joint configuration is committed and the final one is in the leader's log, the final one decides alone,
+    also on the entries between the two.
+    """
+    committed = atomic_log(state)
+    deciding = state.history.deciding or constants.configuration
+
+    def holders(index: int) -> list[Id]:
+        """The servers with the committed entries up to ``index`` on their disks."""
+        prefix = committed[:index]
+        logs = (durable_log(constants, server) for server in state.servers)
+        return [i for i, log in enumerate(logs, 1) if common_length([log, prefix]) == index]
+
+    if not committed or is_quorum(deciding, holders(len(committed))):
+        return
+    index = next(index for index in range(1, len(committed) + 1) if not is_quorum(deciding, holders(index)))
+    names = " and ".join(map(str, holders(index)))
+    where = f"only on the disk of server {names}" if names else "on no server's disk"
+    yield f"{entry_at(committed, index)} is committed and {where}, in the group {group_text(deciding)}"
+
+
+@unless
+def terms_ascend(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
+    """Along a log terms never fall, and none is above the server's own (dissertation, appendix B).
+
+    Only the part of the log that may have changed is looked at: committed entries have their own property.
+    """
+    if after.log is before.log:
+        return
+    first = max(before.commit_index, 1)
+    recent = after.log[first - 1 : len(after.log)]
+    for index, (one, following) in enumerate(itertools.pairwise(recent), first + 1):
+        if one.term > following.term:
+            yield f"server {i} has {entry_text(index, following)} behind an entry of term {one.term}"
+    if len(recent) and recent[-1].term > after.current_term:
+        yield f"server {i} is in term {after.current_term} and has {entry_at(after.log, len(after.log))}"
+
+
+@unless
+def voted_before_said(constants: Constants, i: Id, server: Server) -> Problems:
+    """A candidate or leader has given its vote in that term to itself (5.2)."""
+    if server.role in (CANDIDATE, LEADER) and server.voted_for != i:
+        voted = f"voted for {server_text(server.voted_for)}"
+        yield f"server {i} is {server.role} in term {server.current_term} and {voted}"
+
+
+@unless
+def committed_within_log(constants: Constants, i: Id, server: Server) -> Problems:
+    """The commit index is within the log (figure 2: "min(leaderCommit, index of last new entry)")."""
+    if server.commit_index > len(server.log):
+        yield f"server {i} takes entry {server.commit_index} for committed, and its log ends with {len(server.log)}"
+    if server.commit_index < server.base_index:
+        committed = f"and takes those up to {server.commit_index} for committed"
+        yield f"server {i} has dropped the entries up to {server.base_index}, {committed}"
+
+
+@unless
+def base_within_snapshot(constants: Constants, i: Id, server: Server) -> Problems:
+    """The entries that the log has dropped are in a snapshot (section 7)."""
+    if server.base_index > server.snapshot_index:
+        ends = f"its snapshot ends with {server.snapshot_index}"
+        yield f"server {i} has dropped the entries up to {server.base_index}, and {ends}"
+
+
+@unless
+def next_above_match(constants: Constants, i: Id, server: Server) -> Problems:
+    """A leader never sends an entry again that it knows the follower to have."""
+    for j, (next_, match) in enumerate(zip(server.next_index, server.match_index, strict=False), 1):
+        if next_ <= match:
+            yield f"server {i} is to send entry {next_} to server {j}, and knows that it has those up to {match}"
+
+
+# --- safety: numbers that never go back ------------------------------------------------------------------------------
+
+
+@unless
+def term_monotonic(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
+    """currentTerm "increases monotonically" (figure 2); a crash may take a term that was not durable."""
+    if action.name != "Restart" and after.current_term < before.current_term:
+        yield f"server {i} was in term {before.current_term} and is in term {after.current_term}"
+
+
+@unless
+def one_vote_per_term(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
+    """Within a term a vote, once given, stands (5.2)."""
+    same_term = action.name != "Restart" and after.current_term == before.current_term
+    if same_term and before.voted_for not in (NOBODY, after.voted_for):
+        now = f"and now for {server_text(after.voted_for)}"
+        yield f"server {i} voted for {server_text(before.voted_for)} in term {after.current_term}, {now}"
+
+
+@unless
+def durable_promises(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
+    """The term on the disk never goes back, crash or not, and neither does a vote in it (figure 2)."""
+    old: Image | Server = before.disk[0] if constants.features.fsync else before
+    new: Image | Server = after.disk[0] if constants.features.fsync else after
+    if new.current_term < old.current_term:
+        yield f"the disk of server {i} had term {old.current_term} and has term {new.current_term}"
+    if new.current_term == old.current_term and old.voted_for not in (NOBODY, new.voted_for):
+        votes = f"for {server_text(old.voted_for)}, and has one for {server_text(new.voted_for)}"
+        yield f"the disk of server {i} had its vote in term {new.current_term} {votes}"
+
+
+@unless
+def commit_monotonic(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
+    """commitIndex "increases monotonically" (figure 2), until the server restarts."""
+    if action.name != "Restart" and after.commit_index < before.commit_index:
+        yield f"server {i} had committed up to entry {before.commit_index}, and now up to {after.commit_index}"
+
+
+@unless
+def match_monotonic(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
+    """The matchIndex of a member never shrinks within a leader's term, while the member is in the group."""
+    if not (before.role == after.role == LEADER and before.current_term == after.current_term):
+        return
+    members = all_members(configuration_of(before.log, constants.configuration))
+    for j in all_members(configuration_of(after.log, constants.configuration)):
+        known, match = before.match_index[j - 1], after.match_index[j - 1]
+        if j in members and match < known:
+            yield f"server {i} knew that server {j} has the entries up to {known}, and now knows of {match}"
+
+
+# --- safety: clients -------------------------------------------------------------------------------------------------
+
+
+@unless
+def linearizable_reads(constants: Constants, state: State) -> Problems:
+    """A read is answered at an index that is not below what was committed when it was asked for (dissertation 6.4)."""
+    served = state.history.served
+    if served is not None and served.read_index < served.floor:
+        asked = f"and {served.floor} were committed when it was asked for"
+        yield f"a read was answered as of entry {served.read_index}, {asked}"
+
+
+@unless
+def leases_exclude_leaders(constants: Constants, i: Id, one: Server, j: Id, other: Server) -> Problems:
+    """While a leader holds a lease nobody else leads a later term (dissertation 6.4.1), so no newer entry can be
+    committed than those that its reads see."""
+    for (holding, holder), (leading, rival) in (((i, one), (j, other)), ((j, other), (i, one))):
+        if holder.role == rival.role == LEADER and holder.lease > 0 and rival.current_term > holder.current_term:
+            lease = f"a lease of term {holder.current_term} for {holder.lease} more ticks"
+            yield f"server {holding} holds {lease}, while server {leading} leads term {rival.current_term}"
+
+
+@unless
+def exactly_once(constants: Constants, i: Id, server: Server) -> Problems:
+    """At a server no command takes effect twice, the commands of each client take effect in their order, and the newest
+    committed command of each client has taken effect (dissertation 6.3)."""
+    assert server.machine is not None
+    effects = server.machine.effects
+    committed = [entry.value for entry in server.log[: server.commit_index] if isinstance(entry.value, Command)]
+    for client in sorted({command.client for command in (*committed, *effects)}):
+        asked = [command for command in committed if command.client == client]
+        done = [command for command in effects if command.client == client]
+        if done == sorted(set(done)) and asked and done[-1:] == [max(asked)]:
+            continue
+        for command in dict.fromkeys(done):
+            if done.count(command) > 1:
+                yield f"server {i} has carried out {done.count(command)} times: {value_text(command)}"
+        for command in asked:
+            if command not in done:
+                yield f"server {i} has not carried out {value_text(command)}, which is committed"
+        yield f"server {i} has carried out, in this order: {', '.join(map(value_text, done))}"
+
+
+# --- refinement: one log that only grows -----------------------------------------------------------------------------
+
+
+def atomic_log(state: State) -> Log:
+    """The one log that the whole cluster stands for."""
+    return tuple(one.entry for one in state.history.committed)
+
+
+@unless
+def machine_follows_atomic_log(constants: Constants, state: State) -> Problems:
+    """The state machine of every server is that of the one log, up to the server's commit index."""
+    committed = atomic_log(state)
+    for i, server in enumerate(state.servers, 1):
+        expected = applied(Machine(), committed[: server.commit_index])
+        if server.machine is None or server.machine == expected:
+            continue
+        done, should = (", ".join(map(value_text, one.effects)) or "nothing" for one in (server.machine, expected))
+        what = f"done {done}, and should have done {should}" if done != should else "lost what it knew of its clients"
+        yield f"server {i} has applied the entries up to {server.commit_index}; its state machine has {what}"
+
+
+@unless
+def refines_atomic_log(constants: Constants, before: State, action: Action, after: State) -> Problems:
+    """Every step appends to the one log or leaves it as it is, and every server's state machine is a prefix of it."""
+    if refined_by(before, after):
+        return
+    old, new = atomic_log(before), atomic_log(after)
+    if new[: len(old)] != old:
+        index = first_difference(old, new)
+        yield f"the one log had {entry_at(old, index)} and has {entry_at(new, index)}"
+    yield from state_machine_safety.problems(constants, after)  # type: ignore[attr-defined]
+    yield from machine_follows_atomic_log.problems(constants, after)  # type: ignore[attr-defined]
+    yield "the step neither appends to the one log nor leaves it as it is"
+
+
+# --- what has to be reached ------------------------------------------------------------------------------------------
+
+
+def leader_elected(constants: Constants, state: State) -> bool:
+    return bool(state.history.elections)
+
+
+def entry_committed(constants: Constants, state: State) -> bool:
+    return bool(state.history.committed)
+
+
+def uncommitted_entry_truncated(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    return action.name == "Receive" and after.log[: len(before.log)] != before.log
+
+
+def snapshot_installed(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    return action.name == "Install" and after.base_index > before.base_index
+
+
+def configuration_changed(constants: Constants, state: State) -> bool:
+    """To a final one, committed."""
+    configuration = configuration_of(atomic_log(state), constants.configuration)
+    return not configuration.outgoing and configuration.voters != constants.configuration.voters
+
+
+def read_served(constants: Constants, state: State) -> bool:
+    return state.history.served is not None
+
+
+def fresh_read_served(constants: Constants, state: State) -> bool:
+    """One that had something to miss."""
+    return state.history.served is not None and state.history.served.floor > 0
+
+
+def unsynced_write_lost(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    return action.name == "Restart" and len(before.disk) > 1 and after.disk[-1] != before.disk[-1]
+
+
+def lease_held(constants: Constants, state: State) -> bool:
+    return any(server.lease > 0 for server in state.servers)
+
+
+def leader_replaced(constants: Constants, state: State) -> bool:
+    """A leader whose lease is over has a successor, and does not know it."""
+    return sum(server.role == LEADER for server in state.servers) > 1
+
+
+def network_failed(constants: Constants, state: State) -> bool:
+    return state.history.losses > 0
+
+
+def read_by_lease(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    return action.name == "LeaseRead"
+
+
+def handed_over(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    """The server that the leader asked to stand for election does so."""
+    return action.name == "Receive" and isinstance(action.arguments[0], TimeoutNow) and after.role == CANDIDATE
+
+
+def piece_acknowledged(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    return action.name == "Acknowledge"
+
+
+def command_repeated(constants: Constants, state: State) -> bool:
+    """A command is committed twice: only now sessions have something to do."""
+    values = [entry.value for entry in atomic_log(state) if entry.value != "no-op"]
+    return len(set(values)) < len(values)
+
+
+def pre_vote_refused(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+    return action.name == "Disregard"
+
+
+# --- liveness --------------------------------------------------------------------------------------------------------
+
+
+def fair(constants: Constants, action: Action) -> Hashable | None:
+    """The fairness class of an action: each kind of step of each server, and each message, has its own."""
+    match action.name:
+        case "Receive" | "Fsync" | "Install" | "BeginRound" | "SendSnapshot":
+            return action
+        case "AppendEntries":
+            return (action.name, action.server, action.arguments[0])
+        case "Timeout":
+            return (action.name, action.server) if action.server in constants.standing else None
+    return None
+
+
+def always(constants: Constants, state: State) -> bool:
+    return True
+
+
+@unless
+def a_leader(constants: Constants, state: State) -> Problems:
+    if not any(server.role == LEADER for server in state.servers):
+        servers = enumerate(state.servers, 1)
+        roles = ", ".join(f"server {i} is {server.role} in term {server.current_term}" for i, server in servers)
+        yield f"nobody leads: {roles}"
+
+
+def newest_leaders(state: State) -> Iterator[tuple[Id, Server]]:
+    """The leader of the newest term, if there is one: nobody has deposed it."""
+    newest = max(server.current_term for server in state.servers)
+    for i, server in enumerate(state.servers, 1):
+        if server.role == LEADER and server.current_term == newest:
+            yield i, server
+
+
+@unless
+def committed_everything(constants: Constants, state: State) -> Problems:
+    """The newest leader has committed its whole log, or there is another one by now."""
+    for i, server in newest_leaders(state):
+        if len(server.log) > server.commit_index:
+            pending = entry_at(server.log, server.commit_index + 1)
+            yield f"server {i} leads term {server.current_term}, and {pending} is not committed"
+
+
+def accepted(constants: Constants, state: State) -> bool:
+    """The newest leader has an entry that is not committed."""
+    return not committed_everything(constants, state)
+
+
+@unless
+def changed(constants: Constants, state: State) -> Problems:
+    """No change of the group is under way at the newest leader."""
+    for i, server in newest_leaders(state):
+        configuration = configuration_of(server.log, constants.configuration)
+        if configuration.outgoing:
+            groups = group_text(configuration)
+            yield f"server {i} leads term {server.current_term} and still goes by both groups, {groups}"
+
+
+def changing(constants: Constants, state: State) -> bool:
+    return not changed(constants, state)
+
+
+# --- the table -------------------------------------------------------------------------------------------------------
+
+Wanted = Callable[[Constants], bool]
+
+
+def _every(constants: Constants) -> bool:
+    return True
+
+
+def _with(*features: str) -> Wanted:
+    """Models that have one of these features."""
+    return lambda constants: any(getattr(constants.features, feature) for feature in features)
+
+
+def _live(constants: Constants) -> bool:
+    return constants.liveness
+
+
+def _refining(constants: Constants) -> bool:
+    return constants.refinement
+
+
+def _may_replace(constants: Constants) -> bool:
+    """Whether there may be two leaders, one after the other."""
+    return constants.max_term > constants.initial_term + 1 and len(constants.standing) != 1
+
+
+PROPERTIES: tuple[tuple[Wanted, Property], ...] = (
+    (_every, Always("election safety", "paper figure 3", election_safety)),
+    (_every, EachServerStep("leader append-only", "paper figure 3", leader_append_only)),
+    (_every, EachPair("log matching", "paper figure 3", log_matching)),
+    (_every, Always("leader completeness", "paper figure 3", leader_completeness)),
+    (_every, Always("state machine safety", "paper figure 3", state_machine_safety)),
+    (_every, Always("committed is durable", "paper 5.4.3", committed_is_durable)),
+    (_every, EachServerStep("terms ascend along a log", "dissertation appendix B", terms_ascend)),
+    (_every, EachServer("candidates voted for themselves", "paper 5.2", voted_before_said)),
+    (_every, EachServer("committed within the log", "paper figure 2", committed_within_log)),
+    (_with("snapshots"), EachServer("base within the snapshot", "paper section 7", base_within_snapshot)),
+    (_every, EachServer("next above match", "paper figure 2", next_above_match)),
+    (_every, EachServerStep("term never goes back", "paper figure 2", term_monotonic)),
+    (_every, EachServerStep("one vote per term", "paper 5.2", one_vote_per_term)),
+    (_every, EachServerStep("commit index never goes back", "paper figure 2", commit_monotonic)),
+    (_every, EachServerStep("match index never goes back", "paper figure 2", match_monotonic)),
+    (_every, EachServerStep("durable promises stand", "paper figure 2", durable_promises)),
+    (_refining, EachStep("refines one log that only grows", "spec.atomic_log", refines_atomic_log)),
+    (_with("reads", "leases"), Always("linearizable reads", "dissertation 6.4", linearizable_reads)),
+    (_with("leases"), EachPair("leases exclude other leaders", "dissertation 6.4.1", leases_exclude_leaders)),
+    (_with("sessions"), Always("machines follow the one log", "the atomic log", machine_follows_atomic_log)),
+    (_with("sessions"), EachServer("exactly once", "dissertation 6.3", exactly_once)),
+    (_every, Sometimes("leader elected", "paper 5.2", leader_elected)),
+    (lambda constants: constants.max_log > 0, Sometimes("entry committed", "paper 5.3", entry_committed)),
+    (
+        lambda constants: constants.max_log > 0 and _may_replace(constants) and not constants.liveness,
+        SometimesStep("uncommitted entry truncated", "paper 5.3", uncommitted_entry_truncated),
+    ),
+    (_with("snapshots"), SometimesStep("snapshot installed", "paper section 7", snapshot_installed)),
+    (_with("membership"), Sometimes("configuration changed", "paper section 6", configuration_changed)),
+    (_with("reads"), Sometimes("read served", "dissertation 6.4", read_served)),
+    (_with("reads"), Sometimes("read that had something to miss", "dissertation 6.4", fresh_read_served)),
+    (_with("leases"), Sometimes("lease held", "dissertation 6.4.1", lease_held)),
+    (
+        lambda constants: constants.features.leases and _may_replace(constants),
+        Sometimes("leader replaced", "dissertation 6.4.1", leader_replaced),
+    ),
+    (
+        lambda constants: constants.features.leases and constants.max_log > 0,
+        SometimesStep("read by a lease", "dissertation 6.4.1", read_by_lease),
+    ),
+    (_with("transfer"), SometimesStep("leadership handed over", "dissertation 3.10", handed_over)),
+    (_with("chunks"), SometimesStep("piece of a snapshot acknowledged", "paper section 7", piece_acknowledged)),
+    (_with("losses", "duplicates"), Sometimes("message lost or repeated", "the network", network_failed)),
+    (
+        lambda constants: constants.features.fsync and constants.features.restarts,
+        SometimesStep("unsynced write lost", "paper figure 2", unsynced_write_lost),
+    ),
+    (_with("sessions"), Sometimes("command repeated", "dissertation 6.3", command_repeated)),
+    (
+        lambda constants: constants.features.pre_vote and not constants.liveness,
+        SometimesStep("pre-vote refused", "dissertation 9.6", pre_vote_refused),
+    ),
+    (_live, Eventually("a leader emerges", "paper 5.2", always, a_leader, fair)),
+    (_live, Eventually("what is accepted commits", "paper 5.3", accepted, committed_everything, fair)),
+    (
+        lambda constants: _live(constants) and constants.features.membership,
+        Eventually("a change of the group ends", "paper section 6", changing, changed, fair),
+    ),
+)
+"""Each property, and the models that it is for."""

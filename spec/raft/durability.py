@@ -1,0 +1,70 @@
+"""The disk: writes become durable, and a server that crashes restarts from them (figure 2).
+
+Theory of operation
+-------------------
+The disk of a server is a sequence of images: the durable one, then one for each pending write
+(``spec.raft.step_builder``). ``Fsync`` makes the oldest pending writes durable and releases the messages that waited
+for them. A crash leaves the durable image or any later one.
+"""
+
+from __future__ import annotations
+
+from spec.raft.commitment import advance_commit_index
+from spec.raft.elections import count_votes
+from spec.raft.rules import applied
+from spec.raft.state import CANDIDATE, LEADER, Image, Machine, Server
+from spec.raft.step_builder import Step, require
+
+
+def fsync(step: Step, writes: int) -> None:
+    """The oldest ``writes`` pending writes become durable, and messages that waited for them are sent."""
+    server = step.server
+    require(step.features.fsync, "everything is durable at once in this model")
+    require(0 < writes < len(server.disk), "fewer writes are pending")
+    held = tuple((max(needed - writes, 0), message) for needed, message in server.held)
+    step.become(disk=server.disk[writes:], held=held)
+    durable = step.server.disk[0]
+    if server.role == CANDIDATE and durable.current_term == server.current_term:
+        step.become(votes=tuple(sorted({*server.votes, step.id})))
+        count_votes(step)
+    elif server.role == LEADER:
+        advance_commit_index(step)
+
+
+def restart(step: Step, image: int, commit_index: int) -> None:
+    """The server crashes and restarts from its disk. With ``fsync`` that is the durable image or any later one that
+    reached the disk, and without it all persistent state. Everything else is lost. The server may know that entries up
+    to ``commit_index`` are committed, if it had applied them or its snapshot holds them (raft.tla: none)."""
+    server = step.server
+    require(step.features.restarts, "no server crashes in this model")
+    require(0 <= image < max(len(server.disk), 1), "the disk has no such image")
+    if step.features.fsync:
+        kept = server.disk[image]
+    else:
+        kept = Image(server.current_term, server.voted_for, server.log, server.base_index)
+    require(kept.base_index <= server.snapshot_index, "entries that the log no longer holds are in a snapshot")
+    require(kept.base_index <= commit_index, "entries that the log no longer holds are committed")
+    # After an earlier restart, the snapshot may be ahead of the commit index. It holds only committed entries;
+    # that the log has the same ones is checked against the history (``spec.raft.cluster.recorded``).
+    known = max(server.commit_index, server.snapshot_index)
+    require(
+        commit_index <= max(kept.base_index, min(known, len(kept.log))),
+        "only committed entries on the disk can have been applied",
+    )
+    snapshot = server.snapshot
+    machine = None
+    if snapshot is not None and commit_index >= server.snapshot_index:
+        machine = applied(snapshot, kept.log[server.snapshot_index : commit_index])
+    elif snapshot is not None:  # the state machine was behind the snapshot, and replays the log from its beginning
+        machine = applied(Machine(), kept.log[:commit_index])
+    step.server = Server(
+        kept.current_term,
+        kept.voted_for,
+        kept.log,
+        kept.base_index,
+        server.snapshot_index,
+        snapshot,
+        commit_index=commit_index,
+        machine=machine,
+        disk=(kept,) if step.features.fsync else (),
+    )

@@ -1,0 +1,224 @@
+"""Elections, pre-votes, leadership transfer and step-down (paper 5.2; dissertation 3.10, 4.2.3, 6.2, 9.6).
+
+Theory of operation
+-------------------
+Without leases there are no clocks: an election timeout may happen at any time. With leases every server has a clock,
+and its election timeout happens when that clock says so.
+"""
+
+from __future__ import annotations
+
+from spec.raft.commitment import advance_commit_index, append, counts
+from spec.raft.constants import Constants
+from spec.raft.reads import start_round
+from spec.raft.rules import (
+    all_voters,
+    configuration_index,
+    configuration_of,
+    grants_vote,
+    is_quorum,
+    is_up_to_date,
+    last_term,
+)
+from spec.raft.state import (
+    CANDIDATE,
+    FOLLOWER,
+    LEADER,
+    NO_OP,
+    NOBODY,
+    PRE_CANDIDATE,
+    Id,
+    RequestVoteRequest,
+    RequestVoteResponse,
+    TimeoutNow,
+)
+from spec.raft.step_builder import Step, follow, require
+
+
+def timeout(step: Step) -> None:
+    """The election timeout has passed, and no message of a leader has arrived."""
+    server = step.server
+    require(server.role != LEADER, "a leader does not wait for another one")
+    require(may_stand(step), "only a voter of a configuration that may still be in force stands for election")
+    require(
+        not step.features.leases or server.elapsed >= step.constants.election_timeout,
+        "the election timeout has not passed",
+    )
+    require(
+        stands_in_model(step.constants, step.id, server.current_term + 1),
+        "in this model another server stands in this term",
+    )
+    if not step.features.pre_vote:
+        stand(step)
+        return
+    step.become(role=PRE_CANDIDATE, votes=(step.id,), leader=NOBODY, elapsed=0)
+    request_votes(step, step.server.current_term + 1, pre_vote=True, transfer=False)
+    count_votes(step)
+
+
+def stands_in_model(constants: Constants, i: Id, term: int) -> bool:
+    """Whether a model lets this server stand for election, in this term."""
+    standing = constants.standing
+    if not standing:
+        return True
+    return i == standing[(term - constants.initial_term - 1) % len(standing)] if constants.in_turn else i in standing
+
+
+def may_stand(step: Step) -> bool:
+    """Whether this server is a voter in some configuration that may still be in force. A removed server may stand until
+    it knows the removing entry to be committed: it may be the only server that has this entry (dissertation 4.2.2)."""
+    server = step.server
+    return any(
+        step.id in all_voters(configuration_of(server.log[:index], step.constants.configuration))
+        for index in range(server.commit_index, len(server.log) + 1)
+    )
+
+
+def stand(step: Step, *, transfer: bool = False) -> None:
+    """Become a candidate in the next term, vote for itself and ask the others for their votes (figure 2,
+    Candidates)."""
+    step.become(
+        role=CANDIDATE,
+        current_term=step.server.current_term + 1,
+        voted_for=step.id,
+        votes=() if step.features.fsync else (step.id,),
+        leader=NOBODY,
+        elapsed=0,
+    )
+    request_votes(step, step.server.current_term, pre_vote=False, transfer=transfer)
+    count_votes(step)
+
+
+def request_votes(step: Step, term: int, *, pre_vote: bool, transfer: bool) -> None:
+    for j in all_voters(step.configuration):
+        if j != step.id:
+            log = step.server.log
+            step.gated.append(RequestVoteRequest(step.id, j, term, last_term(log), len(log), pre_vote, transfer))
+
+
+def count_votes(step: Step) -> None:
+    if not is_quorum(step.configuration, step.server.votes):
+        return
+    if step.server.role == PRE_CANDIDATE:
+        stand(step)
+    elif step.server.role == CANDIDATE:
+        become_leader(step)
+
+
+def become_leader(step: Step) -> None:
+    server, constants = step.server, step.constants
+    everyone = constants.servers
+    step.become(
+        role=LEADER,
+        votes=(),
+        leader=step.id if constants.tracks_leader else NOBODY,
+        next_index=() if step.features.pipelining else (len(server.log) + 1,) * everyone,
+        match_index=(0,) * everyone,
+    )
+    if step.features.no_op:
+        append(step, NO_OP)
+    if constants.has_rounds:
+        step.become(acked=(0,) * everyone, round=0)
+        start_round(step)
+    advance_commit_index(step)
+
+
+def hears_from_leader(step: Step) -> bool:
+    """Whether this server may have heard from a leader within the minimum election timeout. A restarted server assumes
+    that it did. Without clocks, that may be any server of a model with restarts, and otherwise one that knows a
+    leader."""
+    server = step.server
+    if server.role == LEADER:
+        return True
+    if step.features.leases:
+        return server.elapsed < step.constants.election_timeout
+    return server.leader != NOBODY or step.features.restarts
+
+
+def receive_request_vote(step: Step, message: RequestVoteRequest) -> None:
+    """Figure 2, RequestVote receiver."""
+    server = step.server
+    if step.features.leases and message.term >= server.current_term and not message.transfer:
+        require(not hears_from_leader(step), "it has heard from a leader within the election timeout")
+    if message.term > server.current_term and not message.pre_vote:
+        follow(step, message.term, NOBODY)
+        server = step.server
+    log = server.log
+    up_to_date = is_up_to_date(message.last_log_term, message.last_log_index, last_term(log), len(log))
+    if message.pre_vote:
+        answer_vote(step, message, granted=message.term > server.current_term and up_to_date)
+        return
+    granted = grants_vote(message.term, message.source, server.current_term, server.voted_for, up_to_date)
+    if granted:
+        step.become(voted_for=message.source, role=FOLLOWER, votes=(), elapsed=0)
+    answer_vote(step, message, granted=granted)
+
+
+def disregard(step: Step, message: RequestVoteRequest) -> None:
+    """A server that hears from a leader ignores requests for votes (dissertation 4.2.3). It refuses the vote only to a
+    pre-candidate and to a candidate of its own term; other candidates get no answer."""
+    require(isinstance(message, RequestVoteRequest), "only a request for a vote is disregarded")
+    require(step.features.pre_vote or step.features.leases, "without pre-votes or leases every request is considered")
+    require(message.term > step.server.current_term - (not message.pre_vote), "a request of an older term is answered")
+    require(not message.transfer, "the leader itself asked for this election")
+    require(hears_from_leader(step), "it has not heard from a leader")
+    if message.pre_vote or message.term == step.server.current_term:
+        answer_vote(step, message, granted=False)
+
+
+def answer_vote(step: Step, message: RequestVoteRequest, *, granted: bool) -> None:
+    step.gated.append(
+        RequestVoteResponse(step.id, message.source, step.server.current_term, granted, message.term, message.pre_vote)
+    )
+
+
+def receive_request_vote_response(step: Step, message: RequestVoteResponse) -> None:
+    server = step.server
+    if not counts(step, message.source):
+        return
+    if message.term > server.current_term:
+        follow(step, message.term, NOBODY)
+        return
+    if message.pre_vote:
+        expected = server.role == PRE_CANDIDATE and message.round == server.current_term + 1
+    else:
+        expected = server.role == CANDIDATE and message.round == message.term == server.current_term
+    if expected and message.vote_granted:
+        step.become(votes=tuple(sorted({*server.votes, message.source})))
+        count_votes(step)
+
+
+def transfer(step: Step, j: Id) -> None:
+    """The leader asks another voter to stand for election, and gives up its own lease: the other may win at any
+    time."""
+    server = step.server
+    require(step.features.transfer, "leadership is not handed over in this model")
+    require(server.role == LEADER, "only a leader transfers its leadership")
+    require(j != step.id and j in all_voters(step.configuration), "leadership is transferred to another voter")
+    step.become(lease=0, round_age=-1)
+    step.sent.append(TimeoutNow(step.id, j, server.current_term))
+
+
+def receive_timeout_now(step: Step, message: TimeoutNow) -> None:
+    """The leader transfers its leadership: stand for election at once, without a pre-vote (dissertation 3.10)."""
+    server = step.server
+    if message.term == server.current_term and server.leader == message.source and may_stand(step):
+        stand(step, transfer=True)
+
+
+def step_down(step: Step) -> None:
+    """A leader steps down if it has not heard from a quorum lately (dissertation 6.2, check-quorum), or once its own
+    removal is committed (paper section 6)."""
+    server = step.server
+    require(server.role == LEADER, "only a leader steps down")
+    gone = configuration_index(server.log) <= server.commit_index and step.id not in all_voters(step.configuration)
+    require(step.features.check_quorum or gone, "leaders do not give up in this model")
+    follow(step, server.current_term, NOBODY)
+
+
+def abandon(step: Step) -> None:
+    """A server gives up an election, or the leader that it follows, and waits: it may not stand for election now."""
+    server = step.server
+    require(server.role != LEADER, "a leader steps down instead")
+    require(server.role != FOLLOWER or server.leader != NOBODY, "it already waits for a leader")
+    step.become(role=FOLLOWER, votes=(), leader=NOBODY)

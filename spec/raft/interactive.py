@@ -1,0 +1,113 @@
+"""A small cluster that is moved by hand, one action after another, at a Python prompt.
+
+Theory of operation
+-------------------
+``Cluster`` is a state of ``spec.raft`` that prints itself as a picture. Its methods are named like the actions there,
+and each returns a new cluster. The cluster before does not change, so that different continuations of it can be
+compared.
+
+    >>> cluster = Cluster().timeout(1).receive(2, 1)
+    >>> cluster
+    1  Candidate  term 2  log -
+    2  Follower   term 2  log -
+    3  Follower   term 1  log -
+    1 -> 3  RequestVoteRequest(term=2, last_log_term=0, last_log_index=0)
+    2 -> 1  RequestVoteResponse(term=2, vote_granted=True, round=2)
+
+An entry is printed as its term and its value, ``2:x``. Entries that the server knows to be committed are in brackets.
+An action that cannot happen raises ``Disabled``, which says why.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from spec import raft
+from spec.language import Disabled
+from spec.raft.constants import Constants
+from spec.raft.state import Action, Id, Log, Message, Server, State, Value
+
+DEFAULT = Constants()
+
+
+class Cluster(NamedTuple):
+    """``Cluster()`` has three new servers; ``founded`` makes a cluster of any other model."""
+
+    constants: Constants = DEFAULT
+    state: State = raft.initial(DEFAULT)[0]
+
+    def take(self, name: str, server: Id, *arguments: object) -> Cluster:
+        """Any action of a server. Raises ``Disabled``."""
+        action = Action(name, server, arguments)
+        return self._replace(state=raft.step(self.constants, self.state, action))
+
+    def timeout(self, i: Id) -> Cluster:
+        """The election timeout of server ``i`` passes, and it stands for election."""
+        return self.take("Timeout", i)
+
+    def client_request(self, i: Id, value: Value) -> Cluster:
+        """A client asks leader ``i`` to append a value."""
+        return self.take("ClientRequest", i, value)
+
+    def append_entries(self, i: Id, j: Id) -> Cluster:
+        """Leader ``i`` sends ``j`` the next entry that it may lack, or a heartbeat if there is none."""
+        for action in raft.actions(self.constants, self.state):
+            if action.name == "AppendEntries" and action.server == i and action.arguments[0] == j:
+                return self.take(action.name, i, *action.arguments)
+        return self.take("AppendEntries", i, j, 0, 0)  # says why not
+
+    def receive(self, i: Id, source: Id) -> Cluster:
+        """The oldest message from ``source`` to ``i`` arrives."""
+        for message in self.state.messages:
+            if (message.source, message.dest) == (source, i):
+                return self.take("Receive", i, message)
+        raise Disabled(f"nothing is under way from {source} to {i}")
+
+    def exchange(self, i: Id, j: Id) -> Cluster:
+        """All messages from ``i`` to ``j`` arrive, and then all messages from ``j`` to ``i``."""
+        cluster = self
+        for source, dest in ((i, j), (j, i)):
+            while any((message.source, message.dest) == (source, dest) for message in cluster.state.messages):
+                cluster = cluster.receive(dest, source)
+        return cluster
+
+    def replicate(self, i: Id, j: Id) -> Cluster:
+        """Leader ``i`` and server ``j`` exchange appends and answers until their logs and commit indexes are equal."""
+        cluster = self
+        while True:
+            cluster = cluster.append_entries(i, j).exchange(i, j)
+            leader, follower = cluster.state.servers[i - 1], cluster.state.servers[j - 1]
+            if (leader.log, leader.commit_index) == (follower.log, follower.commit_index):
+                return cluster
+
+    def __repr__(self) -> str:
+        servers = [picture(i, server) for i, server in enumerate(self.state.servers, 1)]
+        return "\n".join([*servers, *map(arrow, self.state.messages)])
+
+
+def founded(constants: Constants) -> Cluster:
+    """A cluster at its beginning, of any model."""
+    return Cluster(constants, raft.initial(constants)[0])
+
+
+def picture(i: Id, server: Server) -> str:
+    """``1  Leader     term 2  log [2:x] 2:y``."""
+    committed, rest = server.log[: server.commit_index], server.log[server.commit_index :]
+    parts = [f"[{entries(committed)}]"] if committed else []
+    parts += [entries(rest)] if rest else []
+    return f"{i}  {server.role:<9}  term {server.current_term}  log {' '.join(parts) or '-'}"
+
+
+def entries(log: Log) -> str:
+    return " ".join(f"{entry.term}:{entry.value}" for entry in log)
+
+
+def arrow(message: Message) -> str:
+    """Sender, receiver and message; fields at their defaults are left out."""
+    unused = message._field_defaults
+    fields = []
+    for name in message._fields[2:]:
+        value: Any = getattr(message, name)
+        if name not in unused or unused[name] != value:
+            fields.append(f"{name}={(entries(value) or '-') if name == 'entries' else value}")
+    return f"{message.source} -> {message.dest}  {message.mtype}({', '.join(fields)})"

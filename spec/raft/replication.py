@@ -1,0 +1,141 @@
+"""Log replication: appends of the leader and the answers of the followers (paper 5.3).
+
+Theory of operation
+-------------------
+A leader sends the entries that follow an entry that the follower should have. A follower with that entry appends the
+new ones and answers up to which index the logs agree (``match_index``). A follower without it refuses, and the leader
+retries one entry earlier. An answer waits until the entries that it acknowledges are durable. A heartbeat is answered
+at once, with the index that is durable by then.
+"""
+
+from __future__ import annotations
+
+from spec.raft.commitment import advance_commit_index, append, counts, recipients, set_commit_index
+from spec.raft.reads import confirm_reads
+from spec.raft.rules import log_is_ok, term_at, with_entries
+from spec.raft.state import (
+    LEADER,
+    NOBODY,
+    AppendEntriesRequest,
+    AppendEntriesResponse,
+    Id,
+    InstallSnapshot,
+    InstallSnapshotResponse,
+    Server,
+    Value,
+)
+from spec.raft.step_builder import Step, follow, replaced, require
+
+
+def client_request(step: Step, *values: Value) -> None:
+    """Clients ask the leader to append these values (figure 2, Leaders)."""
+    require(step.server.role == LEADER, "only a leader takes requests")
+    for value in values:
+        append(step, value)
+    advance_commit_index(step)
+
+
+def append_entries(step: Step, j: Id, prev_log_index: int, count: int, commit_index: int | None = None) -> None:
+    """The leader sends ``j`` the ``count`` entries after ``prev_log_index``; a heartbeat has none. The message carries
+    ``commit_index`` (None: the leader's own), but no more than the index of its last entry."""
+    server, constants = step.server, step.constants
+    require(server.role == LEADER, "only a leader sends entries")
+    require(j != step.id, "a leader sends itself nothing")
+    require(j in recipients(step), "only members, and members that are being removed, are sent entries")
+    require(server.base_index <= prev_log_index, "earlier entries are only in the snapshot")
+    require(0 <= count <= constants.max_entries, "a message holds at most max_entries entries")
+    known = commit_index is None or commit_index <= server.commit_index
+    require(known, "the leader does not know this index to be committed")
+    last_entry = prev_log_index + count
+    require(last_entry <= len(server.log), "only entries of the log are sent")
+    if not step.features.pipelining:
+        require(prev_log_index == server.next_index[j - 1] - 1, "an append begins at nextIndex")
+        all_that_fit = min(len(server.log), prev_log_index + constants.max_entries)
+        require(last_entry == all_that_fit, "an append holds all entries that fit")
+    step.sent.append(
+        AppendEntriesRequest(
+            step.id,
+            j,
+            server.current_term,
+            prev_log_index,
+            term_at(server.log, prev_log_index),
+            server.log[prev_log_index:last_entry],
+            min(server.commit_index if commit_index is None else commit_index, last_entry),
+            server.round,
+        )
+    )
+
+
+def heeds(step: Step, message: AppendEntriesRequest | InstallSnapshot) -> bool:
+    """Follow the leader that sent this message, and return True; or refuse a message of an older term, and return False
+    (figure 2, AppendEntries rule 1; figure 13, rule 1)."""
+    if message.term < step.server.current_term:
+        step.gated.append(AppendEntriesResponse(step.id, message.source, step.server.current_term, False, 0))
+        return False
+    require(
+        step.server.role != LEADER or message.term > step.server.current_term, "two leaders in one term: never enabled"
+    )
+    follow(step, message.term, message.source)
+    return True
+
+
+def receive_append_entries(step: Step, message: AppendEntriesRequest) -> None:
+    """Figure 2, AppendEntries receiver."""
+    if not heeds(step, message):
+        return
+    server = step.server
+    prev_log_index, entries = message.prev_log_index, message.entries
+    last_new = prev_log_index + len(entries)
+    if prev_log_index < server.base_index:  # the snapshot is committed, so its entries are the same: skip them
+        entries = entries[server.base_index - prev_log_index :]
+        prev_log_index = min(server.base_index, last_new)
+    elif not log_is_ok(server.log, prev_log_index, message.prev_log_term):
+        answer_append(step, message, success=False, match_index=0)
+        return
+    step.become(log=with_entries(server.log, prev_log_index, entries))
+    set_commit_index(step, max(server.commit_index, min(message.commit_index, last_new)))
+    answer_append(step, message, success=True, match_index=last_new)
+
+
+def answer_append(step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int) -> None:
+    """Answer once the acknowledged entries are durable. A heartbeat is answered at once, with the index that is durable
+    by then, so that a slow disk does not keep a server from confirming its leader."""
+    server = step.server
+    term = server.current_term
+    at_once = step.features.fsync and success and not message.entries
+    if at_once and term_is_durable(server) and server.base_index <= step.stable:
+        durable = min(match_index, step.stable)
+        step.sent.append(AppendEntriesResponse(step.id, message.source, term, True, durable, message.round))
+        return
+    step.gated.append(AppendEntriesResponse(step.id, message.source, term, success, match_index, message.round))
+
+
+def term_is_durable(server: Server) -> bool:
+    """Whether the current term and vote are durable."""
+    return {(image.current_term, image.voted_for) for image in server.disk} == {(server.current_term, server.voted_for)}
+
+
+def receive_append_entries_response(step: Step, message: AppendEntriesResponse | InstallSnapshotResponse) -> None:
+    """Figure 2, Leaders; dissertation 6.4 for the round."""
+    server, j = step.server, message.source
+    if not counts(step, j):
+        return
+    if message.term > server.current_term:
+        follow(step, message.term, NOBODY)
+        return
+    if message.term < server.current_term or server.role != LEADER:
+        return
+    if isinstance(message, InstallSnapshotResponse) or message.success:
+        match = max(server.match_index[j - 1], message.match_index)
+        step.become(match_index=replaced(server.match_index, j, match))
+        if not step.features.pipelining:
+            step.become(next_index=replaced(server.next_index, j, match + 1))
+        advance_commit_index(step)
+    elif not step.features.pipelining:
+        step.become(
+            next_index=replaced(server.next_index, j, max(server.next_index[j - 1], server.match_index[j - 1] + 2) - 1)
+        )
+    server = step.server
+    if server.role == LEADER and step.constants.has_rounds and message.round > server.acked[j - 1]:
+        step.become(acked=replaced(server.acked, j, message.round))
+        confirm_reads(step)

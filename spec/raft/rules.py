@@ -1,0 +1,168 @@
+"""The rules of Raft as small pure functions, each on the values that it needs and no more.
+
+Theory of operation
+-------------------
+The actions of ``spec.raft.server`` use these functions. They are separate because they can be *proved*: symbolic
+execution compares each of them with the running core (``telegraft model contracts``). They follow the words of the
+paper and count and compare, where the core sorts and slices.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+
+from spec.raft.state import Command, Configuration, Entry, Id, Image, Log, Machine
+
+# --- quorums (paper 5.2, 5.3, 6) -------------------------------------------------------------------------------------
+
+
+def is_majority(voters: Collection[Id], agreeing: Iterable[Id]) -> bool:
+    """Whether more than half of the voters agree; a group without voters has no majority (raft.tla, Quorum)."""
+    return 2 * sum(1 for voter in voters if voter in set(agreeing)) > len(voters)
+
+
+def is_quorum(configuration: Configuration, agreeing: Collection[Id]) -> bool:
+    """A majority of the voters and, in a joint configuration, separately of the outgoing ones (section 6)."""
+    return is_majority(configuration.voters, agreeing) and (
+        not configuration.outgoing or is_majority(configuration.outgoing, agreeing)
+    )
+
+
+def greatest_agreed(configuration: Configuration, reached: Sequence[int]) -> int:
+    """The greatest index that a quorum has reached; ``reached[id - 1]`` is where server ``id`` stands."""
+    return max(
+        index
+        for index in (0, *reached)
+        if index == 0 or is_quorum(configuration, [i + 1 for i, here in enumerate(reached) if here >= index])
+    )
+
+
+# --- logs (paper 5.3, 5.4) -------------------------------------------------------------------------------------------
+
+
+def term_at(log: Log, index: int) -> int:
+    """The term of the entry at ``index``; 0 before the first (raft.tla, LastTerm and prevLogTerm)."""
+    return log[index - 1].term if index else 0
+
+
+def last_term(log: Log) -> int:
+    return term_at(log, len(log))
+
+
+def is_up_to_date(last_log_term: int, last_log_index: int, own_last_term: int, own_last_index: int) -> bool:
+    """Whether a candidate's log is at least as up-to-date as the voter's own (5.4.1): the later last term wins; of the
+    same term, the longer log."""
+    if last_log_term != own_last_term:
+        return last_log_term > own_last_term
+    return last_log_index >= own_last_index
+
+
+def grants_vote(term: int, candidate: Id, current_term: int, voted_for: Id, up_to_date: bool) -> bool:
+    """Figure 2, RequestVote receiver's rules 1 and 2."""
+    return term == current_term and voted_for in (0, candidate) and up_to_date
+
+
+def log_is_ok(log: Log, prev_log_index: int, prev_log_term: int) -> bool:
+    """Whether the log has the entry that the new ones follow (figure 2, AppendEntries rule 2; raft.tla, logOk)."""
+    return prev_log_index <= len(log) and term_at(log, prev_log_index) == prev_log_term
+
+
+def with_entries(log: Log, prev_log_index: int, entries: Log) -> Log:
+    """The log after AppendEntries rules 3 and 4: a conflicting entry is deleted with all that follow it, and new
+    entries are appended. Entries that match stay, with everything after them. One entry at a time, as in raft.tla."""
+    index = prev_log_index
+    for entry in entries:
+        index += 1
+        if index <= len(log) and log[index - 1].term != entry.term:
+            log = log[: index - 1]
+        if index > len(log):
+            log += (entry,)
+    return log
+
+
+def common_length(logs: Sequence[Log]) -> int:
+    """The length of the longest common prefix of the logs."""
+    length = min(map(len, logs))
+    while any(log[:length] != logs[0][:length] for log in logs):
+        length -= 1
+    return length
+
+
+def stable_index(disk: Sequence[Image]) -> int:
+    """The index up to which the log is durable: all images on the disk agree up to there, so every crash leaves it."""
+    return common_length([image.log for image in disk])
+
+
+# --- commitment (paper 5.4.2) ----------------------------------------------------------------------------------------
+
+
+def commits(commit_index: int, agreed_index: int, agreed_term: int, current_term: int) -> int:
+    """A leader's next commit index: the index that a quorum has, if that entry is of the leader's term. It never
+    falls."""
+    return agreed_index if agreed_index > commit_index and agreed_term == current_term else commit_index
+
+
+# --- configurations (paper section 6) --------------------------------------------------------------------------------
+
+
+def configuration_index(log: Log) -> int:
+    """The index of the configuration in force: the latest in the log, committed or not; 0 for the founding one."""
+    if not isinstance(log, tuple):
+        return log.configuration_index  # a long log that remembers it: see ``Log``
+    return next((index for index in range(len(log), 0, -1) if isinstance(log[index - 1].value, Configuration)), 0)
+
+
+def configuration_of(log: Log, founding: Configuration) -> Configuration:
+    index = configuration_index(log)
+    value = log[index - 1].value if index else founding
+    assert isinstance(value, Configuration)
+    return value
+
+
+def before_change(log: Log, founding: Configuration) -> Configuration:
+    """The configuration before the last change began. (The joint configuration is part of the change.)"""
+    log = log[: max(configuration_index(log) - 1, 0)]
+    while configuration_of(log, founding).outgoing:
+        log = log[: configuration_index(log) - 1]
+    return configuration_of(log, founding)
+
+
+def all_voters(configuration: Configuration) -> tuple[Id, ...]:
+    """All servers with a vote, in the new or in the outgoing set, ascending."""
+    return tuple(sorted({*configuration.voters, *configuration.outgoing}))
+
+
+def all_members(configuration: Configuration) -> tuple[Id, ...]:
+    return tuple(sorted({*configuration.voters, *configuration.outgoing, *configuration.learners}))
+
+
+def joint(current: Configuration, voters: tuple[Id, ...], learners: tuple[Id, ...]) -> Configuration:
+    """The first configuration of a change: joint, unless only learners change."""
+    if voters == current.voters:
+        return Configuration(voters, (), learners)
+    return Configuration(voters, current.voters, learners)
+
+
+def final(configuration: Configuration) -> Configuration:
+    """The configuration that follows a joint one."""
+    return Configuration(configuration.voters, (), configuration.learners)
+
+
+# --- the state machine (dissertation 6.3) ----------------------------------------------------------------------------
+
+
+def is_news(last_number: int, number: int) -> bool:
+    """Whether a client's command has not been applied yet: a client numbers its commands in order, and repeats the
+    number when it retries."""
+    return number > last_number
+
+
+def applied(machine: Machine, entries: Iterable[Entry]) -> Machine:
+    """The state machine after these entries. Only a ``Command`` changes it."""
+    effects, sessions = list(machine.effects), dict(machine.sessions)
+    for entry in entries:
+        command = entry.value
+        if isinstance(command, Command) and is_news(sessions.get(command.client, 0), command.number):
+            effects.append(command)
+            sessions[command.client] = command.number
+    return Machine(tuple(effects), tuple(sorted(sessions.items())))

@@ -1,0 +1,106 @@
+"""Snapshots: logs are compacted, and a follower that lacks the dropped entries gets a snapshot (paper section 7).
+
+Theory of operation
+-------------------
+A server saves its state machine and drops the log up to that point in one step (``Compact``). If a follower lacks
+entries that the leader has dropped, the leader sends its snapshot. The snapshot *arrives* in one step and is
+*installed* in another, so that a crash may happen in between. With ``chunks`` it arrives in pieces, each of which is
+acknowledged, and it is complete on the disk (``Store``) before the log begins with it.
+"""
+
+from __future__ import annotations
+
+from spec.raft.commitment import recipients
+from spec.raft.replication import heeds
+from spec.raft.rules import applied, log_is_ok, term_at
+from spec.raft.state import LEADER, Id, InstallSnapshot, InstallSnapshotResponse
+from spec.raft.step_builder import Step, require
+
+
+def compact(step: Step, index: int, base_index: int) -> None:
+    """Save the state machine at ``index``, and drop the log up to ``base_index`` <= ``index``."""
+    server = step.server
+    require(step.features.snapshots, "there are no snapshots in this model")
+    require((server.snapshot_index, server.base_index) < (index, base_index), "the server already has this snapshot")
+    require(server.snapshot_index <= index, "there is a newer snapshot")
+    require(index <= min(server.commit_index, step.stable), "a snapshot holds only applied entries")
+    require(server.base_index <= base_index <= index, "only entries in the snapshot are dropped")
+    machine = server.snapshot
+    if machine is not None:
+        machine = applied(machine, server.log[server.snapshot_index : index])
+    step.become(snapshot_index=index, snapshot=machine, base_index=base_index)
+
+
+def send_snapshot(step: Step, j: Id) -> None:
+    """The leader sends its snapshot to a server that lacks entries that the leader has dropped."""
+    server = step.server
+    require(server.role == LEADER, "only a leader sends snapshots")
+    require(j in recipients(step), "only members, and members that are being removed, are sent snapshots")
+    require(server.match_index[j - 1] < server.base_index, "the log still holds the next entries")
+    index = server.snapshot_index
+    step.sent.append(
+        InstallSnapshot(step.id, j, server.current_term, index, server.log[:index], server.snapshot, server.round)
+    )
+
+
+def receive_install_snapshot(step: Step, message: InstallSnapshot) -> None:
+    """Figure 13. The snapshot is kept aside; ``Install`` is a step of its own, and a crash may happen in between."""
+    if not heeds(step, message):
+        return
+    if message.last_included_index <= step.server.commit_index:
+        answer_snapshot(step, message)
+    else:
+        step.become(receiving=message)
+
+
+def install(step: Step) -> None:
+    """The snapshot replaces the log up to its index. Later entries stay if they follow from it (figure 13, rules 6 to
+    8)."""
+    server = step.server
+    message = server.receiving
+    require(message is not None, "no snapshot was received")
+    assert message is not None
+    step.become(receiving=None)
+    if message.last_included_index > server.commit_index and server.role != LEADER:
+        fits = log_is_ok(server.log, message.last_included_index, term_at(message.log, message.last_included_index))
+        step.become(
+            log=message.log + server.log[message.last_included_index :] if fits else message.log,
+            base_index=message.last_included_index,
+            snapshot_index=message.last_included_index,
+            snapshot=message.machine,
+            commit_index=message.last_included_index,
+            machine=message.machine,
+        )
+    if message.term == step.server.current_term and step.server.role != LEADER:
+        answer_snapshot(step, message)
+
+
+def store(step: Step) -> None:
+    """The snapshot is complete on the disk and survives a crash, but the log does not begin with it yet."""
+    server = step.server
+    require(step.features.chunks, "snapshots come in one piece in this model")
+    message = server.receiving
+    require(
+        message is not None and message.last_included_index > server.snapshot_index, "no newer snapshot was received"
+    )
+    assert message is not None
+    step.become(snapshot_index=message.last_included_index, snapshot=message.machine)
+
+
+def acknowledge(step: Step) -> None:
+    """Acknowledge a piece of the snapshot, so that the leader knows that this server is up."""
+    server = step.server
+    require(step.features.chunks, "snapshots come in one piece in this model")
+    message = server.receiving
+    require(message is not None and message.term == server.current_term, "no snapshot of this term was received")
+    assert message is not None
+    require(server.role != LEADER, "a leader acknowledges no snapshot")
+    step.gated.append(InstallSnapshotResponse(step.id, message.source, server.current_term, 0, message.round))
+
+
+def answer_snapshot(step: Step, message: InstallSnapshot) -> None:
+    step.gated.append(
+        InstallSnapshotResponse(
+            step.id, message.source, step.server.current_term, step.server.commit_index, message.round
+        )
+    )

@@ -1,0 +1,101 @@
+"""One action of one server while it is carried out: the server so far, and the messages that it sends.
+
+Theory of operation
+-------------------
+An action of Raft concerns one server: it reads and changes only that server, receives at most one message, and sends
+some. Each rule takes a ``Step``, replaces ``step.server`` by the changed server, and adds messages. A guard that fails
+raises ``Disabled`` with the guard in words.
+
+*The disk.* Without ``fsync`` every change of a server is durable at once, as in raft.tla. With it, a step that changes
+the persistent state of figure 2 writes an image to the disk, and messages that depend on this write are held back until
+an ``Fsync`` has made it durable: votes, requests for votes, and replies. Appends may be sent before (dissertation
+10.2.1), but a leader counts its own log, and a candidate its own vote, only once they are durable.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple, TypeAlias
+
+from spec.language import Disabled
+from spec.raft.constants import Constants
+from spec.raft.rules import configuration_of, stable_index
+from spec.raft.state import FOLLOWER, LEADER, NOBODY, Configuration, Id, Image, Message, Read, Server
+
+
+class StepResult(NamedTuple):
+    """The result of an action of one server."""
+
+    server: Server
+    sent: tuple[Message, ...] = ()
+    served: tuple[Read, ...] = ()  # reads that were answered
+
+
+Held: TypeAlias = "tuple[tuple[int, Message], ...]"
+
+
+def held_in_order(held: Held) -> Held:
+    """Sorted by write and receiver. Messages to the same server keep their order; no other order matters."""
+    return tuple(sorted(held, key=lambda one: (one[0], one[1].dest)))
+
+
+def require(condition: bool, guard: str) -> None:
+    if not condition:
+        raise Disabled(guard)
+
+
+class Step:
+    """One action of server ``id`` while it is carried out."""
+
+    def __init__(self, constants: Constants, i: Id, server: Server, committed: int) -> None:
+        self.constants = constants
+        self.features = constants.features
+        self.id = i
+        self.before = server
+        self.server = server
+        self.committed = committed
+        self.sent: list[Message] = []  # leave at once
+        self.gated: list[Message] = []  # leave once everything written so far is durable
+        self.served: list[Read] = []
+
+    def become(self, **changes: object) -> None:
+        self.server = self.server._replace(**changes)  # type: ignore[arg-type]
+
+    @property
+    def configuration(self) -> Configuration:
+        """The configuration in force: the latest in the log, committed or not (section 6)."""
+        return configuration_of(self.server.log, self.constants.configuration)
+
+    @property
+    def stable(self) -> int:
+        """The index up to which the log is durable."""
+        return stable_index(self.server.disk) if self.features.fsync else len(self.server.log)
+
+    def outcome(self) -> StepResult:
+        """Write the changed persistent state to the disk, and hold back the messages that depend on it."""
+        server = self.server
+        if not self.features.fsync:
+            return StepResult(server, (*self.gated, *self.sent), tuple(self.served))
+        image = Image(server.current_term, server.voted_for, server.log, server.base_index)
+        disk = server.disk if server.disk[-1] == image else (*server.disk, image)
+        held = (*server.held, *((len(disk) - 1, message) for message in self.gated))
+        released = tuple(message for writes, message in held if writes == 0)
+        held = held_in_order(tuple((writes, message) for writes, message in held if writes > 0))
+        return StepResult(server._replace(disk=disk, held=held), (*self.sent, *released), tuple(self.served))
+
+
+def follow(step: Step, term: int, leader: Id) -> None:
+    """Become a follower, in this term or in a newer one (figure 2, All Servers)."""
+    server = step.server
+    if term > server.current_term:
+        step.become(current_term=term, voted_for=NOBODY)
+    if server.role == LEADER:
+        step.become(
+            next_index=(), match_index=(), round=0, acked=(), waiting=(), reads=(), round_age=-1, lease=0, elapsed=0
+        )
+    step.become(role=FOLLOWER, votes=(), leader=leader if step.constants.tracks_leader else NOBODY)
+    if leader != NOBODY:
+        step.become(elapsed=0)
+
+
+def replaced(numbers: tuple[int, ...], j: Id, number: int) -> tuple[int, ...]:
+    return (*numbers[: j - 1], number, *numbers[j:])
