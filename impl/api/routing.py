@@ -8,9 +8,9 @@ Theory of operation
     async def send(self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: bodies.NewMessage) -> bodies.Sent:
         \"""Send a message.\"""
 
-Each argument is the body, a model, or a ``Part`` of the request (``impl.api.parameters``), which knows how it is
-read, how it is described and what can be wrong with it. The return type is the model of the answer, or several; a function that
-encodes its answer itself returns ``Annotated[bytes, Model]``. Both the router (``impl.api.app``) and the API's
+Each argument is the body, a model, or a ``Part`` of the request (``impl.api.parameters``), which knows how it is read,
+how it is described and what can be wrong with it. The return type is the model of the answer, or several; a function
+that encodes its answer itself returns ``Annotated[bytes, Model]``. Both the router (``impl.api.app``) and the API's
 description (``impl.api.openapi``) are built from this, so every operation that is served is also described.
 """
 
