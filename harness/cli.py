@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
-from harness.options import RUNS, Json, Junit, Markdown, Out
+from harness.options import RUNS, Junit, Markdown, Out
 from harness.run.params import (
     ALL_FAULTS,
     FAMILY_NAMES,
@@ -29,8 +29,9 @@ from harness.run.params import (
     RunParams,
 )
 from harness.verify.cli import verify
+from impl.cli.options import JsonOption
 from impl.cli.plain_help import PlainGroup
-from impl.cli.startup import EXIT_INTERRUPTED
+from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
 from linearizability.ci_report import CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from model_checks.mutants.demo_bugs import DEMONSTRATED, IN_SESSIONS
@@ -75,7 +76,7 @@ def register(app: typer.Typer) -> None:
 def demo(
     seed: Seed = None,
     bug: Bug = "",
-    json: Json = False,
+    json: JsonOption = False,
     duration: Duration = 30.0,
     out: Out = RUNS,
     nodes: Nodes = 3,
@@ -108,7 +109,7 @@ def _look_on(nodes: Path) -> None:
 def run_command(
     seed: Seed = None,
     bug: Bug = "",
-    json: Json = False,
+    json: JsonOption = False,
     duration: Duration = 30.0,
     out: Out = RUNS,
     nodes: Nodes = 3,
@@ -263,7 +264,7 @@ def new_system_command(
 
 
 @harness_app.command("replay")
-def replay_command(run_dir: RunDir, json: Json = False, out: Out = RUNS, no_report: NoReport = False) -> None:
+def replay_command(run_dir: RunDir, json: JsonOption = False, out: Out = RUNS, no_report: NoReport = False) -> None:
     """Run again what a run folder says: same seed, same faults at the same instants, or the same day. The machine's
     timing differs."""
     from harness.run.folder import NotARunFolder, load_params, load_schedule
@@ -277,7 +278,7 @@ def replay_command(run_dir: RunDir, json: Json = False, out: Out = RUNS, no_repo
 
 
 @harness_app.command("report")
-def report_command(run_dir: RunDir, json: Json = False) -> None:
+def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
     """Write the report.html of a run folder again, from its history and its verdict."""
     from harness.report import ReportError, write_report
 
@@ -285,14 +286,14 @@ def report_command(run_dir: RunDir, json: Json = False) -> None:
         path = write_report(run_dir)
     except (ReportError, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(2) from None
+        raise typer.Exit(EXIT_USAGE) from None
     typer.echo(to_json({"report": str(path)}) if json else str(path))
 
 
 @harness_app.command("day")
 def day_command(
     seed: Seed = None,
-    json: Json = False,
+    json: JsonOption = False,
     duration_scale: Annotated[
         float,
         typer.Option("--duration-scale", min=0.02, max=20.0, help="Of the pauses and of the data; 1 is 200 MB."),
@@ -355,7 +356,7 @@ def carry_out(
         return EXIT_INTERRUPTED
     except OSError as error:
         typer.echo(f"telegraft: the run cannot be recorded: {error}. Name another folder with --out", err=True)
-        return 2
+        return EXIT_USAGE
     finally:
         display.close()
     record = outcome.record
@@ -375,7 +376,7 @@ def carry_out(
         with suppress(OutputLost), writing_to(sys.stderr):
             typer.echo(f"telegraft: the verdict cannot be written to standard output ({lost}): ", err=True, nl=False)
             typer.echo(f"it is in {outcome.folder.verdict}", err=True)
-        return 2
+        return EXIT_USAGE
     return 2 if errors else outcome.exit_code
 
 

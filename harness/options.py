@@ -27,7 +27,6 @@ def _reset_report(context: typer.Context, option: typer.CallbackParam, path: Pat
     return path
 
 
-Json = Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")]
 Junit = Annotated[
     Path | None, typer.Option("--junit", metavar="FILE", callback=_reset_report, is_eager=True, help=JUNIT_HELP)
 ]

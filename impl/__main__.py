@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import sys
 
-from impl.cli.startup import EXIT_INTERRUPTED, run_node, run_state_machine, without_garbage_collection
-from impl.runtime.output import crash_guard
+from impl.cli.startup import run_node, run_state_machine, without_garbage_collection
+from impl.runtime.output import EXIT_INTERRUPTED, crash_guard
 
 
 @crash_guard()

@@ -7,9 +7,9 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-PROGRAM = "python -m linearizability"
+from linearizability.verdict import ExitCode
 
-EXIT_UNKNOWN = 3
+PROGRAM = "python -m linearizability"
 
 
 def main(words: Sequence[str] | None = None) -> int:
@@ -19,7 +19,7 @@ def main(words: Sequence[str] | None = None) -> int:
     except Exception as error:  # the command guards itself, but memory may run out while it is imported
         cause = "out of memory" if isinstance(error, MemoryError) else f"{type(error).__name__}: {error}"
     print(f"the checker crashed, no verdict: {cause}", file=sys.stderr)
-    return EXIT_UNKNOWN
+    return ExitCode.UNKNOWN
 
 
 def _main(words: Sequence[str] | None) -> int:

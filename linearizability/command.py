@@ -24,7 +24,6 @@ import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from enum import IntEnum
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -41,7 +40,7 @@ from linearizability.online.follow import End, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
 from linearizability.report.time_format import NS_PER_S, clock_of
-from linearizability.verdict import Result, Verdict, checked, statements
+from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict, checked, statements
 
 DEADLINE_S = 60.0
 """Long enough for any history that can be decided in practice, short enough to wait for."""
@@ -51,15 +50,6 @@ OPERATION = re.compile(r"operation (-?\d+)\b")
 
 STANDARD_INPUT = Path("/dev/stdin")
 
-
-class ExitCode(IntEnum):
-    VALID = 0
-    INVALID = 1
-    USAGE = 2
-    UNKNOWN = 3
-
-
-EXIT_CODES = {Verdict.VALID: ExitCode.VALID, Verdict.INVALID: ExitCode.INVALID, Verdict.UNKNOWN: ExitCode.UNKNOWN}
 
 ENDINGS = {
     End.VIOLATION: "followed up to the first violation",
@@ -80,7 +70,7 @@ class Help:
     PARTITION = "Check each KEY by itself: a field of the values, or a position in them from 0."
     DEADLINE = "Seconds after which to give up."
     OUT = "Also write a report: one HTML file."
-    AS_JSON = "One JSON object on standard output."
+    AS_JSON = "Print the result as one JSON object on stdout."
     EXPLAIN = "Also draw what contradicts what."
     INITIAL = "What the object held before the first call, as JSON: 0, '\"a\"', '[1, 2]'."
     REPLIES = f"What the replies to updates say, so that they are checked: {', '.join(MEANINGS)}."

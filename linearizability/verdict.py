@@ -12,7 +12,7 @@ The history is invalid if one partition is, and valid only if all are.
 from __future__ import annotations
 
 import enum
-from collections.abc import Hashable
+from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -26,6 +26,20 @@ class Verdict(enum.StrEnum):
     VALID = "valid"
     INVALID = "invalid"
     UNKNOWN = "unknown"
+
+
+class ExitCode(enum.IntEnum):
+    """The exit codes of every command that reports a verdict."""
+
+    VALID = 0
+    INVALID = 1
+    USAGE = 2
+    """The command line or the input is invalid, or the result cannot be written."""
+    UNKNOWN = 3
+
+
+EXIT_CODES: Mapping[str, ExitCode] = {verdict: ExitCode[verdict.name] for verdict in Verdict}
+"""The exit code of each verdict. A verdict's string value works as a key too."""
 
 
 @dataclass(frozen=True, slots=True)

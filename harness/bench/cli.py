@@ -18,7 +18,9 @@ import msgspec
 import typer
 
 from harness.bench import load_cli
+from impl.cli.options import JsonOption
 from impl.cli.plain_help import PlainGroup
+from impl.runtime.output import EXIT_FAILED, EXIT_USAGE
 from impl.runtime.shutdown import ended_in_order
 
 if TYPE_CHECKING:  # ``--help`` does without the modules that measure
@@ -79,7 +81,7 @@ def show(figures: Sequence[Figure], as_json: bool, more: dict[str, Any]) -> None
 
 @bench_app.command("core")
 def core_command(
-    json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    json: JsonOption = False,
     quick: Annotated[bool, typer.Option("--quick", help="Fewer runs, smaller files: a look, not a result.")] = False,
     trials: Annotated[
         int | None,
@@ -114,13 +116,13 @@ def core_command(
                 figures += core_figures.failover(Path(folder), trials, told=told)
         except (NoFailover, NodeFailed, SnapshotAbandoned, StorageError, sqlite3.Error, OSError) as error:
             typer.echo(f"telegraft: {error}", err=True)
-            raise typer.Exit(1) from None
+            raise typer.Exit(EXIT_FAILED) from None
     show(figures, json, {"quick": quick})
 
 
 @bench_app.command("model")
 def model_command(
-    json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    json: JsonOption = False,
     quick: Annotated[bool, typer.Option("--quick", help="A small model, once: a look, not a result.")] = False,
     tlc: Annotated[Path | None, typer.Option("--tlc", help="tla2tools.jar, to compare with.")] = None,
     raft_tla: Annotated[Path | None, typer.Option("--raft-tla", help="raft.tla, as published.")] = None,
@@ -144,13 +146,13 @@ def model_command(
         figures = model_bench.compared(tlc, model, quick=quick, told=told, workers=workers, runs=runs)
     except (TlcFailed, model_bench.Disagreement, model_bench.ExplorerFailed, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(1) from None
+        raise typer.Exit(EXIT_FAILED) from None
     show(figures, json, {"quick": quick, "compared_with_tlc": tlc is not None and raft_tla is not None})
 
 
 @bench_app.command("check")
 def check_command(
-    json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    json: JsonOption = False,
     quick: Annotated[bool, typer.Option("--quick", help="Fewer histories, once: a look, not a result.")] = False,
     porcupine: Annotated[Path | None, typer.Option("--porcupine", help="A checkout of Porcupine.")] = None,
     rounds: Annotated[int, typer.Option("--rounds", min=1, max=MAX_TRIALS, help="Of each; medians are compared.")] = 5,
@@ -190,10 +192,10 @@ def check_command(
             chosen = check_bench.corpora(check_bench.folder_of(porcupine), quick=quick)
         except check_bench.NoHistories as error:
             typer.echo(f"telegraft: {error}\nGrowth needs none: --only growth", err=True)
-            raise typer.Exit(2) from None
+            raise typer.Exit(EXIT_USAGE) from None
         except HistoryError as error:
             typer.echo(f"telegraft: {error}", err=True)
-            raise typer.Exit(2) from None
+            raise typer.Exit(EXIT_USAGE) from None
     rows: list[check_bench.Row] = []
     grown: list[growth.Row] = []
     further: list[Figure] = []
@@ -219,7 +221,7 @@ def check_command(
             plot.write_text(growth_plot.drawn(grown), encoding="utf-8")
     except (PorcupineFailed, check_bench.Disagreement, growth.MeasurementFailed, HistoryError, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(1) from None
+        raise typer.Exit(EXIT_FAILED) from None
     figures = [*check_bench.figures_of(rows), *growth.figures_of(grown), *further]
     more = {
         "rows": [row.record() for row in rows],

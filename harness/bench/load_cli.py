@@ -11,6 +11,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from impl.cli.options import JsonOption
+from impl.runtime.output import EXIT_FAILED, EXIT_USAGE
+from linearizability.verdict import EXIT_CODES, ExitCode
+
 if TYPE_CHECKING:
     from harness.bench.load.generator import Tally
     from harness.bench.load.results import LoadRun, Step
@@ -40,7 +44,7 @@ def load_command(
     seconds: Annotated[float, typer.Option("--seconds", min=0.1, max=MAX_SECONDS, help="Of each load.")] = 5.0,
     warm_up: Annotated[float, typer.Option("--warm-up", min=0, max=MAX_SECONDS, help="Seconds before each.")] = 1.0,
     rounds: Annotated[int, typer.Option("--rounds", min=1, max=100, help="Of all loads; medians are shown.")] = 1,
-    json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    json: JsonOption = False,
     directory: Annotated[
         Path | None,
         typer.Option("--directory", help="Without --cluster: where the nodes keep their data; the disk that counts."),
@@ -61,7 +65,6 @@ def load_command(
     from harness.bench.load.page import render
     from harness.bench.load.report import report_of, show, shown
     from harness.bench.load.workloads import WITH_LOG_INS, WORKLOADS
-    from harness.run.verdict import EXIT_CODES
     from impl.transport.tls.certificates import CertificateUnusable
     from linearizability.report.html_document import write_whole
 
@@ -92,7 +95,7 @@ def load_command(
             write_whole(out, render(report))
     except (NoCluster, CertificateUnusable, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(EXIT_CODES["unknown"] if check else 1) from None  # with --check, 1 means invalid
+        raise typer.Exit(ExitCode.UNKNOWN if check else EXIT_FAILED) from None  # with --check, 1 means invalid
     if json:
         sys.stdout.write(msgspec.json.encode(report).decode() + "\n")
     else:
@@ -127,7 +130,7 @@ def compare_command(
         show(compared(read_report(before), read_report(after)))
     except UnusableReport as error:
         typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(2) from None
+        raise typer.Exit(EXIT_USAGE) from None
 
 
 def peers_command(
@@ -136,7 +139,7 @@ def peers_command(
     seconds: Annotated[float, typer.Option("--seconds", min=0.1, max=MAX_SECONDS, help="Of each load.")] = 5.0,
     warm_up: Annotated[float, typer.Option("--warm-up", min=0, max=MAX_SECONDS, help="Seconds before each.")] = 1.0,
     rounds: Annotated[int, typer.Option("--rounds", min=1, max=100, help="Of all loads; medians are compared.")] = 3,
-    json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    json: JsonOption = False,
     directory: Annotated[
         Path | None, typer.Option("--directory", help="Where both keep their data: the disk that counts.")
     ] = None,
@@ -155,7 +158,7 @@ def peers_command(
         program = etcd.binary()
     except NoCluster as error:
         typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(2) from None
+        raise typer.Exit(EXIT_USAGE) from None
     if not pysyncobj.is_there():
         typer.echo(pysyncobj.MISSING, err=True)
     try:
@@ -165,7 +168,7 @@ def peers_command(
         runs = [(name, progress.ended(name, run)) for name, run in load]
     except (NoCluster, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(1) from None
+        raise typer.Exit(EXIT_FAILED) from None
     rows = peers.compared_rows(runs)
     if json:
         sys.stdout.write(msgspec.json.encode({"rows": rows}).decode() + "\n")

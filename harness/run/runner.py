@@ -53,9 +53,9 @@ from harness.run.node_status import Watch
 from harness.run.params import RunParams
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.summary import headline
-from harness.run.verdict import EXIT_CODES, Findings, verdict_record
-from impl.cli.startup import EXIT_INTERRUPTED
-from impl.runtime.output import leaves
+from harness.run.verdict import Findings, verdict_record
+from impl.runtime.output import EXIT_INTERRUPTED, leaves
+from linearizability.verdict import EXIT_CODES
 
 START_ATTEMPTS = 2
 """A port that was free may be taken a moment later; twice in a row is another problem."""

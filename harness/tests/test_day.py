@@ -25,10 +25,11 @@ from harness.run.checker_process import Judgement
 from harness.run.display import Quiet
 from harness.run.folder import create
 from harness.run.recorded_calls import Completion, RecordedCaller
-from harness.run.verdict import EXIT_CODES, Word, decide
+from harness.run.verdict import Word, decide
 from impl.chat import commands
 from impl.cli.tests.played import PlayedGroup
 from impl.client.connections import open_http
+from linearizability.verdict import EXIT_CODES
 
 
 def test_the_longest_gap_counts_from_the_beginning_and_to_the_end() -> None:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from harness.chat.day.script import PHASES
-from impl.cli.startup import EXIT_INTERRUPTED
+from impl.runtime.output import EXIT_INTERRUPTED
 
 PATIENCE_S = 300.0
 """On an idle machine a day takes less than a minute. A busy one may not get to its end: what it did has to be right."""

@@ -29,7 +29,7 @@ from harness.run.folder import create, load_params
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.params import FAMILY_NAMES, RunParams
 from harness.run.summary import show
-from harness.run.verdict import EXIT_CODES, verdict_record
+from harness.run.verdict import verdict_record
 from harness.simulation.seed_search import seeds_from
 from harness.systems import NotDone, System, sockets
 from harness.systems.adapters.chat import Chat
@@ -45,6 +45,7 @@ from harness.systems.threads import answer_of
 from impl.chat.commands.replies import ChatCreated, Message, Messages
 from impl.client import errors
 from impl.http.limits import PAGE_MAX_ITEMS
+from linearizability.verdict import EXIT_CODES
 
 SMALL = Path(__file__).with_name("small_system.py")
 

@@ -8,7 +8,8 @@ from typing import Annotated
 
 import typer
 
-from harness.options import RUNS, Json, Junit, Markdown, Out
+from harness.options import RUNS, Junit, Markdown, Out
+from impl.cli.options import JsonOption
 
 
 def verify(
@@ -20,7 +21,7 @@ def verify(
         os.cpu_count() or 1
     ),
     out: Out = RUNS,
-    json: Json = False,
+    json: JsonOption = False,
     junit: Junit = None,
     markdown: Markdown = None,
 ) -> None:

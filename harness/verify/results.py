@@ -15,12 +15,10 @@ import trio
 
 from harness.run.folder import make_unique
 from harness.verify.runner import Check, run_check
-from impl.cli.startup import EXIT_INTERRUPTED
-from impl.runtime.output import ERROR, EXIT_USAGE, answer
+from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, answer
 from impl.runtime.shutdown import ended_in_order
 from linearizability.ci_report import CheckResult, overall_verdict, write_ci_reports
-from linearizability.command import EXIT_CODES
-from linearizability.verdict import Verdict
+from linearizability.verdict import EXIT_CODES, Verdict
 
 MAX_REASON_CHARS = 600
 """Longer reasons are shortened on the terminal; the reports and the logs have them in full."""

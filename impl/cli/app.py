@@ -15,8 +15,8 @@ import typer
 
 from impl.cli import operator_commands as commands
 from impl.cli.plain_help import PlainGroup
-from impl.cli.startup import EXIT_INTERRUPTED, run_node, run_state_machine
-from impl.runtime.output import EXIT_USAGE, crash_guard
+from impl.cli.startup import run_node, run_state_machine
+from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, crash_guard
 
 COMMANDS_GROUP = "telegraft.commands"
 

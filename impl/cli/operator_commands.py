@@ -13,6 +13,7 @@ from impl.cli import auth
 from impl.cli.options import DEFAULT_CLUSTER, URL_VARIABLE, ClusterOption, JsonOption, operate
 from impl.cli.plain_help import PlainGroup
 from impl.runtime.node_ids import MAX_NODE_ID
+from impl.runtime.output import EXIT_USAGE
 from impl.runtime.shutdown import ended_in_order
 
 if TYPE_CHECKING:
@@ -77,7 +78,7 @@ def _need_cryptography() -> None:
 
     if find_spec("cryptography") is None:
         ERROR.say("telegraft: certificates are made by a package that is not installed: pip install cryptography")
-        raise typer.Exit(2)
+        raise typer.Exit(EXIT_USAGE)
 
 
 @cluster_app.command()
@@ -238,7 +239,7 @@ def backup(
 
     if file.exists():
         ERROR.say(f"telegraft: {file} exists: choose another name")
-        raise typer.Exit(2)
+        raise typer.Exit(EXIT_USAGE)
     if config is not None:
         from impl.cli import offline_backup
 

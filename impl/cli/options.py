@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from impl.runtime.output import ERROR, EXIT_FAILED, EXIT_USAGE
+
 if TYPE_CHECKING:
     from impl.client.operator import NodeApi
 
@@ -20,7 +22,7 @@ URL_VARIABLE = "TELEGRAFT_URL"
 ClusterOption = Annotated[
     str, typer.Option("--cluster", metavar="URL", envvar=URL_VARIABLE, help="Any node of the group.")
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="One JSON object on standard output.")]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as one JSON object on stdout.")]
 
 TOKEN_VARIABLE = "TELEGRAFT_TOKEN"
 """A variable, not an option: other users of a machine see the options of its processes."""
@@ -43,7 +45,6 @@ def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_sessio
 
     from impl.client.connections import open_http
     from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, NoUrl, OperatorError
-    from impl.runtime.output import ERROR
     from impl.transport.tls.certificates import CertificateUnusable
 
     async def run() -> None:
@@ -54,7 +55,7 @@ def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_sessio
         trio.run(run)
     except (NoUrl, CertificateUnusable) as error:
         ERROR.say(f"telegraft: {error}")
-        raise typer.Exit(2) from error
+        raise typer.Exit(EXIT_USAGE) from error
     except OperatorError as error:
         words = str(error)
         if error.reason in NO_SESSION:
@@ -63,4 +64,4 @@ def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_sessio
         elif url == DEFAULT_CLUSTER:
             words += f". Without `--cluster URL`, which names any node of a group, {url} is asked"
         ERROR.say(f"telegraft: {words}")
-        raise typer.Exit(1) from error
+        raise typer.Exit(EXIT_FAILED) from error

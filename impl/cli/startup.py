@@ -8,8 +8,6 @@ from contextlib import contextmanager
 from importlib import import_module
 from types import ModuleType
 
-EXIT_INTERRUPTED = 130
-
 UNUSED = ("asyncio", "dateutil.parser")
 """Modules that libraries import for functions that a node never calls: a tenth of its start."""
 

@@ -74,18 +74,22 @@ class Stream:
 OUT = Stream("stdout")
 ERROR = Stream("stderr")
 
-EXIT_UNHEARD = 2
-"""The exit status of a command whose answer could not be written."""
+# The exit codes of ``telegraft``. They agree with ``linearizability.verdict.ExitCode``, which ``impl`` cannot import.
+EXIT_FAILED = 1
+EXIT_USAGE = 2
+"""The command line or the input is invalid, or the result cannot be written."""
+EXIT_CRASHED = 3
+EXIT_INTERRUPTED = 130
 
 
 def answer(words: str, status: int = 0) -> int:
-    """Print the answer of a command. Returns its exit status: ``status``, or ``EXIT_UNHEARD``."""
+    """Print the answer of a command. Returns its exit status: ``status``, or ``EXIT_USAGE``."""
     lost = OUT.lost
     OUT.say(words)
     if OUT.lost == lost:
         return status
     ERROR.say(f"telegraft: the answer cannot be written to standard output: {OUT.why}")
-    return EXIT_UNHEARD
+    return EXIT_USAGE
 
 
 def done(words: str) -> None:
@@ -96,15 +100,11 @@ def done(words: str) -> None:
         ERROR.say(words)
 
 
-EXIT_STOPPED = 1
-EXIT_USAGE = 2
-EXIT_CRASHED = 3
-
 Errors = tuple[type[BaseException], ...]
 
 
 def explain(raised: BaseException, mendable: Errors, stopping: Errors) -> int:
-    """Print why a process ends, and return its exit status: ``EXIT_STOPPED`` if one of the errors is ``stopping``,
+    """Print why a process ends, and return its exit status: ``EXIT_FAILED`` if one of the errors is ``stopping``,
     otherwise ``EXIT_USAGE``. Re-raises an error that is neither ``mendable`` nor ``stopping``."""
     errors = leaves(raised)
     if not all(isinstance(error, (*mendable, *stopping, KeyboardInterrupt)) for error in errors):
@@ -112,7 +112,7 @@ def explain(raised: BaseException, mendable: Errors, stopping: Errors) -> int:
     for error in errors:
         if not isinstance(error, KeyboardInterrupt):
             ERROR.say(f"telegraft: {error}")
-    return EXIT_STOPPED if any(isinstance(error, (*stopping, KeyboardInterrupt)) for error in errors) else EXIT_USAGE
+    return EXIT_FAILED if any(isinstance(error, (*stopping, KeyboardInterrupt)) for error in errors) else EXIT_USAGE
 
 
 def leaves(raised: BaseException) -> list[BaseException]:

@@ -22,21 +22,18 @@ from typing import Annotated, Any
 
 import typer
 
+from impl.cli.options import JsonOption
+from linearizability.verdict import EXIT_CODES, ExitCode
 from model_checks.cli.exit_codes import NoAnswer
 from model_checks.cli.options import print_list
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.progress import Progress
-from model_checks.explorer.result import Path, Result, Verdict
+from model_checks.explorer.result import Path, Result
 from model_checks.explorer.transition_system import ExplorerError, WorkerLost
-
-EXIT_CODES = {Verdict.VALID: 0, Verdict.INVALID: 1, Verdict.UNKNOWN: 3}
 
 DEFAULT_PROFILE = "election"
 """Small enough to explore in a few seconds."""
 
-USAGE = 2
-
-UNKNOWN = EXIT_CODES[Verdict.UNKNOWN]
 
 OUT_OF_MEMORY = (
     "the memory of this machine did not suffice: end earlier with --max-states, keep fingerprints only with --memory, "
@@ -81,7 +78,7 @@ def check_command(
     page: Annotated[
         File | None, typer.Option("--page", help="Write its story as an HTML page.", show_default=False)
     ] = None,
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Explore a model and judge its properties. Exit code: 0 valid, 1 violated, 2 unusable input, 3 unknown."""
     from model_checks import profiles
@@ -125,11 +122,11 @@ def check_command(
                 told=telling,
             )
     except WorkerLost as error:
-        raise NoAnswer(str(error), UNKNOWN) from None
+        raise NoAnswer(str(error), ExitCode.UNKNOWN) from None
     except ExplorerError as error:
         raise NoAnswer(str(error)) from None
     except MemoryError:
-        raise NoAnswer(OUT_OF_MEMORY, UNKNOWN) from None
+        raise NoAnswer(OUT_OF_MEMORY, ExitCode.UNKNOWN) from None
     if as_json:
         typer.echo(json.dumps({"profile": chosen.name, "constants": named(constants), **record(result)}))
     lines, problems = words(chosen.name, constants, result), list[str]()
@@ -144,7 +141,7 @@ def check_command(
     for problem in problems:
         typer.echo(f"telegraft: {problem}", err=True)
     if problems:
-        raise typer.Exit(USAGE)
+        raise typer.Exit(ExitCode.USAGE)
     raise typer.Exit(EXIT_CODES[result.verdict])
 
 

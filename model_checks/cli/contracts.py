@@ -12,13 +12,12 @@ from typing import Annotated
 
 import typer
 
+from impl.cli.options import JsonOption
+from linearizability.verdict import EXIT_CODES, ExitCode
 from model_checks.cli.exit_codes import NoAnswer
 from model_checks.contracts.registry import NoSuchContract, all_contracts, named
-from model_checks.contracts.run import BUDGET_S, INVALID, VALID, judge, overall
+from model_checks.contracts.run import BUDGET_S, judge, overall
 from model_checks.contracts.table import heading, lines, record, summary
-
-EXIT_CODES = {VALID: 0, INVALID: 1}
-UNKNOWN = 3
 
 
 def contracts(
@@ -29,7 +28,7 @@ def contracts(
     jobs: Annotated[int, typer.Option("--jobs", min=1, help="Explorations at once.", show_default="all cores")] = (
         os.cpu_count() or 1
     ),
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Show by symbolic execution that spec and core compute the same, and that planted bugs would be seen."""
     if importlib.util.find_spec("crosshair") is None:
@@ -51,4 +50,4 @@ def contracts(
     typer.echo(f"\n{summary(findings)}", err=as_json)
     if as_json:
         typer.echo(json.dumps(record(findings), ensure_ascii=False))
-    raise typer.Exit(EXIT_CODES.get(overall(findings), UNKNOWN))
+    raise typer.Exit(EXIT_CODES.get(overall(findings), ExitCode.UNKNOWN))

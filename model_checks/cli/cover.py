@@ -13,10 +13,10 @@ from typing import Annotated
 
 import typer
 
+from impl.cli.options import JsonOption
+from linearizability.verdict import EXIT_CODES
 from model_checks.cli.exit_codes import NoAnswer
 from model_checks.cli.options import print_list
-
-EXIT_CODES = {"valid": 0, "invalid": 1, "unknown": 3}
 
 
 def cover_command(
@@ -24,7 +24,7 @@ def cover_command(
         list[str] | None, typer.Option(help="Which models, by name; 'list' names them all.", show_default="by size")
     ] = None,
     size: Annotated[str, typer.Option(help="ci: half a minute. deep: minutes, with larger models.")] = "ci",
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Drive real cores over every edge of small models. Exit code: 0 valid, 1 violated, 2 unusable input, 3 unknown."""
     from model_checks.conformance.edge_cover import models

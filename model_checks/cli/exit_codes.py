@@ -17,13 +17,13 @@ from functools import wraps
 import typer
 
 from linearizability.output import OutputLost, writing_to
-from model_checks.cli.options import EXIT_UNKNOWN, EXIT_USAGE
+from linearizability.verdict import ExitCode
 
 
 class NoAnswer(typer.Exit):
     """Ends a sub-command that cannot answer. ``words`` say why, and what to do instead."""
 
-    def __init__(self, words: str, exit_code: int = EXIT_USAGE) -> None:
+    def __init__(self, words: str, exit_code: int = ExitCode.USAGE) -> None:
         super().__init__(exit_code)
         self.words = words
 
@@ -47,10 +47,10 @@ def judging(command: Callable[..., None]) -> Callable[..., None]:
                     ended = raised
         except OutputLost as lost:
             say(f"telegraft: the answer cannot be written: {lost}")
-            ended = typer.Exit(EXIT_USAGE)
+            ended = typer.Exit(ExitCode.USAGE)
         except Exception:
             say(f"{traceback.format_exc()}telegraft: this is a mistake of the checker, and nothing is known")
-            ended = typer.Exit(EXIT_UNKNOWN)
+            ended = typer.Exit(ExitCode.UNKNOWN)
         raise ended
 
     return run

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from impl.cli.options import JsonOption
 from model_checks.cli.exit_codes import NoAnswer
-from model_checks.cli.options import JsonOption
 
 if TYPE_CHECKING:
     import trio

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from impl.cli.options import JsonOption
+from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.cli.exit_codes import NoAnswer
 from model_checks.explorer.explore import explore
@@ -31,7 +33,7 @@ def mutants_command(
     page: Annotated[
         File | None, typer.Option("--page", help="Write that as an HTML page; for one planted bug.", show_default=False)
     ] = None,
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Explore the specification with each planted bug in it. Exit code: 0 all caught, 1 one not, 2 unusable input."""
     from model_checks.counterexamples.page import render
@@ -78,7 +80,7 @@ def mutants_command(
     print(f"{len(rows) - len(missed)} of {len(rows)} caught", file=out)
     if as_json:
         print(json.dumps({"verdict": "invalid" if missed else "valid", "mutants": rows}))
-    raise typer.Exit(1 if missed else 0)
+    raise typer.Exit(ExitCode.INVALID if missed else ExitCode.VALID)
 
 
 def model_of(bug: SpecificationBug) -> Constants:

@@ -1,4 +1,4 @@
-"""Options and exit codes that several sub-commands of ``telegraft model`` share.
+"""Options that several sub-commands of ``telegraft model`` share.
 
 Theory of operation
 -------------------
@@ -15,15 +15,9 @@ from typing import Annotated
 
 import typer
 
-EXIT_VALID = 0
-EXIT_VIOLATION = 1
-EXIT_USAGE = 2
-EXIT_UNKNOWN = 3
-
 PathArgument = Annotated[
     File, typer.Argument(metavar="FILE", help="A path: a counterexample, or one saved by `telegraft model explore`.")
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="One JSON object on standard output.")]
 
 
 def print_list(about: Mapping[str, str], *, as_json: bool) -> None:

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from impl.cli.options import JsonOption
+from linearizability.verdict import ExitCode
 from model_checks.cli.exit_codes import NoAnswer
-from model_checks.cli.options import EXIT_VALID, EXIT_VIOLATION, JsonOption, PathArgument
+from model_checks.cli.options import PathArgument
 
 if TYPE_CHECKING:
     from model_checks.counterexamples.narrative import Story
@@ -43,7 +45,7 @@ def replay(file: PathArgument, out: OutOption = None, as_json: JsonOption = Fals
         print(as_text(story), end="")
     if out is not None:
         print(f"The page is in {out}.", file=sys.stderr)
-    raise typer.Exit(EXIT_VIOLATION if story.violated else EXIT_VALID)
+    raise typer.Exit(ExitCode.INVALID if story.violated else ExitCode.VALID)
 
 
 def report(subject: Subject, story: Story, out: File | None) -> dict[str, Any]:

@@ -14,12 +14,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from impl.cli.options import JsonOption
+from linearizability.verdict import EXIT_CODES
 from model_checks.cli.exit_codes import NoAnswer
 
 if TYPE_CHECKING:
     from model_checks.conformance.traces.validation import Result
 
-EXIT_CODES = {"valid": 0, "invalid": 1, "unknown": 3}
 
 MAX_WORDS = 400
 """The most characters shown of a message or a difference; ``--json`` has the whole text."""
@@ -30,7 +31,7 @@ def trace(
         list[Path],
         typer.Argument(help="The trace of each node (*.jsonl), or a run folder.", show_default=False),
     ],
-    as_json: Annotated[bool, typer.Option("--json", help="One JSON object on stdout, words on stderr.")] = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Check traces of real nodes against the specification. Exit code: 0 valid, 1 invalid, 2 unreadable, 3 unknown.
 

@@ -8,8 +8,10 @@ from typing import Annotated
 
 import typer
 
+from impl.cli.options import JsonOption
+from linearizability.verdict import ExitCode
 from model_checks.cli.exit_codes import NoAnswer
-from model_checks.cli.options import EXIT_VALID, JsonOption, PathArgument
+from model_checks.cli.options import PathArgument
 
 ActionArgument = Annotated[
     str, typer.Argument(metavar="ACTION", help="As stories write it: 'BecomeLeader(2)'.", show_default=False)
@@ -44,4 +46,4 @@ def why_command(file: PathArgument, action: ActionArgument, at: AtOption = None,
         told = {"action": action_text(wanted), "at": step, "answer": str(said.answer), "reason": said.reason}
         print(json.dumps(told))
     print(words, file=sys.stderr if as_json else sys.stdout)
-    raise typer.Exit(EXIT_VALID)
+    raise typer.Exit(ExitCode.VALID)

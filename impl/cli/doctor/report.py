@@ -11,7 +11,7 @@ from impl.cli.doctor.inspection import CertificateReport, Compare, Report, Verdi
 from impl.raft.messages import Configuration
 from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
 from impl.runtime.config import ConfigError, NodeConfig, is_reachable, load_config
-from impl.runtime.output import ERROR, answer, done
+from impl.runtime.output import ERROR, EXIT_FAILED, EXIT_USAGE, answer, done
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError
 from impl.storage.quarantine import SetAside, set_aside
@@ -20,10 +20,10 @@ from impl.transport.tls.expiry import HOW_TO_RENEW, WARNED_DAYS, Expiry
 EXIT_STATUS: dict[Verdict, int] = {
     "healthy": 0,
     "torn tail": 0,
-    "damaged": 1,
-    "not formatted": 2,
-    "in use": 2,
-    "unreadable": 2,
+    "damaged": EXIT_FAILED,
+    "not formatted": EXIT_USAGE,
+    "in use": EXIT_USAGE,
+    "unreadable": EXIT_USAGE,
 }
 
 
@@ -140,14 +140,14 @@ def main(
         check_sqlite_version()
     except StateUnusable as error:
         ERROR.say(f"telegraft: {error}")
-        return 2
+        return EXIT_USAGE
     if problem := slowness():
         ERROR.say(f"telegraft: {problem}, and so is this examination: {HOW_TO_BE_FAST}.")
     if aside:
         found = examine(directory)
         if found.verdict in ("healthy", "torn tail", "in use"):
             ERROR.say(f"telegraft: {directory} is {found.verdict}: nothing was set aside.")
-            return 2
+            return EXIT_USAGE
         try:
             steps = steps_after(set_aside(RealDisk(), directory))
         except DiskFull as error:
@@ -155,10 +155,10 @@ def main(
                 f"telegraft: there is no room in {directory} for a new log ({error.needed_bytes:,} bytes). What was "
                 "there is kept. Free some space on this file system, and ask again: it goes on from here."
             )
-            return 2
+            return EXIT_USAGE
         except StorageError as error:
             ERROR.say(f"telegraft: {error}")
-            return 2
+            return EXIT_USAGE
         done("\n".join(steps))
         return 0
     try:
@@ -166,7 +166,7 @@ def main(
         report = examine(directory, _comparison(loaded) if compare_state else None)
     except ConfigError as error:
         ERROR.say(f"telegraft: {error}")
-        return 2
+        return EXIT_USAGE
     if loaded is not None:
         report.certificates = certificates_of(loaded)
         report.is_reachable = is_reachable(loaded)

@@ -24,7 +24,7 @@ from impl.raft import ProtocolViolation
 from impl.runtime import shutdown
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.log_config import configure_logging
-from impl.runtime.output import EXIT_STOPPED, EXIT_USAGE, explain
+from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, explain
 from impl.storage.errors import LogDamaged, StorageFailed
 
 ENDS = (MENDABLE, STOPPING)
@@ -44,9 +44,9 @@ def test_a_clock_that_is_set_while_the_node_runs_changes_nothing():
     [
         (ConfigError("node.toml: key 'http' is missing"), EXIT_USAGE),
         (LogDamaged(Path("log"), 104, "a frame does not match its checksum"), EXIT_USAGE),
-        (StorageFailed("sync", Path("log"), OSError(5, "Input/output error")), EXIT_STOPPED),
-        (ProtocolViolation("nodes 1 and 2 both lead term 3"), EXIT_STOPPED),
-        (sqlite3.OperationalError("database or disk is full"), EXIT_STOPPED),
+        (StorageFailed("sync", Path("log"), OSError(5, "Input/output error")), EXIT_FAILED),
+        (ProtocolViolation("nodes 1 and 2 both lead term 3"), EXIT_FAILED),
+        (sqlite3.OperationalError("database or disk is full"), EXIT_FAILED),
     ],
 )
 def test_an_end_is_explained_in_words(error, status, capsys):

@@ -5,7 +5,7 @@ import resource
 import signal
 from contextlib import contextmanager
 
-from impl.runtime.output import ERROR, EXIT_UNHEARD, OUT, Stream, answer, done
+from impl.runtime.output import ERROR, EXIT_USAGE, OUT, Stream, answer, done
 
 
 @contextmanager
@@ -69,7 +69,7 @@ def test_an_answer_that_cannot_be_written_is_no_success_and_no_verdict(monkeypat
     os.close(reader)
     with os.fdopen(writer, "w") as pipe:
         monkeypatch.setattr("impl.runtime.output.OUT", Stream("stdout", pipe))
-        assert answer("healthy", 1) == EXIT_UNHEARD
+        assert answer("healthy", 1) == EXIT_USAGE
         done("formatted")
     said = "telegraft: the answer cannot be written to standard output: Broken pipe\nformatted\n"
     assert capsys.readouterr().err == said

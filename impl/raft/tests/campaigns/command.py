@@ -15,8 +15,7 @@ from itertools import product
 
 from harness.simulation.world import Violation
 from impl.raft.tests.campaigns.faults import Campaign
-
-EXIT_CODES = {"valid": 0, "invalid": 1, "unknown": 3}
+from linearizability.verdict import EXIT_CODES
 
 
 def main(campaigns: Mapping[str, type[Campaign]]) -> None:
