@@ -29,10 +29,10 @@ import trio
 from harness.chat.cluster import Cluster
 from harness.chat.direct_cluster import prepare_direct
 from impl.chat.commands import Send
-from impl.chat.service import NodeStatus
 from impl.client.client import Client
 from impl.client.connections import open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown
+from impl.node.service import NodeStatus
 from impl.runtime.config import NodeConfig
 
 NODES = 3

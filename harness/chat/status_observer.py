@@ -12,8 +12,8 @@ import trio
 from harness.chat.cluster import Cluster
 from harness.recorder import Recorder
 from harness.run.node_status import NodeView, Watch
-from impl.chat.service import NodeStatus
 from impl.client.connections import open_http, status_of
+from impl.node.service import NodeStatus
 
 POLL_INTERVAL_S = 0.15
 """A leader that leads for less may go unseen; polling faster costs the two-core machine more than it shows."""

@@ -30,9 +30,8 @@ import trio.testing
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.memory_network import MAX_NODES, QUICK_LINKS, LinkConditions, MemoryNetwork
 from impl.chat.commands import Command, Reply
-from impl.chat.service import OutcomeUnknown
-from impl.node import Node
-from impl.node.node import RUN_ID_BITS
+from impl.node.node import RUN_ID_BITS, Node
+from impl.node.service import OutcomeUnknown
 from impl.raft.configuration import founding
 from impl.raft.messages import Base, Member
 from impl.runtime.config import NodeConfig

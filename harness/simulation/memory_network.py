@@ -24,7 +24,7 @@ from random import Random
 
 import trio
 
-from impl.node import Node
+from impl.node.node import Node
 from impl.transport.framing import FrameReader, Hello, WireMessage, encode
 from impl.transport.links import LINGER_S, Address, Links
 from impl.transport.tcp import NotAdmitted

@@ -28,7 +28,6 @@ from impl.chat.commands import (
     SetPassword,
 )
 from impl.chat.secrets import digest_of
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.subscriptions import subscriber as listener_module
 from impl.chat.subscriptions.dispatcher import Feed
 from impl.chat.subscriptions.subscriber import Ended, Listener
@@ -36,6 +35,7 @@ from impl.client.accounts import session_of
 from impl.client.client import Client
 from impl.http.tests.talking import talking
 from impl.http.tokens import token_of
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
 from model_checks.mutants import Bug, Replacement, planted
 from model_checks.mutants.subscriptions import BUGS

@@ -41,7 +41,7 @@ from impl.chat.commands import (
 )
 from impl.cli.app import build
 from impl.cli.restore import restore
-from impl.node import Node
+from impl.node.node import Node
 from impl.runtime.config import load_config
 from impl.storage.disk import RealDisk
 

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from impl.cli import node_process
-from impl.node import Node
+from impl.node.node import Node
 from impl.runtime.shutdown import end_with_parent
 
 

@@ -40,12 +40,12 @@ from impl.api.parameters import only_parameters
 from impl.api.rate_limiter import Attempts, writes_of_users
 from impl.api.request_body import no_body, parse_body
 from impl.api.routing import Operation
-from impl.chat.service import ChatService, NotDone, OutcomeUnknown
+from impl.chat.service import ChatService
 from impl.http import problems
 from impl.http.etags import IF_NONE_MATCH, etag_of, is_known
 from impl.http.limits import MADE_ID_BYTES, REQUEST_TIMEOUT_S
 from impl.http.problems import Problem
-from impl.node.cluster_service import ClusterService
+from impl.node.service import ClusterService, NotDone, OutcomeUnknown
 from impl.ui.web import static_files as page
 
 Endpoint = Callable[[Request], Awaitable[Response]]

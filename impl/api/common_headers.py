@@ -16,10 +16,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Sequence
 
-from impl.chat.service import ChatService, Leadership, leadership_of
+from impl.chat.service import ChatService, leadership_of
 from impl.http import problems, wire
 from impl.http.limits import REQUEST_ID_MAX_CHARACTERS
 from impl.http.responses import Headers, encoded, header_lines
+from impl.node.service import Leadership
 
 _REQUEST_ID_NAME = wire.REQUEST_ID_HEADER.lower().encode("ascii")
 _REQUEST_ID = re.compile(rb"[\x21-\x7e]{1,%d}" % REQUEST_ID_MAX_CHARACTERS)

@@ -12,7 +12,6 @@ from typing import TypeAlias
 import structlog
 
 from impl.chat.commands import CUSTOM_REASONS, Command, Rejected, Reply
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.http.problems import (
     CHANGE_REFUSED,
     INTERNAL,
@@ -42,6 +41,7 @@ from impl.http.problems import (
     Kind,
     Problem,
 )
+from impl.node.service import NotDone, OutcomeUnknown
 
 log = structlog.get_logger("telegraft.http")
 

@@ -21,10 +21,10 @@ import trio
 
 from impl.api import schemas
 from impl.chat.commands import Message
-from impl.chat.service import NotDone
 from impl.chat.subscriptions.presence import InChat
 from impl.chat.subscriptions.subscriber import Ended, Gap, Listener, Live
 from impl.http.stream import ClientStream
+from impl.node.service import NotDone
 
 MEDIA_TYPE: Final = "text/event-stream"
 

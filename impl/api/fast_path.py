@@ -39,7 +39,7 @@ from impl.api.rate_limiter import Attempts, writes_of_users
 from impl.api.routing import Operation, operations_of
 from impl.chat import commands
 from impl.chat.commands import Posted
-from impl.chat.service import ChatService, NotDone, OutcomeUnknown, overload, users_refused_by
+from impl.chat.service import ChatService, overload, users_refused_by
 from impl.http import wire
 from impl.http.etags import IF_NONE_MATCH, etag_of, is_known
 from impl.http.exchange import Answer
@@ -47,6 +47,7 @@ from impl.http.limits import MADE_ID_BYTES, PAGE_DEFAULT_ITEMS, PAGE_MAX_ITEMS, 
 from impl.http.parser import Fields, Head
 from impl.http.problems import Problem
 from impl.http.responses import encoded, header_lines
+from impl.node.service import NotDone, OutcomeUnknown
 
 Model = TypeVar("Model", bound=BaseModel)
 

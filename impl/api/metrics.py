@@ -23,10 +23,10 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
-from impl.chat.service import NodeStatus
 from impl.http.counters import HttpStatistics
 from impl.node.group_commit import SYNC_BUCKETS_S
 from impl.node.node import NodeStatistics
+from impl.node.service import NodeStatus
 from impl.transport.tcp import NetworkStatistics
 
 Family = type[CounterMetricFamily | GaugeMetricFamily]

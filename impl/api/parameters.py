@@ -17,7 +17,6 @@ from impl.api.routing import Part
 from impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
 from impl.chat import commands
 from impl.chat.search_index import MAX_WORDS, words_in
-from impl.chat.service import Consistency
 from impl.http import problems, wire
 from impl.http.limits import (
     ADDRESS_MAX_CHARACTERS,
@@ -29,6 +28,7 @@ from impl.http.limits import (
     USERNAME_PATTERN,
 )
 from impl.http.problems import INVALID_REQUEST, Problem, invalid
+from impl.node.service import Consistency
 
 if TYPE_CHECKING:
     from starlette.requests import Request

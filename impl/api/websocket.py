@@ -30,11 +30,11 @@ from wsproto.utilities import RemoteProtocolError
 from impl.api import error_mapping, schemas
 from impl.api.event_stream import people
 from impl.api.request_body import wrong_fields
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.subscriptions.subscriber import Ended, Gap, Listener
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
 from impl.http.stream import ClientStream
+from impl.node.service import NotDone, OutcomeUnknown
 
 _GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 

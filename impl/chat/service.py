@@ -1,85 +1,21 @@
-"""The chat service as the HTTP API sees it: one method with three outcomes. The node implements it.
-
-Every call ends as *ok* (a reply, which may be a rejection by the state machine), as *not done* (certainly without
-effect, now and later) or as *outcome unknown* (the command may have been carried out, or may still be).
-"""
+"""Defines the chat service as the HTTP API sees it. ``impl.node.service`` describes the outcomes of a call."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-import msgspec
 import trio
 
 from impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
+from impl.node.service import Consistency as Consistency
+from impl.node.service import Leadership as Leadership
+from impl.node.service import NodeStatus as NodeStatus
+from impl.node.service import NotDone as NotDone
+from impl.node.service import OutcomeUnknown as OutcomeUnknown
 
 if TYPE_CHECKING:
     from impl.chat.search_index import Question  # clients have no use for a database
-
-Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
-"""The guarantee for a query: how recent its answer must be.
-
-``linearizable``: it shows everything that was acknowledged to any client before the query began. ``lease``: the same as
-long as no clock runs faster than the configured bound; cheaper at the leader. ``stale``: it shows what the asked node
-has applied; every reply says as of when."""
-
-
-class NotDone(Exception):
-    """The command had and will have no effect: it is safe to send it again. HTTP 503.
-
-    ``reason`` is a short stable word (``no-leader``, ``not-leader``, ``overloaded``, ``lost-leadership``,
-    ``transferring``, ``disk-full``, ``read-timeout`` ...), ``detail`` a sentence for people.
-    """
-
-    def __init__(self, reason: str, detail: str) -> None:
-        super().__init__(detail)
-        self.reason = reason
-        self.detail = detail
-
-
-class OutcomeUnknown(Exception):
-    """The command may have been carried out, or may still be: retry with the same transaction id. HTTP 504."""
-
-    def __init__(self, detail: str) -> None:
-        super().__init__(detail)
-        self.detail = detail
-
-
-class NodeStatus(msgspec.Struct, frozen=True):
-    """One node and its cluster, as that node knows them at one instant."""
-
-    cluster: str
-    node_id: int
-    run_id: str  # changes at every start of the process
-    incarnation: int  # of the data directory: another one whenever one is formatted for the node; 1 at founding members
-    membership: str  # "voter", "learner", "waiting" (to be added for the first time), "removed", or "superseded" (the
-    # group knows another data directory as this node)
-    role: str  # "follower", "pre-candidate", "candidate" or "leader"
-    term: int
-    leader_id: int  # 0 while none is known
-    leader_url: str  # the leader's HTTP address, empty while none is known
-    commit_index: int
-    applied_index: int
-    last_index: int
-    configuration_index: int  # of the entry with the group's configuration that this node knows; 0: as it was founded
-    peer: str  # the address at which other nodes reach this one
-    url: str  # the address at which clients reach this one
-    peers: dict[int, str]  # node id -> HTTP address, this node included
-    refuses_reads: str = ""  # if the node answers only stale reads: the reason, as in ``NotDone``; otherwise empty
-    needs_sessions: bool = False  # callers have to log in; otherwise the user id in a request is trusted
-    refuses_users: str = ""  # if the node serves no users: a short stable word for the reason; otherwise empty
-    certificate_days: int | None = None  # days until the node's first certificate expires; None: it has none
-    write_ms: float | None = None  # what the latest measured write has taken at this leader; None: there was none
-
-
-class Leadership(NamedTuple):
-    """The leader, as one node knows it at one instant."""
-
-    node_id: int  # of the node that reports this
-    term: int
-    leader_id: int  # 0 while none is known
-    leader_url: str  # the leader's HTTP address, empty while none is known
 
 
 class ChatService(Protocol):

@@ -19,8 +19,8 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from impl.chat.service import NodeStatus
 from impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, OperatorError
+from impl.node.service import NodeStatus
 
 CATCH_UP_TIMEOUT_S = 600.0
 """The time that a new node has to receive the log or a snapshot: gigabytes over a common link."""

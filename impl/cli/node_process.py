@@ -35,8 +35,8 @@ from impl.http.counters import Traffic
 from impl.http.lazy_app import LateApplication
 from impl.http.limits import REQUEST_TIMEOUT_S
 from impl.http.server import CONNECTIONS_MAX, REFUSALS_MAX, STREAMS_MAX, CannotListen, serve
-from impl.node import Node
 from impl.node.membership import known
+from impl.node.node import Node
 from impl.raft import ProtocolViolation
 from impl.runtime import event_loop
 from impl.runtime.checksum import HOW_TO_BE_FAST, slowness

@@ -17,7 +17,7 @@ import ssl
 import httpx2
 import msgspec
 
-from impl.chat.service import NodeStatus
+from impl.node.service import NodeStatus
 from impl.transport.tls.certificates import CertificateUnusable, words_of
 
 LIMITS = httpx2.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=10.0)

@@ -12,8 +12,8 @@ import httpx2
 import msgspec
 import trio
 
-from impl.chat.service import NodeStatus
 from impl.client.connections import decode_status, tls_fault
+from impl.node.service import NodeStatus
 
 REQUEST_TIMEOUT_S = 15.0
 """The time for one answer: longer than a node takes to change the group."""

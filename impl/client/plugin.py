@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from impl.chat.service import Consistency
 from impl.client.requests import Request, checked
 from impl.http import wire
+from impl.node.service import Consistency
 
 
 def command(actor: int | None, asked: Any, txn_id: str) -> Request:

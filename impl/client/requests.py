@@ -22,10 +22,10 @@ import msgspec
 
 from impl.chat import commands
 from impl.chat.commands import ChatCommand, Reply
-from impl.chat.service import Consistency
 from impl.client.connections import decode_status
 from impl.http import wire
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
+from impl.node.service import Consistency
 
 _TXN_ID = re.compile(wire.TXN_ID_PATTERN)
 _MANY = b'{"messages":[%b]}'

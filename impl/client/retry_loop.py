@@ -36,7 +36,6 @@ import trio
 
 from impl.chat.commands import ChatCommand, Rejected, Reply
 from impl.chat.commands.replies import hides_first_answer
-from impl.chat.service import Consistency
 from impl.client import outcomes
 from impl.client.call_counters import Calls
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
@@ -45,6 +44,7 @@ from impl.client.node_selection import Nodes
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request, request_of
 from impl.http import wire
+from impl.node.service import Consistency
 
 Expected = TypeVar("Expected")
 

@@ -8,8 +8,8 @@ from urllib.parse import quote
 import msgspec
 
 from impl.chat import commands
-from impl.chat.service import Consistency
 from impl.client.requests import Request, decoder, messages, page_query
+from impl.node.service import Consistency
 
 _moved = decoder(commands.MarkerMoved)
 _own_chats = decoder(commands.OwnChats)

@@ -33,7 +33,3 @@ Blocking calls run in worker threads, one at a time for each task, and to their 
 *Failure.* A failed write or sync, a broken invariant or an entry that cannot be applied ends the node: the exception
 leaves ``run``. Carrying on would repair nothing. If a disk is full, the node waits for room instead.
 """
-
-from impl.node.node import Node, NodeStatistics
-
-__all__ = ["Node", "NodeStatistics"]

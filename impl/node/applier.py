@@ -55,11 +55,11 @@ from impl.chat.commands import (
     in_session,
 )
 from impl.chat.rules.user_views import COUNTED
-from impl.chat.service import NotDone
 from impl.chat.state_machine import Replied, StateMachineStatistics
 from impl.node.admission_control import within_bytes
 from impl.node.disk_io import RETRY_S, DiskRoom, RunBlocking, is_full
 from impl.node.futures import Slot, Slots, TimeIsUp, Tokens
+from impl.node.service import NotDone
 from impl.raft.events import Token
 from impl.raft.messages import Base, Entry
 from impl.runtime.event_loop import Bell

@@ -32,12 +32,11 @@ import trio
 from impl.chat.commands import AskForSessions, Reply, Write
 from impl.chat.commands.batch_entry import Together
 from impl.chat.secrets import digest_of, new_secret
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.node.applier import Applying
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.node.peer_verification import Admission
-from impl.node.version_gate import EARLIER_RELEASE
+from impl.node.service import EARLIER_RELEASE, NotDone, OutcomeUnknown
 from impl.runtime.config import NodeConfig, is_loopback, is_reachable
 from impl.storage.checksummed_file import replace_file
 from impl.storage.disk import Disk

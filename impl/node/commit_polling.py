@@ -17,9 +17,9 @@ from typing import Final
 
 import trio
 
-from impl.chat.service import NotDone
 from impl.node.driver import Driver
 from impl.node.reads import Reads
+from impl.node.service import NotDone
 from impl.runtime.event_loop import Bell
 
 PAUSES_S: Final = (0.001, 0.004, 0.016)

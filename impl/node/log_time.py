@@ -20,12 +20,12 @@ from typing import Final
 import trio
 
 from impl.chat.commands import Reply, UseSession, Write
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.snowflake import EPOCH_MS
 from impl.chat.store.applied_progress import NEVER_AN_ID
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS
 from impl.node.applier import Applying
 from impl.node.driver import Driver
+from impl.node.service import NotDone, OutcomeUnknown
 
 LOOK_S: Final = 600.0
 """Time between two looks at the clock: an idle node hardly notices one."""

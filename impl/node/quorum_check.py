@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import trio
 
-from impl.chat.service import NotDone
+from impl.node.service import NotDone
 from impl.raft import Core
 from impl.raft.configuration import all_voters
 from impl.raft.messages import Configuration, NodeId

@@ -26,10 +26,10 @@ import msgspec
 import trio
 
 from impl.chat.commands import Query, QueryInSession, Reply
-from impl.chat.service import Consistency, NotDone
 from impl.node.applier import Applying
 from impl.node.driver import Driver
 from impl.node.futures import Slots, TimeIsUp, Tokens
+from impl.node.service import Consistency, NotDone
 from impl.raft.events import ReadReady, Refused
 
 BELIEVED_S: Final = 60.0

@@ -31,10 +31,9 @@ import trio
 
 from impl.chat.commands import UnknownSchema
 from impl.chat.commands.replies import hides_first_answer
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.node.driver import Driver
 from impl.node.futures import Overtaken, Slots, TimeIsUp, Tokens
-from impl.node.version_gate import EARLIER_RELEASE
+from impl.node.service import EARLIER_RELEASE, NotDone, OutcomeUnknown
 from impl.raft.events import Token
 from impl.raft.messages import NOBODY, NodeId
 from impl.runtime.event_loop import current_time

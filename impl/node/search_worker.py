@@ -19,9 +19,9 @@ import trio
 
 from impl.chat.commands import FoundMessages
 from impl.chat.search_index import Question, SearchIndex
-from impl.chat.service import NotDone
 from impl.node.applier import Applying
 from impl.node.disk_io import RunBlocking
+from impl.node.service import NotDone
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine, StateBeside  # few nodes have a process for it

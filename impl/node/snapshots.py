@@ -36,11 +36,11 @@ import msgspec
 import structlog
 import trio
 
-from impl.chat.service import NotDone
 from impl.chat.store.snapshot_export import SnapshotAbandoned, StateSnapshot
 from impl.node.applier import Applying
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
+from impl.node.service import NotDone
 from impl.node.snapshot_transfer import Transfers
 from impl.raft.events import Compact
 from impl.raft.messages import Base, Entry

@@ -11,13 +11,10 @@ from __future__ import annotations
 
 from impl.chat.commands import SCHEMA_VERSION, CustomCommand, Send, Write, in_session, schema_of
 from impl.chat.commands.batch_entry import TOGETHER_SCHEMA, Together
-from impl.chat.service import NotDone
 from impl.node.driver import Driver
+from impl.node.service import EARLIER_RELEASE, NotDone
 from impl.raft.messages import NodeId
 from impl.transport.framing import Hello
-
-EARLIER_RELEASE = "earlier-release"
-"""The reason in ``NotDone`` for a command that a member does not know."""
 
 
 class Releases:

@@ -13,10 +13,10 @@ import msgspec
 
 from impl.api.auth.sessions import WithinSession
 from impl.chat.commands import Command, Done, Rejected, Reply
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.state_machine import ChatStateMachine, Replied
 from impl.chat.store.cache import Known
-from impl.node import Node
+from impl.node.node import Node
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.writes import Writes
 from impl.raft import Core
 from impl.raft.events import Accepted

@@ -13,12 +13,12 @@ from typing import Any, ClassVar
 
 from harness.chat.cluster import SEGMENT_BYTES, format_founder, prepare_node, text
 from harness.systems.system import HOST, NotDone, Site, System
-from impl.chat.service import Consistency, NodeStatus
 from impl.client import errors
 from impl.client.client import Client
 from impl.client.connections import open_http, status_of
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.http.wire import ID_MAX
+from impl.node.service import Consistency, NodeStatus
 from impl.storage.identity import IDENTITY_FILE
 
 STATUS_TIMEOUT_S = 0.5

@@ -27,7 +27,7 @@ from typing import Final, TypeVar
 
 import trio
 
-from impl.chat.service import NotDone
+from impl.node.service import NotDone
 
 TIME_COST: Final = 2
 MEMORY_KIB: Final = 19 * 1024

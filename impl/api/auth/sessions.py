@@ -42,9 +42,10 @@ from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.rules.chats import is_write
 from impl.chat.search_index import Question
 from impl.chat.secrets import digest_of
-from impl.chat.service import ChatService, Consistency, NodeStatus, Outcome, execute_many, search
+from impl.chat.service import ChatService, Outcome, execute_many, search
 from impl.http.problems import Problem, unauthenticated
 from impl.http.tokens import read_token
+from impl.node.service import Consistency, NodeStatus
 
 REMEMBERED_S: Final = 15 * 60.0
 

@@ -22,11 +22,12 @@ from impl.api.rate_limiter import Attempts
 from impl.api.routing import operation
 from impl.chat import commands
 from impl.chat.secrets import digest_of, new_secret
-from impl.chat.service import ChatService, Consistency
+from impl.chat.service import ChatService
 from impl.http import problems
 from impl.http.limits import ATTEMPTS_OF_ACCOUNT, ATTEMPTS_OF_ADDRESS
 from impl.http.problems import Problem
 from impl.http.tokens import token_of
+from impl.node.service import Consistency
 
 
 class Guards(NamedTuple):

@@ -42,10 +42,11 @@ from impl.api.parameters import (
 from impl.api.rate_limiter import Attempts
 from impl.api.routing import operation
 from impl.chat import commands
-from impl.chat.service import ChatService, Consistency, NotDone, Outcome, OutcomeUnknown, execute_many
+from impl.chat.service import ChatService, Outcome, execute_many
 from impl.http import problems, wire
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
+from impl.node.service import Consistency, NotDone, OutcomeUnknown
 
 Expected = TypeVar("Expected")
 

@@ -11,7 +11,7 @@ from impl.api.routing import operation
 from impl.http import problems, wire
 from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_PIECE_BYTES, SNAPSHOT_TIMEOUT_S
 from impl.http.problems import Problem
-from impl.node.cluster_service import ClusterService
+from impl.node.service import ClusterService
 from impl.raft.messages import Member
 
 

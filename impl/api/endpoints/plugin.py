@@ -12,9 +12,10 @@ from impl.api.parameters import AnyCaller, HeaderTxnId, HowRecent, PageOfList
 from impl.api.rate_limiter import Attempts
 from impl.api.routing import operation
 from impl.chat import commands
-from impl.chat.service import ChatService, Consistency
+from impl.chat.service import ChatService
 from impl.http import problems
 from impl.http.problems import Problem
+from impl.node.service import Consistency
 
 OF_THE_PROGRAM = (problems.NO_STATE_MACHINE, problems.REFUSED_BY_STATE_MACHINE)
 

@@ -18,13 +18,13 @@ from impl.api.routing import operation
 from impl.api.websocket import WebSocket, accept_of
 from impl.chat import commands
 from impl.chat.commands import Rejected
-from impl.chat.service import NotDone
 from impl.chat.subscriptions.dispatcher import Feed
 from impl.chat.subscriptions.subscriber import Ended, Gap, Listener, Live
 from impl.http import problems
 from impl.http.asgi import HANDOVER, Run
 from impl.http.problems import Problem
 from impl.http.wire import ID_MAX
+from impl.node.service import NotDone
 
 
 class FeedEndpoints:

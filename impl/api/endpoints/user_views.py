@@ -15,8 +15,9 @@ from impl.api.rate_limiter import Attempts
 from impl.api.routing import operation
 from impl.chat import commands
 from impl.chat.search_index import Question
-from impl.chat.service import ChatService, Consistency, search
+from impl.chat.service import ChatService, search
 from impl.http import problems
+from impl.node.service import Consistency
 
 
 class PersonalEndpoints:

@@ -17,9 +17,8 @@ import msgspec
 
 from impl.api.schemas.responses import Cluster, MemberState, OwnChat, Status
 from impl.chat import commands
-from impl.chat.service import NodeStatus
 from impl.chat.snowflake import unix_ms
-from impl.node.cluster_service import ClusterView
+from impl.node.service import ClusterView, NodeStatus
 
 MESSAGES_KEPT = 1024
 """Messages whose JSON is cached: all members of a chat read the same newest messages. With 4,000 characters each, these

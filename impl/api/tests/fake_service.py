@@ -5,8 +5,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from impl.chat import commands
-from impl.chat.service import NodeStatus, NotDone
-from impl.node.cluster_service import BackupView, ClusterView, MemberView
+from impl.node.service import BackupView, ClusterView, MemberView, NodeStatus, NotDone
 
 STATUS = NodeStatus(
     cluster="test",

@@ -10,8 +10,8 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import MESSAGE_ID, FakeService
 from impl.chat import commands
 from impl.chat.commands import Posted, Rejected, Send
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
+from impl.node.service import NotDone, OutcomeUnknown
 
 
 def message(txn_id, chat_id="9", text="a"):

@@ -8,7 +8,7 @@ from structlog.testing import capture_logs
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import CLUSTER, FakeCluster, FakeService
-from impl.chat.service import NotDone, OutcomeUnknown
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import Member
 
 CHANGE = {

@@ -14,8 +14,8 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, FakeService
 from impl.chat import commands
 from impl.chat.commands import ACCOUNT_REASONS, CUSTOM_REASONS, REASONS, Rejected
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.http import limits
+from impl.node.service import NotDone, OutcomeUnknown
 
 SEND = "/v1/chats/9/messages/t"
 USERS = "/v1/users"

@@ -10,9 +10,9 @@ from impl.api.tests.asgi import call, head_of
 from impl.api.tests.fake_service import FakeService, default_reply
 from impl.chat import commands
 from impl.chat.commands import Rejected
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.client.requests import request_of, requests_of_many
 from impl.http.limits import BODY_MAX_BYTES, TEXT_MAX_CHARACTERS
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.counting import counted_calls
 
 HOST, ANN = (b"host", b"a"), (b"telegraft-user", b"7")

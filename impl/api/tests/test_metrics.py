@@ -6,9 +6,9 @@ from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
 from impl.api.metrics import metrics_of
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.http.counters import HttpStatistics
 from impl.node.membership import MembershipStatistics
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.transport.tcp import LinkStatistics, NetworkStatistics
 

@@ -9,7 +9,7 @@ from impl.api.app import create_app
 from impl.api.middleware import Edge
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster, FakeService, default_reply
-from impl.chat.service import NotDone, OutcomeUnknown
+from impl.node.service import NotDone, OutcomeUnknown
 
 SEND = "/v1/chats/9/messages/t"
 TEXT = b'{"text":"a"}'

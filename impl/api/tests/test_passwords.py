@@ -10,7 +10,7 @@ import trio.testing
 
 from impl.api.auth import passwords
 from impl.api.auth.passwords import MAX_WAITING, NICENESS, Passwords
-from impl.chat.service import NotDone
+from impl.node.service import NotDone
 
 
 @pytest.mark.parametrize("ask", [lambda room: room.hashed("x"), lambda room: room.is_right("x", "")])

@@ -10,10 +10,10 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService
 from impl.api.tests.one_machine import OneMachine
 from impl.chat import commands
-from impl.chat.service import NotDone
 from impl.chat.tests.custom import KV
 from impl.client.client import Client
 from impl.client.errors import RequestInvalid, RequestRejected
+from impl.node.service import NotDone
 from impl.plugin.process import CustomProcess
 
 COMMANDS, QUERIES = "/v1/state-machine/commands", "/v1/state-machine/queries"

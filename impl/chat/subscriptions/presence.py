@@ -23,7 +23,7 @@ import msgspec
 import trio
 
 from impl.chat.commands import ListMembers, Members, Page
-from impl.chat.service import NotDone
+from impl.node.service import NotDone
 
 if TYPE_CHECKING:
     from impl.chat.subscriptions.change_log import Change

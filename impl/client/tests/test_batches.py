@@ -6,14 +6,14 @@ import pytest
 
 from impl.api.tests.fake_service import FakeService
 from impl.chat.commands import Posted, Rejected, Send
-from impl.chat.service import NotDone as ServiceNotDone
-from impl.chat.service import OutcomeUnknown as ServiceOutcomeUnknown
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.requests import Unsendable, requests_of_many
 from impl.client.tests.scripted import LOST, answers, not_done
 from impl.client.tests.test_against_server import connected
 from impl.client.tests.test_client import ENDED, INVALID, A, B, C, client
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
+from impl.node.service import NotDone as ServiceNotDone
+from impl.node.service import OutcomeUnknown as ServiceOutcomeUnknown
 
 DONE = {"status": 201, "seq": 5, "message_id": "55", "as_of": 5}
 POSTED = Posted(5, 55, 5)

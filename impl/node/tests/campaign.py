@@ -39,7 +39,7 @@ from harness.run.params import RunParams
 from harness.run.recorded_calls import READS, Completion
 from harness.simulation.memory_cluster import MemoryCluster, virtually
 from harness.simulation.memory_network import LinkConditions
-from impl.chat.service import NotDone, OutcomeUnknown
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import AppendEntries, AppendEntriesResponse, RequestVote, RequestVoteResponse
 from linearizability import Verdict, check
 from linearizability.formats import jsonl

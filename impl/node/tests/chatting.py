@@ -8,7 +8,7 @@ from typing import Any
 
 from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import CreateChat, CreateUser, Posted, ReadMessages, Send
-from impl.node import Node
+from impl.node.node import Node
 
 OFTEN: dict[str, Any] = {"snapshot_entries": 40, "keep_entries": 5}
 """Settings under which a node takes snapshots all the time, and keeps next to nothing of its log."""

@@ -8,7 +8,7 @@ import pytest
 
 from impl.chat.out_of_process import connection
 from impl.chat.out_of_process.tests.in_thread import InThread
-from impl.chat.service import NotDone
+from impl.node.service import NotDone
 
 
 @pytest.fixture(params=["in the node", "apart"])

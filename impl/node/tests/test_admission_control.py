@@ -10,10 +10,11 @@ import trio
 
 from harness.simulation.memory_cluster import InPlace
 from impl.chat.commands import Posted, Send
-from impl.chat.service import NotDone, execute_each, execute_many, overload
+from impl.chat.service import execute_each, execute_many, overload
 from impl.chat.snowflake import EPOCH_MS
 from impl.node import admission_control, driver, request_routing
 from impl.node.futures import Tokens
+from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
 from impl.node.writes import Writes
 

@@ -30,7 +30,6 @@ from impl.chat.commands import (
 )
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
 from impl.chat.rules.chats import Progress
-from impl.chat.service import NotDone
 from impl.chat.state_machine import ChatStateMachine
 from impl.node import disk_io
 from impl.node.applier import (
@@ -45,6 +44,7 @@ from impl.node.applier import (
 )
 from impl.node.disk_io import HANGS_AFTER_S, DiskRoom, is_full
 from impl.node.futures import Tokens
+from impl.node.service import NotDone
 from impl.raft.events import DiskSpace, Event
 from impl.raft.messages import NO_OP, NORMAL, Base, Entry
 from impl.tests.cleanup import closed_after_test

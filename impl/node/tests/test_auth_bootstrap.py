@@ -17,10 +17,10 @@ from impl.chat.commands import (
     WriteInSession,
 )
 from impl.chat.secrets import digest_of
-from impl.chat.service import NotDone
 from impl.node import auth_bootstrap
 from impl.node.auth_bootstrap import CLAIM_FILE, is_loopback
 from impl.node.node import Node
+from impl.node.service import NotDone
 
 
 class Reachable(MemoryCluster):

@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from impl.chat.search_index import Question, words_in
-from impl.chat.service import NotDone
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.wire import ID_MAX
+from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
 from impl.node.tests.test_applier import Task
 

@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from impl.chat.out_of_process.tests.in_thread import served
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.store import cache
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 
 

@@ -9,9 +9,9 @@ import structlog.testing
 import trio
 from msgspec import structs
 
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.node.membership import known, peers_of, urls_of
 from impl.node.node import PLACES_LOST
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
 from impl.raft.messages import Configuration, Member, TimeoutNow
 from impl.runtime.config import NodeConfig

@@ -9,9 +9,9 @@ import trio.testing
 
 from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import CreateUser, ListChats, Posted, Rejected, Send, UserCreated
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.store.logical_state import RETENTION_MS
 from impl.node import driver, request_routing
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.raft.messages import RequestVoteResponse
 from impl.storage.errors import StorageFailed

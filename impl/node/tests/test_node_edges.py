@@ -13,10 +13,10 @@ from msgspec import structs
 
 from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import CreateUser, ReadMessages, UserCreated
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.snowflake import TIME_MAX_MS
 from impl.http.limits import PAGE_MAX_ITEMS, TEXT_MAX_CHARACTERS
 from impl.node.request_routing import RequestKind
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.raft.events import DiskSpace
 from impl.raft.messages import AppendEntriesResponse, Base, TimeoutNow

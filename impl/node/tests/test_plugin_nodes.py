@@ -12,9 +12,9 @@ import trio
 from harness.simulation.memory_cluster import InPlace, MemoryCluster, ask, virtually
 from impl.chat.commands import CustomCommand, CustomQuery, CustomReply, ListCustomDigests
 from impl.chat.out_of_process.tests.in_thread import served
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.tests.custom import KV
 from impl.node.applier import Applying
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.worker_thread import OwnThread
 from impl.plugin import process
 from impl.runtime.config import ConfigError

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 import trio
 
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.node.membership import Change, packed
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.raft.messages import Member
 

@@ -10,9 +10,9 @@ import trio
 import trio.testing
 
 from impl.chat.commands import Posted, Rejected
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.node.futures import Overtaken, Tokens
 from impl.node.request_routing import LEADER_WAIT_S, RETRY_PAUSE_S, RequestKind, Requests
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import NOBODY
 from impl.transport.framing import Forward, ForwardReply
 

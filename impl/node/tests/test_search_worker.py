@@ -7,9 +7,9 @@ import pytest
 from impl.chat import search_index
 from impl.chat.commands import MaySearch, Rejected
 from impl.chat.search_index import Question, words_in
-from impl.chat.service import NotDone
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.wire import ID_MAX
+from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
 
 

@@ -18,12 +18,12 @@ import trio.testing
 from msgspec.structs import replace
 
 from harness.simulation.memory_cluster import InPlace, MemoryCluster
-from impl.chat.service import NotDone, OutcomeUnknown
 from impl.chat.store.snapshot_format import decode_header, read_blocks
 from impl.node import snapshot_transfer
 from impl.node.applier import MAX_APPLY_ENTRIES
 from impl.node.data_directory import SNAPSHOTS
 from impl.node.node import BLOCKING_THREADS
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting, open_chat
 from impl.raft.events import StoreChunk
 from impl.raft.messages import Base

@@ -8,10 +8,9 @@ from msgspec.structs import replace
 from harness.simulation.memory_cluster import ask
 from impl.chat.commands import Posted, Send, SendAbout
 from impl.chat.commands.versions import ARGUMENTS, SCHEMA_VERSION
-from impl.chat.service import NotDone
 from impl.node.node import Node
+from impl.node.service import EARLIER_RELEASE, NotDone
 from impl.node.tests.chatting import chatting
-from impl.node.version_gate import EARLIER_RELEASE
 
 
 async def test_a_new_kind_of_a_command_waits_until_all_members_know_it(tmp_path, autojump_clock, monkeypatch):

@@ -15,17 +15,16 @@ from harness.simulation import memory_cluster
 from harness.simulation.memory_cluster import InPlace, MemoryCluster, ask
 from impl.chat import snowflake
 from impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
-from impl.chat.service import OutcomeUnknown
-from impl.node import Node, data_directory
+from impl.node import data_directory
 from impl.node import node as node_module
-from impl.node.cluster_service import ClusterView, MemberView
 from impl.node.driver import DriverStatistics
 from impl.node.group_commit import SYNC_BUCKETS_S
 from impl.node.membership import MembershipStatistics, role_in
-from impl.node.node import monotonic_ms
+from impl.node.node import Node, monotonic_ms
 from impl.node.peer_verification import AdmissionStatistics
 from impl.node.reads import ReadsStatistics
 from impl.node.request_routing import RequestsStatistics
+from impl.node.service import ClusterView, MemberView, OutcomeUnknown
 from impl.node.snapshot_transfer import TransfersStatistics
 from impl.node.snapshots import SnapshotStatistics
 from impl.node.tests.chatting import OFTEN, chatting

@@ -1,0 +1,163 @@
+"""Defines what callers of a node see: request outcomes, node status and cluster administration.
+
+Every request ends in one of three ways: with a response, with ``NotDone`` (no effect, now or later), or with
+``OutcomeUnknown`` (it may have taken effect, or still may). Clients import this module, so it must stay cheap to load.
+"""
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager
+from typing import Literal, NamedTuple, Protocol, TypeAlias
+
+import msgspec
+
+from impl.raft.messages import Member, NodeId
+
+Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
+"""How recent the result of a query must be.
+
+``linearizable`` reflects every write acknowledged before the query began. ``lease`` gives the same guarantee while
+clock drift stays within the configured bound, and is cheaper on the leader. ``stale`` reflects whatever the queried
+node has applied."""
+
+EARLIER_RELEASE = "earlier-release"
+"""The ``NotDone`` reason for a command that some member's release cannot apply."""
+
+
+class NotDone(Exception):
+    """The request had no effect and never will, so it is safe to send again. HTTP 503.
+
+    ``reason`` is a stable code (``no-leader``, ``not-leader``, ``overloaded``, ``lost-leadership``, ``transferring``,
+    ``disk-full``, ``read-timeout`` ...); ``detail`` is a human-readable message.
+    """
+
+    def __init__(self, reason: str, detail: str) -> None:
+        super().__init__(detail)
+        self.reason = reason
+        self.detail = detail
+
+
+class OutcomeUnknown(Exception):
+    """The command may have been applied, or still may be. Retry with the same transaction id. HTTP 504."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail)
+        self.detail = detail
+
+
+class NodeStatus(msgspec.Struct, frozen=True):
+    """One node's current view of itself and its cluster."""
+
+    cluster: str
+    node_id: int
+    run_id: str  # changes at every process start
+    incarnation: int  # changes whenever a data directory is formatted for this node id; 1 for initial members
+    membership: str  # "voter", "learner", "waiting" (not added yet), "removed", or "superseded" (the cluster knows
+    # another data directory under this node id)
+    role: str  # "follower", "pre-candidate", "candidate" or "leader"
+    term: int
+    leader_id: int  # 0 if unknown
+    leader_url: str  # the leader's HTTP address; empty if unknown
+    commit_index: int
+    applied_index: int
+    last_index: int
+    configuration_index: int  # log index of the configuration in effect here; 0 for the initial one
+    peer: str  # the address at which other nodes reach this one
+    url: str  # the address at which clients reach this one
+    peers: dict[int, str]  # node id -> HTTP address, this node included
+    refuses_reads: str = ""  # a ``NotDone`` reason if the node serves only stale reads
+    # The application fills in the next three fields.
+    needs_sessions: bool = False  # callers must log in; otherwise the user id in a request is trusted
+    refuses_users: str = ""  # a reason code if the node rejects all user requests
+    certificate_days: int | None = None  # days until the first certificate expires; None without TLS
+    write_ms: float | None = None  # latency of the last sampled write on this leader
+
+
+class Leadership(NamedTuple):
+    """One node's current view of who leads."""
+
+    node_id: int  # the reporting node
+    term: int
+    leader_id: int  # 0 if unknown
+    leader_url: str  # the leader's HTTP address; empty if unknown
+
+
+class MemberView(msgspec.Struct, frozen=True):
+    """One member, as the leader sees it."""
+
+    node_id: NodeId
+    incarnation: int
+    peer: str  # where other nodes reach it; empty: the address in each node's own configuration
+    url: str  # where clients reach it
+    role: str  # "voter", "learner", "joining" (votes once the change is done) or "leaving" (votes until then)
+    match_index: int  # of the last entry that it is known to hold, durable; 0: unknown
+    behind: int  # entries of the leader's log that it is not known to hold
+
+
+class ClusterView(msgspec.Struct, frozen=True):
+    """The group at one instant."""
+
+    cluster: str
+    configuration_index: int  # of the entry with the present configuration; 0: as founded. A change names it.
+    changing: bool  # a change of the group is under way: wait until it is done
+    leader_id: NodeId
+    term: int
+    commit_index: int
+    last_index: int
+    members: tuple[MemberView, ...]
+    configuration_term: int = 0  # of the same entry, which a change names, too; 0: committed long ago, so unknown
+
+
+class BackupView(msgspec.Struct, frozen=True):
+    """A snapshot that is about to be read."""
+
+    cluster: str
+    index: int
+    size_bytes: int
+
+
+class BackupReader(Protocol):
+    """A snapshot, piece by piece, exactly as it is on disk."""
+
+    @property
+    def view(self) -> BackupView: ...
+
+    async def read(self, offset: int, limit_bytes: int) -> bytes:
+        """At most ``limit_bytes`` bytes from ``offset`` on. Raises ``NotDone`` if the snapshot is gone."""
+        ...
+
+
+class ClusterService(Protocol):
+    async def cluster(self, *, timeout_s: float) -> ClusterView:
+        """The members of the group, and how far each has replicated the log. Raises ``NotDone``."""
+        ...
+
+    async def reconfigure(
+        self,
+        expected_index: int,
+        expected_term: int,
+        members: tuple[Member, ...],
+        voters: tuple[NodeId, ...],
+        *,
+        timeout_s: float,
+        force: bool = False,
+    ) -> int:
+        """Change the group to these members and voters, if its configuration is still that of this entry. Index and
+        term come from the ``ClusterView`` on which the change is based. ``force`` skips the check that a quorum of
+        the new voters is reachable.
+
+        Returns the index of the new configuration once it is committed. Raises ``NotDone`` (``configuration-changed``,
+        ``change-in-progress``, ``bad-change``, ``not-caught-up``, ``no-quorum`` ...) or ``OutcomeUnknown``.
+        """
+        ...
+
+    async def transfer(self, target: NodeId, *, timeout_s: float) -> None:
+        """Transfer leadership to this voter (0: the one with the longest log). Returns once it has begun its election.
+
+        Raises ``NotDone`` (``unknown-member``, ``transfer-failed`` ...) or ``OutcomeUnknown``.
+        """
+        ...
+
+    def backup(self, *, fresh: bool, timeout_s: float) -> AbstractAsyncContextManager[BackupReader]:
+        """This node's newest snapshot, to be read; with ``fresh`` one that is taken now. Raises ``NotDone``."""
+        ...
