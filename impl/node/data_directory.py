@@ -30,7 +30,6 @@ import structlog
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin
 from impl.chat.store.rebuild import LogExtent, applied_in, open_or_rebuild
-from impl.chat.store.snapshot_import import prepare_state
 from impl.raft.messages import NOBODY, Base, Entry, HardState
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.storage.disk import Disk
@@ -217,13 +216,3 @@ def begin_custom(machine: ChatStateMachine, program: Path) -> None:
         machine.close()
         words = f"the state machine {program} does not start: its process {error}"
         raise ConfigError(f"{words}. What it has written is in the log of the node") from error
-
-
-def restore(machine: AnyMachine, database: Path | str, snapshots: SnapshotStore, base: Base) -> None:
-    """Replace the state of a machine by that of a snapshot. Raises as ``prepare_state`` and ``install`` do."""
-    prepared = prepare_state(database, snapshots.open(base), machine.origin)
-    try:
-        machine.install(prepared)
-    except BaseException:
-        prepared.discard()
-        raise

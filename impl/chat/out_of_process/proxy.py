@@ -18,7 +18,7 @@ import sqlite3
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -55,7 +55,7 @@ from impl.chat.state_machine import ChatStateMachine, OutOfOrder, Replied, State
 from impl.chat.store.database import Origin, StateUnusable
 from impl.chat.store.snapshot_export import SnapshotAbandoned
 from impl.chat.store.snapshot_format import decode_footer, read_blocks
-from impl.chat.store.snapshot_import import PreparedState, place_database
+from impl.chat.store.snapshot_import import PreparedState, place_database, prepare_state
 from impl.chat.subscriptions.change_log import News
 from impl.raft.messages import Entry
 from impl.storage.disk import RealDisk
@@ -276,6 +276,15 @@ class MachineApart:
         """The process makes its own."""
 
     # --- the state as a whole ------------------------------------------------------------------------------------
+
+    def restore(self, blocks: Iterable[bytes]) -> None:
+        """Replace the state with a snapshot's. Raises the errors of ``prepare_state`` and ``install``."""
+        prepared = prepare_state(self.path, blocks, self.origin)
+        try:
+            self.install(prepared)
+        except BaseException:
+            prepared.discard()
+            raise
 
     def install(self, prepared: PreparedState) -> None:
         """As ``ChatStateMachine.install``. Raises ``OutOfOrder`` and ``OSError``."""

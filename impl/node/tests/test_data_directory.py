@@ -10,7 +10,7 @@ import pytest
 from harness.simulation.disk import SimulatedDisk
 from impl.chat.commands import CreateUser, encode_command
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.data_directory import fits, last_index, open_directory, origin_of, restore
+from impl.node.data_directory import fits, last_index, open_directory, origin_of
 from impl.raft.messages import NOBODY, Base, Configuration, Entry, HardState, Member
 from impl.runtime.config import NodeConfig
 from impl.storage.errors import NotFormatted, SnapshotNeeded, WrongIdentity
@@ -121,6 +121,6 @@ def test_a_state_that_cannot_be_put_in_place_leaves_no_file(tmp_path, monkeypatc
 
     monkeypatch.setattr(machine, "install", install)
     with pytest.raises(OSError, match="Input/output error"):
-        restore(machine, database, store, base)
+        machine.restore(store.open(base))
     assert sorted(tmp_path.iterdir()) == before
     machine.close()
