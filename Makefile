@@ -105,7 +105,7 @@ test-browser: $(READY)
 	@command -v chromium > /dev/null || { echo "This needs Chromium. On Debian: apt install chromium"; exit 1; }
 	@$(BIN)/python -c "import playwright" 2> /dev/null || $(BIN)/python -m pip install --disable-pip-version-check \
 		--quiet --constraint constraints.txt --editable '.[browser]'
-	$(BIN)/python -m impl.ui.web.tests.browser
+	$(BIN)/python -m harness.tools.browser_check
 
 mutation: $(READY)
 	$(BIN)/python -m harness.mutation

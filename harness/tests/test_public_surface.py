@@ -4,13 +4,14 @@ import re
 
 import pytest
 
-from harness.tests.public_surface import LIST, MODULES, PACKAGES, broken, load, merged, surface
+from harness.tools.public_surface import LIST, MODULES, PACKAGES, broken, load, merged, surface
+from telegraft.compat import released_name
 
 
 def test_everything_that_was_released_is_there_and_everything_that_is_there_is_listed():
     now = surface()
     assert broken(load(), now) == []
-    assert merged(load(), now) == load(), f"{LIST.name} lacks what is new: run python -m harness.tests.public_surface"
+    assert merged(load(), now) == load(), f"{LIST.name} lacks what is new: run python -m harness.tools.public_surface"
 
 
 @pytest.mark.parametrize(
@@ -40,7 +41,7 @@ def test_every_name_that_the_docs_import_is_listed():
     pages = [root / "README.md", root / "linearizability" / "README.md", *(root / "docs").rglob("*")]
     text = "\n".join(page.read_text(encoding="utf-8") for page in pages if page.suffix in (".md", ".py"))
     imports = re.findall(rf"\bfrom ((?:{'|'.join(PACKAGES)})[\w.]*) import (\w+(?:, \w+)*)", text)
-    names = {f"{module}.{name}" for module, imported in imports for name in imported.split(", ")}
+    names = {f"{released_name(module)}.{name}" for module, imported in imports for name in imported.split(", ")}
     listed = {thing.removeprefix("python ") for thing in load()} | set(MODULES) | {"linearizability.UNKNOWN"}
     assert len(names) > 15
     assert names - listed == set()

@@ -47,13 +47,13 @@ def model(profile: str, size: str) -> Check:
 
 def lockstep(nodes: int, seed: int) -> Check:
     """Random runs of Raft cores in which every step must be a step of the specification."""
-    command = f"python -m model_checks.conformance.tests.lockstep_campaign {seed} --nodes {nodes} --kind all --runs 3"
+    command = f"python -m harness.simulation.campaigns.lockstep {seed} --nodes {nodes} --kind all --runs 3"
     return Check(f"lockstep {nodes} nodes", command, _summarize_campaign)
 
 
 def invariants(nodes: int, seed: int) -> Check:
     """More random runs, which check Raft's safety properties and progress without the specification."""
-    command = f"python -m impl.raft.tests.campaigns {seed} --nodes {nodes} --kind all --runs 25"
+    command = f"python -m harness.simulation.campaigns {seed} --nodes {nodes} --kind all --runs 25"
     return Check(f"invariants {nodes} nodes", command, _summarize_campaign)
 
 

@@ -105,15 +105,15 @@ LISTED = {
         "check": "Check whether a recorded history is linearizable. Exit code: 0 valid, 1 invalid, 2 unusable input, "
         "3 unknown.",
     },
-    "harness.cli:register": {
+    "telegraft.harness.cli:register": {
         "demo": "Real nodes, clients that chat, random faults, and a verdict on everything the clients were told.",
         "verify": "Check that the code conforms to the specification. Exit code: 0 valid, 1 invalid, 3 unknown.",
         "harness": "Break real clusters, and judge what they said meanwhile.",
     },
-    "harness.bench.cli:register": {
+    "telegraft.harness.bench.cli:register": {
         "bench": "Measure, and say beside each figure which bound it has to keep.",
     },
-    "model_checks.cli:register": {
+    "telegraft.model_checks.cli:register": {
         "model": "Explore the specification: every interleaving, up to a bound.",
     },
 }

@@ -7,6 +7,7 @@ from typing import Any
 
 from model_checks.contracts.contract import NO_COUNTEREXAMPLE, Explored, Numbers
 from model_checks.contracts.run import Finding, overall
+from telegraft.compat import released_name
 
 
 def heading(width: int) -> str:
@@ -61,7 +62,7 @@ def record(findings: Sequence[Finding]) -> dict[str, Any]:
         "contracts": [
             {
                 "name": finding.contract.name,
-                "module": finding.contract.predicate.__module__,
+                "module": released_name(finding.contract.predicate.__module__),
                 "claim": finding.contract.claim,
                 "source": finding.contract.source,
                 "verdict": finding.verdict,

@@ -343,7 +343,7 @@ def _classes_in(module: ModuleType) -> list[type]:
 
 
 def _package(module: str) -> str:
-    return module.partition(".")[0]
+    return module.removeprefix("telegraft.").partition(".")[0]
 
 
 def call_parts(text: str) -> tuple[str, list[tuple[str | None, ast.expr]]]:

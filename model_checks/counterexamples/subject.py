@@ -5,6 +5,8 @@ from __future__ import annotations
 from types import ModuleType
 from typing import Any, NamedTuple
 
+from telegraft.compat import released_name
+
 
 class Subject(NamedTuple):
     """``profile`` is the name that `telegraft model check --profile` knows."""
@@ -16,6 +18,6 @@ class Subject(NamedTuple):
     def specification_name(self) -> str:
         """``spec.raft``; of an object, the module and name of its class."""
         if isinstance(self.specification, ModuleType):
-            return self.specification.__name__
+            return released_name(self.specification.__name__)
         kind = type(self.specification)
-        return f"{kind.__module__}.{kind.__qualname__}"
+        return f"{released_name(kind.__module__)}.{kind.__qualname__}"

@@ -7,11 +7,11 @@ import httpx2
 import pytest
 import trio
 
+from harness.tools import api_fuzzing
+from harness.tools.api_fuzzing import command, environment, prepared, register
 from impl.api.app import create_app
 from impl.api.auth import passwords
-from impl.api.tests import fuzzing
 from impl.api.tests.fake_service import FakeCluster
-from impl.api.tests.fuzzing import command, environment, prepared, register
 from impl.api.tests.one_machine import OneMachine
 from impl.chat.tests.custom import KV
 from impl.http import wire
@@ -58,7 +58,7 @@ def test_the_second_caller_waits_if_the_tool_has_used_up_the_log_ins_of_its_addr
             assert any(client.post(url + "/v1/users", json=account).status_code == 429 for _ in range(1000))
         return True, {"POST /v1/sessions"}
 
-    monkeypatch.setattr(fuzzing, "judge", use_up_the_attempts)
+    monkeypatch.setattr(api_fuzzing, "judge", use_up_the_attempts)
     monkeypatch.setattr(sys, "argv", ["judged", "1"])
-    assert fuzzing.main() == 0
+    assert api_fuzzing.main() == 0
     assert callers == [wire.USER_HEADER, "Authorization"]

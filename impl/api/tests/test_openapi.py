@@ -4,13 +4,13 @@ import json
 import re
 from typing import get_origin
 
+from harness.tools.api_reference import DOCUMENT as REFERENCE
+from harness.tools.api_reference import reference
 from impl.api import openapi
 from impl.api.app import create_app
 from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, FakeService
-from impl.api.tests.reference import DOCUMENT as REFERENCE
-from impl.api.tests.reference import reference
 from impl.chat.commands import ABOUT, DESCRIBE, MANAGE
 from impl.http import problems, wire
 
@@ -81,7 +81,7 @@ def test_bounds_are_in_the_schemas():
 
 
 def test_the_reference_is_that_of_the_code():
-    assert REFERENCE.read_text(encoding="utf-8") == reference(), "run: python -m impl.api.tests.reference"
+    assert REFERENCE.read_text(encoding="utf-8") == reference(), "run: python -m harness.tools.api_reference"
 
 
 SHORT = {"users", "cluster", "send_many"}

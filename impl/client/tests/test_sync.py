@@ -6,9 +6,9 @@ from functools import partial
 
 import httpx2
 import pytest
-import telegraft
 import trio
 
+import telegraft
 from impl.api.app import create_app
 from impl.api.tests.one_machine import OneMachine
 from impl.chat.commands import AskForSessions, Unchanged

@@ -10,10 +10,10 @@
 does not load the client, which takes half a second.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
-
+TYPE_CHECKING = False  # importing typing would slow down every start of the interpreter, see compat.py
 if TYPE_CHECKING:
+    from typing import Any
+
     from impl.client.client import Client
     from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
     from impl.client.sync import SyncClient
@@ -23,7 +23,9 @@ __all__ = ["Client", "NotDone", "OutcomeUnknown", "RequestInvalid", "RequestReje
 _MODULES = {"Client": "impl.client.client", "SyncClient": "impl.client.sync"}
 
 
-def __getattr__(name: str) -> Any:
+def __getattr__(name: str) -> "Any":
+    from importlib import import_module
+
     if name not in __all__:
         raise AttributeError(f"module 'telegraft' has no attribute {name!r}")
     return getattr(import_module(_MODULES.get(name, "impl.client.errors")), name)

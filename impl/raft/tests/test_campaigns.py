@@ -2,7 +2,7 @@
 
 A failure says how to replay it with every action and state printed::
 
-    .venv/bin/python -m impl.raft.tests.campaigns SEED --nodes N --kind faults|partial|membership|leases
+    .venv/bin/python -m harness.simulation.campaigns SEED --nodes N --kind faults|partial|membership|leases
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from collections import Counter
 
 import pytest
 
+from harness.simulation.campaigns import CAMPAIGNS, Campaign
 from harness.simulation.seed_search import first_found, seeds_from
 from impl.raft.invariants import CheckedCore
-from impl.raft.tests.campaigns import CAMPAIGNS, Campaign
 from model_checks.mutants import planted
 from model_checks.mutants.core import BUGS
 
@@ -147,6 +147,6 @@ def test_failure_names_its_replay() -> None:
 
     with planted(BUGS["leader-counts-before-fsync"]):
         replay, actions = first_found(seeds_from(3), not_durable).__notes__
-    assert replay.startswith("replay: .venv/bin/python -m impl.raft.tests.campaigns ")
+    assert replay.startswith("replay: .venv/bin/python -m harness.simulation.campaigns ")
     assert "--nodes 5 --kind faults" in replay
     assert actions.count("\n") >= 2

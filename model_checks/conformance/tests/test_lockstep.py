@@ -15,16 +15,16 @@ from typing import Any, ClassVar
 
 import pytest
 
+from harness.simulation.campaigns import CAMPAIGNS
+from harness.simulation.campaigns.lockstep import LOCKSTEP_CAMPAIGNS
+from harness.simulation.lockstep_world import LockstepWorld
 from harness.simulation.seed_search import first_found, seeds_from
 from harness.simulation.world import Violation, World
 from impl.raft.core import Core
 from impl.raft.observation import hidden_state, observed
-from impl.raft.tests.campaigns import CAMPAIGNS
 from impl.raft.tests.test_state_machine import ClusterMachine
 from impl.raft.tests.test_state_machine import run as run_machine
 from model_checks.conformance.lockstep import NotRefined
-from model_checks.conformance.tests.lockstep_campaign import LOCKSTEP_CAMPAIGNS
-from model_checks.conformance.tests.lockstep_world import LockstepWorld
 from model_checks.mutants import client_replies, core, planted
 from spec.raft.server import RULES
 from spec.raft.state import Configuration
@@ -252,7 +252,7 @@ def objection(name: str, seed: int) -> str | None:
 def test_lockstep_is_the_first_to_see(name: str) -> None:
     kind, known = SEEN[name]
     replay = first_found(seeds_from(known, MOST_SEEDS), lambda seed: objection(name, seed))
-    command = "replay: .venv/bin/python -m model_checks.conformance.tests.lockstep_campaign"
+    command = "replay: .venv/bin/python -m harness.simulation.campaigns.lockstep"
     assert re.fullmatch(rf"{command} \d+ --nodes 3 --kind {kind}", replay)
 
 

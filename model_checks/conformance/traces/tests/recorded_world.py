@@ -11,14 +11,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
+from harness.simulation.campaigns import CAMPAIGNS, Campaign
+from harness.simulation.lockstep_world import watched
 from harness.simulation.seed_search import first_found, seeds_from
 from harness.simulation.world import Member, Violation, World
 from impl.raft.core import Core
 from impl.raft.events import Effects, Event
 from impl.raft.messages import Base, HardState, NodeId
 from impl.raft.step_record import TraceEncoder
-from impl.raft.tests.campaigns import CAMPAIGNS, Campaign
-from model_checks.conformance.tests.lockstep_world import watched
 from model_checks.conformance.traces.validation import Result, validate
 
 

@@ -13,8 +13,8 @@ from collections import Counter
 from collections.abc import Mapping
 from itertools import product
 
+from harness.simulation.campaigns.faults import Campaign
 from harness.simulation.world import Violation
-from impl.raft.tests.campaigns.faults import Campaign
 from linearizability.verdict import EXIT_CODES
 
 

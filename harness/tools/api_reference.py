@@ -1,4 +1,4 @@
-"""``docs/api_reference.md``, made from the API's description: ``python -m impl.api.tests.reference`` writes it."""
+"""``docs/api_reference.md``, made from the API's description: ``python -m harness.tools.api_reference`` writes it."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from impl.api.routing import ALWAYS, OF_A_BODY, OF_A_WRITE, Operation
 from impl.http import problems, wire
 from impl.http.problems import KINDS, Kind
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "api_reference.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "api_reference.md"
 
 BEGINNING = """\
 # All requests of the API
 
-Made from the code by `python -m impl.api.tests.reference`. [What they mean](api.md). What has a `?` behind it may be
+Made from the code by `python -m harness.tools.api_reference`. [What they mean](api.md). What has a `?` behind it may be
 left out, and so may all of a query. Statuses without a name are those that many requests share: see the second table.
 
 """

@@ -3,7 +3,7 @@
 ``public_surface.txt`` lists what is released, one thing a line with its parts behind the colon. ``!`` marks a part that
 has to be given. What is added to the surface is added to the list by
 
-    python -m harness.tests.public_surface
+    python -m harness.tools.public_surface
 
 and nothing is ever taken out of it by the way: what users have written goes on working.
 """
@@ -15,19 +15,19 @@ import re
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
+from typing import Any
 
 import click
 import typer.main
 
-import impl
-from impl.api import openapi
+from impl.api import metrics, openapi
 from impl.cli.app import build
 from impl.http import problems, wire
 from impl.runtime.config import NodeConfig
 from linearizability import formats, models
 from model_checks import profiles
 
-LIST = Path(__file__).with_suffix(".txt")
+LIST = Path(__file__).parents[1] / "tests" / "public_surface.txt"
 
 MODULES = (
     "harness.systems",
@@ -69,7 +69,7 @@ def python() -> Iterator[tuple[str, list[str]]]:
         module = import_module(module_name)
         for name in getattr(module, "__all__", vars(module)):
             value = getattr(module, name)
-            listed = hasattr(module, "__all__") or getattr(value, "__module__", "") == module_name
+            listed = hasattr(module, "__all__") or getattr(value, "__module__", "") == module.__name__
             if name.startswith("_") or name in INTERNAL or not listed or not callable(value):
                 continue
             # Nobody makes the results of the model checker but itself: they may get new fields.
@@ -87,7 +87,7 @@ def is_ours(owner: type, member: str) -> bool:
     return definer.__module__.partition(".")[0] in PACKAGES
 
 
-def signature(function) -> list[str]:
+def signature(function: Any) -> list[str]:
     """Its arguments: ``!`` if one has to be given, ``*`` if it goes by name only."""
     if isinstance(function, enum.EnumType):  # Python's own signature differs between its versions
         return ["!value"]
@@ -105,7 +105,7 @@ def signature(function) -> list[str]:
 
 
 def commands() -> Iterator[tuple[str, list[str]]]:
-    def walk(name: str, command) -> Iterator[tuple[str, list[str]]]:
+    def walk(name: str, command: Any) -> Iterator[tuple[str, list[str]]]:
         if isinstance(command, click.Group) or hasattr(command, "commands"):
             for word, inner in command.commands.items():
                 yield from walk(f"{name} {word}", inner)
@@ -130,7 +130,9 @@ def api() -> Iterator[tuple[str, list[str]]]:
             )
             for status, response in operation["responses"].items():
                 if status < "300":
-                    content = next(iter(response.get("content", {}).values()), {"schema": {}})  # a WebSocket has none
+                    content: Any = next(
+                        iter(response.get("content", {}).values()), {"schema": {}}
+                    )  # a WebSocket has none
                     schema = content["schema"]
                     fields = [re.sub(".*/", "", one["$ref"]) for one in schema.get("anyOf", [schema]) if "$ref" in one]
                     yield f"http {method.upper()} {path} answers", fields
@@ -148,7 +150,7 @@ def api() -> Iterator[tuple[str, list[str]]]:
 def files() -> Iterator[tuple[str, list[str]]]:
     options = NodeConfig.model_fields.items()
     yield "options of a node", ["!" * field.is_required() + name for name, field in options]
-    source = (Path(impl.__file__).parent / "metrics.py").read_text(encoding="utf-8")
+    source = Path(metrics.__file__).read_text(encoding="utf-8")
     yield "metrics", sorted(set(re.findall(r'"(telegraft_[a-z_]+)"', source)))
     yield "formats of histories", list(formats.FORMATS)
     yield "models", models.names()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from impl.raft.tests.campaigns.faults import Campaign
+from harness.simulation.campaigns.faults import Campaign
 
 SETTLE_ELECTION_TIMEOUTS = 12
 """The time that the cluster has to come to rest, with links cut."""

@@ -1,9 +1,9 @@
 """Random runs of a whole cluster of cores, by kind. ``faults`` has the theory of operation."""
 
-from impl.raft.tests.campaigns.faults import Campaign
-from impl.raft.tests.campaigns.leases import Leases
-from impl.raft.tests.campaigns.membership import Membership
-from impl.raft.tests.campaigns.partial import PartialConnectivity
+from harness.simulation.campaigns.faults import Campaign
+from harness.simulation.campaigns.leases import Leases
+from harness.simulation.campaigns.membership import Membership
+from harness.simulation.campaigns.partial import PartialConnectivity
 
 CAMPAIGNS: dict[str, type[Campaign]] = {
     campaign.kind: campaign for campaign in (Campaign, PartialConnectivity, Membership, Leases)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from harness.simulation.campaigns.faults import Campaign
 from impl.raft.configuration import configuration_of
 from impl.raft.core import Core
 from impl.raft.messages import AppendEntries, Configuration
-from impl.raft.tests.campaigns.faults import Campaign
 
 MAX_MEMBERS = 7
 """Nodes that are there at a time, members or not."""

@@ -1,6 +1,6 @@
 """Two people talk on the page while the node that served it is killed.
 
-    python -m impl.ui.web.tests.browser --pictures FOLDER
+    python -m harness.tools.browser_check --pictures FOLDER
 
 starts three real nodes as a run of the harness does, and a Chromium. It looks at the chat's log at the end: every
 message is there once, in order. Exit codes: 0 it is so, 1 it is not, 3 there is no browser. It needs Chromium (Debian:
@@ -11,8 +11,10 @@ import argparse
 import shutil
 import sys
 import tempfile
+from collections.abc import Callable
 from importlib.util import find_spec
 from pathlib import Path
+from typing import Any
 
 import httpx2
 import trio
@@ -20,6 +22,9 @@ import trio
 from harness.chat.cluster import prepare
 from harness.chat.demo.fault_feed import ToldFaults
 from impl.cli.dev_cluster import node_command
+
+Screenshot = Callable[[Any, str], None]
+Kill = Callable[[int], None]
 
 SIZES = {"phone": (390, 800), "desk": (1400, 900)}
 WAIT_MS = 60_000
@@ -34,13 +39,13 @@ TEXT = "a <b>bold</b> one & https://example.org/?a=1"
 class Person:
     """Somebody with a browser window."""
 
-    def __init__(self, browser, url, name, size):
+    def __init__(self, browser: Any, url: str, name: str, size: str) -> None:
         width, height = SIZES[size]
         self.name = name
         context = browser.new_context(viewport={"width": width, "height": height})
         context.set_default_timeout(WAIT_MS)
         self.page = context.new_page()
-        self.errors = []
+        self.errors: list[str] = []
         self.page.on("dialog", lambda dialog: dialog.accept())
         self.page.on("pageerror", lambda error: self.errors.append(str(error)))
         self.page.goto(url)
@@ -51,23 +56,23 @@ class Person:
         self.page.wait_for_selector("aside")
         self.page.unroute("**/page/*")
 
-    def send(self, text):
+    def send(self, text: str) -> None:
         self.page.fill("textarea", text)
         self.page.keyboard.press("Enter")
 
-    def sees(self, text):
+    def sees(self, text: str) -> None:
         self.page.wait_for_selector(f".messages > div:not(.waiting) >> text={text}")
 
-    def hidden_px(self):
+    def hidden_px(self) -> Any:
         """The height of the messages below those that are shown."""
         log = "document.querySelector('.messages')"
         return self.page.evaluate(f"{log}.scrollHeight - {log}.scrollTop - {log}.clientHeight")
 
-    def token(self):
+    def token(self) -> Any:
         return self.page.evaluate("JSON.parse(localStorage.getItem('telegraft.session')).token")
 
 
-def load_in_part(browser, url):
+def load_in_part(browser: Any, url: str) -> None:
     """Lose one of the scripts: the page says so."""
     page = browser.new_page()
     page.route("**/page/outbox.js", lambda route: route.abort())
@@ -76,7 +81,7 @@ def load_in_part(browser, url):
     page.close()
 
 
-def load_before_a_node_is_added(browser, urls, picture):
+def load_before_a_node_is_added(browser: Any, urls: dict[int, str], picture: Screenshot) -> None:
     """The policy of the page lacks a node: the page offers to load itself again, and then shows that node."""
     width, height = SIZES["phone"]
     page = browser.new_page(viewport={"width": width, "height": height})
@@ -95,7 +100,7 @@ def load_before_a_node_is_added(browser, urls, picture):
     page.close()
 
 
-def talk(browser, urls, kill, picture):
+def talk(browser: Any, urls: dict[int, str], kill: Kill, picture: Screenshot) -> tuple[list[str], list[str]]:
     """The texts that were sent, and what is in the log of the chat."""
     load_in_part(browser, urls[1])
     load_before_a_node_is_added(browser, urls, picture)
@@ -187,7 +192,7 @@ def talk(browser, urls, kill, picture):
     return [*texts, "I read you", "so do I"], [item["text"] for item in items if item["kind"] in ("text", "reply")]
 
 
-def delete_all(ann, bob, picture):
+def delete_all(ann: Person, bob: Person, picture: Screenshot) -> None:
     """ann deletes the chat that bob looks at, and he his account."""
     ann.page.click("a.back")
     ann.page.click("nav >> text=tea")
@@ -209,10 +214,10 @@ def delete_all(ann, bob, picture):
     ann.page.wait_for_selector("text=Create an account")
 
 
-def in_browser(urls, kill, folder):
+def in_browser(urls: dict[int, str], kill: Kill, folder: Path | None) -> tuple[list[str], list[str]]:
     from playwright.sync_api import sync_playwright
 
-    def picture(page, name):
+    def picture(page: Any, name: str) -> None:
         if folder is not None:
             for scheme in ("light", "dark"):
                 page.emulate_media(color_scheme=scheme)
@@ -224,7 +229,7 @@ def in_browser(urls, kill, folder):
         return talk(browser, urls, kill, picture)
 
 
-async def main(folder):
+async def main(folder: Path | None) -> int:
     with tempfile.TemporaryDirectory() as home:
         cluster = await prepare(Path(home), nodes=3, name="page")
         for node in cluster.nodes.values():
@@ -232,7 +237,7 @@ async def main(folder):
         faults = ToldFaults()
         cluster.links.answer_clients(faults.answer_to)
 
-        def kill(node_id):
+        def kill(node_id: int) -> None:
             faults.note(1, FAULT, started=True)
             trio.from_thread.run(cluster.nodes[node_id].kill)
 
@@ -253,7 +258,7 @@ async def main(folder):
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(prog="python -m impl.ui.web.tests.browser", description="Talk in a browser.")
+    parser = argparse.ArgumentParser(prog="python -m harness.tools.browser_check", description="Talk in a browser.")
     parser.add_argument("--pictures", type=Path, help="a folder for screenshots")
     options = parser.parse_args()
     if not find_spec("playwright") or not shutil.which("chromium"):

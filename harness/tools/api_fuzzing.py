@@ -1,6 +1,6 @@
 """Does the API do what its description says? Schemathesis makes requests from the description, and judges the answers.
 
-    python -m impl.api.tests.fuzzing 7 --max-examples 10
+    python -m harness.tools.api_fuzzing 7 --max-examples 10
 
 starts three real nodes, and asks one of them twice: as a user whom a header names, and as an administrator with a
 token. 7 is the seed; options are those of ``schemathesis run``. Exit codes: 0 nothing was found, 1 an answer was none
@@ -199,7 +199,7 @@ def prepared(url: str, name: str, caller: dict[str, str]) -> Known:
 
 @crash_guard()
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m impl.api.tests.fuzzing", description="Judge the API.")
+    parser = argparse.ArgumentParser(prog="python -m harness.tools.api_fuzzing", description="Judge the API.")
     parser.add_argument("seed", type=int)
     options, others = parser.parse_known_args()
     limits = ["--seed", str(options.seed), *others]

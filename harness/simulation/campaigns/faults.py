@@ -10,7 +10,7 @@ all members to the same log with every request answered.
 
 To replay a seed, with every action and the state of all members after it::
 
-    .venv/bin/python -m impl.raft.tests.campaigns SEED --nodes 5 --kind faults
+    .venv/bin/python -m harness.simulation.campaigns SEED --nodes 5 --kind faults
 
 A failing run says this line by itself. With ``--runs N`` N seeds are run, beginning with this one, and only what they
 reached is printed.
@@ -125,7 +125,7 @@ class Campaign:
     kind = "faults"
     steps = STEPS
     world_class: type[World] = World
-    module = "impl.raft.tests.campaigns"  # that replays a seed
+    module = "harness.simulation.campaigns"  # that replays a seed
 
     def __init__(self, seed: int, nodes: int, core_class: type[Core] = Core, verbose: bool = False) -> None:
         self.seed = seed

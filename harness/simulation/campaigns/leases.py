@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from harness.simulation.campaigns.membership import Membership
 from harness.simulation.world import DRIFT, LEASE_SHARE, TICK_MS
 from impl.raft.core import Core
 from impl.raft.messages import RequestVote
-from impl.raft.tests.campaigns.membership import Membership
 
 LEASE_ELECTION_TICKS = 6
 """Of the campaign with leases: a lease is then as long as half of that, less the drift of clocks."""

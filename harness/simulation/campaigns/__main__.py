@@ -1,0 +1,4 @@
+from harness.simulation.campaigns import CAMPAIGNS
+from harness.simulation.campaigns.command import main
+
+main(CAMPAIGNS)
