@@ -96,7 +96,7 @@ def core_command(
     from harness.bench import core_figures
     from harness.bench.failover_bench import QUICK_TRIALS, TRIALS, NoFailover
     from harness.cluster.node import NodeFailed
-    from impl.chat.store.snapshot_export import SnapshotAbandoned
+    from impl.node.state_machine import SnapshotAbandoned
     from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
     from impl.storage.errors import StorageError
 

@@ -1,4 +1,4 @@
-"""Nodes in one process, in virtual time: real ``Node`` objects over links in memory and simulated disks.
+"""Nodes in one process, in virtual time: real ``ChatNode`` objects over links in memory and simulated disks.
 
 Theory of operation
 -------------------
@@ -30,7 +30,8 @@ import trio.testing
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.memory_network import MAX_NODES, QUICK_LINKS, LinkConditions, MemoryNetwork
 from impl.chat.commands import Command, Reply
-from impl.node.node import RUN_ID_BITS, Node
+from impl.chat.node.node import ChatNode
+from impl.node.node import RUN_ID_BITS
 from impl.node.service import OutcomeUnknown
 from impl.raft.configuration import founding
 from impl.raft.messages import Base, Member
@@ -138,13 +139,13 @@ class MemoryCluster(MemoryNetwork):
         status = self.nodes[node_id].status()
         return Member(node_id, status.incarnation, "127.0.0.1:2", status.url)
 
-    async def start(self, node_id: int) -> Node:
+    async def start(self, node_id: int) -> ChatNode:
         def clock_ms() -> int:
             if self.observe_stamp is not None:
                 self.observe_stamp(node_id)
             return 1_800_000_000_000 + int(trio.current_time() * 1000) + self.clocks_ahead_ms.get(node_id, 0)
 
-        node = Node(
+        node = ChatNode(
             self.config(node_id),
             self.disks[node_id],
             Random(self.random.getrandbits(32)),
@@ -180,7 +181,7 @@ class MemoryCluster(MemoryNetwork):
         self._scopes[node_id].cancel()
         await self._ended[node_id].wait()
         for other in list(self.nodes.values()):
-            other.on_loss(node_id)
+            other.raft.on_loss(node_id)
 
     async def crash(self, node_id: int) -> None:
         """Cut the power of a node: its memory is gone, and what was not synced is in doubt."""
@@ -224,7 +225,7 @@ class MemoryCluster(MemoryNetwork):
         remove: Collection[int] = (),
         promote: Collection[int] = (),
         demote: Collection[int] = (),
-        through: Node | None = None,
+        through: ChatNode | None = None,
         timeout_s: float = 5.0,
     ) -> int:
         """Change the group through any node, starting from the members that its leader lists, as an operator does.
@@ -242,7 +243,7 @@ class MemoryCluster(MemoryNetwork):
             timeout_s=timeout_s,
         )
 
-    async def join(self, node_id: int, *, votes: bool = True) -> Node:
+    async def join(self, node_id: int, *, votes: bool = True) -> ChatNode:
         """Format and start a node, add it to the group, and make it a voter once it has caught up."""
         self.format(node_id)
         node = await self.start(node_id)
@@ -258,7 +259,7 @@ class MemoryCluster(MemoryNetwork):
         members = (await (await self.leader()).cluster(timeout_s=2.0)).members
         return any(not one.match_index or one.behind > 5 for one in members if one.node_id == node_id)
 
-    async def leader(self, *, among: set[int] | None = None, within_s: float = 5.0) -> Node:
+    async def leader(self, *, among: set[int] | None = None, within_s: float = 5.0) -> ChatNode:
         """Wait for a node (of those in ``among``, if given) that considers itself the leader, and return it."""
         with trio.fail_after(within_s):
             while True:
@@ -279,7 +280,7 @@ class MemoryCluster(MemoryNetwork):
 
     def digests(self) -> dict[int, str]:
         """The digest of each node's state machine, in 64 hex digits."""
-        return {node_id: node._applying.machine.digest() for node_id, node in sorted(self.nodes.items())}
+        return {node_id: node.raft.machine.digest() for node_id, node in sorted(self.nodes.items())}
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[MemoryCluster]:
@@ -294,7 +295,7 @@ class MemoryCluster(MemoryNetwork):
             nursery.cancel_scope.cancel()
 
 
-async def ask(node: Node, command: Command, timeout_s: float = 3.0) -> Reply:
+async def ask(node: ChatNode, command: Command, timeout_s: float = 3.0) -> Reply:
     """One command through one node."""
     return await node.execute(command, timeout_s=timeout_s)
 

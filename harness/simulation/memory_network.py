@@ -24,7 +24,7 @@ from random import Random
 
 import trio
 
-from impl.node.node import Node
+from impl.chat.node.node import ChatNode
 from impl.transport.framing import FrameReader, Hello, WireMessage, encode
 from impl.transport.links import LINGER_S, Address, Links
 from impl.transport.tcp import NotAdmitted
@@ -60,11 +60,11 @@ class Link:
         self._network = network
         self._ends = (source, target)
         self._random = random
-        self._put, self._frames = trio.open_memory_channel[tuple[float, Node, Node, Hello | bytes]](math.inf)
+        self._put, self._frames = trio.open_memory_channel[tuple[float, ChatNode, ChatNode, Hello | bytes]](math.inf)
         self._delivery = trio.CancelScope()
         self._loss_pending = False
-        self._dialled: tuple[Node, Node] | None = None  # a stream is up, or its Hello is under way
-        self._admitted: tuple[Node, Node] | None = None  # and the source was let in
+        self._dialled: tuple[ChatNode, ChatNode] | None = None  # a stream is up, or its Hello is under way
+        self._admitted: tuple[ChatNode, ChatNode] | None = None  # and the source was let in
 
     def dial(self) -> None:
         """Open a stream, if the source keeps a link and both ends run."""
@@ -74,7 +74,7 @@ class Link:
             return
         if self._dialled != (sender, receiver):
             self._dialled = sender, receiver
-            hello = sender.introduce(target)
+            hello = sender.raft.introduce(target)
             self._put.send_nowait((trio.current_time() + HELLO_LATENCY_S, sender, receiver, hello))
 
     def hang_up(self) -> None:
@@ -84,7 +84,7 @@ class Link:
             self._admitted = None
             self._network.port(self._ends[1]).links.forget(self._ends[0])
 
-    def send(self, receiver: Node, frame: bytes) -> None:
+    def send(self, receiver: ChatNode, frame: bytes) -> None:
         sender = self._network.nodes.get(self._ends[0])
         if sender is None:
             return  # the sender is shutting down: its streams have broken
@@ -115,15 +115,15 @@ class Link:
                         links.turned_up(self._ends[0], ADDRESS)
                     for message in FrameReader().feed(frame):
                         assert not isinstance(message, Hello)
-                        await receiver.deliver(message)
+                        await receiver.raft.deliver(message)
 
-    async def _greet(self, sender: Node, receiver: Node, hello: Hello) -> None:
+    async def _greet(self, sender: ChatNode, receiver: ChatNode, hello: Hello) -> None:
         try:
-            await receiver.admit(hello)
+            await receiver.raft.admit(hello)
         except NotAdmitted:
             if (self._ends[1], self._ends[0]) not in self._network.cuts:
                 with suppress(NotAdmitted):
-                    await sender.admit(receiver.introduce(self._ends[0]))
+                    await sender.raft.admit(receiver.raft.introduce(self._ends[0]))
             self._dial_again(sender, receiver)
             return
         if self._dialled == (sender, receiver):
@@ -137,19 +137,19 @@ class Link:
         if self._admitted is not None:
             self._network.nursery.start_soon(self._say_who_left, *self._admitted)
 
-    async def _say_who_left(self, sender: Node, receiver: Node) -> None:
+    async def _say_who_left(self, sender: ChatNode, receiver: ChatNode) -> None:
         await trio.sleep(HELLO_LATENCY_S)
         while (self._ends[1], self._ends[0]) in self._network.cuts:  # noqa: ASYNC110 - as the real one, which tries again
             await trio.sleep(RECONNECT_S)
         if self._admitted == (sender, receiver):
             with suppress(NotAdmitted):
-                await sender.admit(receiver.introduce(self._ends[0]))
+                await sender.raft.admit(receiver.raft.introduce(self._ends[0]))
 
-    def _dial_again(self, sender: Node, receiver: Node) -> None:
+    def _dial_again(self, sender: ChatNode, receiver: ChatNode) -> None:
         if self._dialled == (sender, receiver):
             self._network.nursery.start_soon(self._dial_later, sender, receiver)
 
-    async def _dial_later(self, sender: Node, receiver: Node) -> None:
+    async def _dial_later(self, sender: ChatNode, receiver: ChatNode) -> None:
         await trio.sleep(RECONNECT_S)
         if self._dialled == (sender, receiver):
             self._dialled = None
@@ -163,11 +163,11 @@ class Link:
                 self._notice, sender, self._random.uniform(*self._network.conditions.noticed_s)
             )
 
-    async def _notice(self, sender: Node, after_s: float) -> None:
+    async def _notice(self, sender: ChatNode, after_s: float) -> None:
         await trio.sleep(after_s)
         self._loss_pending = False
         if self._network.nodes.get(self._ends[0]) is sender:
-            sender.on_loss(self._ends[1])
+            sender.raft.on_loss(self._ends[1])
 
 
 class Port:
@@ -217,7 +217,7 @@ class MemoryNetwork:
 
     def __init__(self, seed: int, conditions: LinkConditions = QUICK_LINKS) -> None:
         self.conditions = conditions
-        self.nodes: dict[int, Node] = {}
+        self.nodes: dict[int, ChatNode] = {}
         """The running nodes."""
         self.cuts: set[tuple[int, int]] = set()
         self.links = {

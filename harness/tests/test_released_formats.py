@@ -39,9 +39,9 @@ from impl.chat.commands import (
     QueryInSession,
     ReadMessages,
 )
+from impl.chat.node.node import ChatNode
 from impl.cli.app import build
 from impl.cli.restore import restore
-from impl.node.node import Node
 from impl.runtime.config import load_config
 from impl.storage.disk import RealDisk
 
@@ -86,7 +86,7 @@ def unpack(archive: Path, folder: Path) -> None:
         opened.extractall(folder, filter="data")
 
 
-async def differences(node: Node, expected) -> list[str]:
+async def differences(node: ChatNode, expected) -> list[str]:
     """What this node answers otherwise than ``expected.json`` says."""
 
     async def query(question):

@@ -5,14 +5,14 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from impl.chat.node.node import ChatNode
 from impl.cli import node_process
-from impl.node.node import Node
 from impl.runtime.shutdown import end_with_parent
 
 
-class WithoutHandOver(Node):
+class WithoutHandOver(ChatNode):
     async def hand_over(self, timeout_s: float) -> None:
-        pass
+        self.feed.close("stopping")
 
 
 if __name__ == "__main__":

@@ -23,9 +23,9 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
+from impl.chat.node.node import ChatStatistics
 from impl.http.counters import HttpStatistics
 from impl.node.group_commit import SYNC_BUCKETS_S
-from impl.node.node import NodeStatistics
 from impl.node.service import NodeStatus
 from impl.transport.tcp import NetworkStatistics
 
@@ -40,7 +40,7 @@ class NodeCollector(Collector):
 
     def __init__(
         self,
-        node: Callable[[], NodeStatistics],
+        node: Callable[[], ChatStatistics],
         network: Callable[[], NetworkStatistics],
         status: Callable[[], NodeStatus],
         http: Callable[[], HttpStatistics],
@@ -105,7 +105,7 @@ class NodeCollector(Collector):
             "telegraft_server_snapshot_seconds": ("How long the last one took.", snapshots.last_seconds),
             "telegraft_server_configuration_index": ("Of the group as it is.", raft.configuration_index),
             "telegraft_disk_wal_bytes": ("Bytes in the segments of the log.", persistence.log.bytes),
-            "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", applying.machine.database_bytes),
+            "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", node.machine.database_bytes),
         }  # fmt: skip
         for family, values in ((CounterMetricFamily, counters), (GaugeMetricFamily, gauges)):
             yield from labelled(
@@ -122,7 +122,7 @@ class NodeCollector(Collector):
         yield from self._peers(node)
         yield from self._clients()
 
-    def _syncs(self, node: NodeStatistics) -> Metric:
+    def _syncs(self, node: ChatStatistics) -> Metric:
         histogram = HistogramMetricFamily(
             "telegraft_disk_wal_fsync_duration_seconds", "Writing and syncing one frame of the log.", labels=("group",)
         )
@@ -134,7 +134,7 @@ class NodeCollector(Collector):
         histogram.add_metric((GROUP,), buckets, node.persistence.sync_seconds)
         return histogram
 
-    def _peers(self, node: NodeStatistics) -> Iterator[Metric]:
+    def _peers(self, node: ChatStatistics) -> Iterator[Metric]:
         network, members = self._network(), node.raft.peers.items()
         links = network.links.items()
         sent = {peer: link.sent_bytes for peer, link in links}
@@ -206,7 +206,7 @@ def labelled(family: Family, label: str, metrics: Mapping[str, tuple[str, Mappin
 
 
 def metrics_of(
-    node: Callable[[], NodeStatistics],
+    node: Callable[[], ChatStatistics],
     network: Callable[[], NetworkStatistics],
     status: Callable[[], NodeStatus],
     http: Callable[[], HttpStatistics],

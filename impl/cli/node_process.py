@@ -27,6 +27,7 @@ import trio
 from impl.api.auth.sessions import Callers
 from impl.api.fast_path import QuickWay
 from impl.api.rate_limiter import Attempts, writes_of_users
+from impl.chat.node.node import ChatNode
 from impl.chat.rules.chats import UnusableEntry
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.snapshot_format import SnapshotUnusable
@@ -35,18 +36,16 @@ from impl.http.counters import Traffic
 from impl.http.lazy_app import LateApplication
 from impl.http.limits import REQUEST_TIMEOUT_S
 from impl.http.server import CONNECTIONS_MAX, REFUSALS_MAX, STREAMS_MAX, CannotListen, serve
-from impl.node.membership import known
-from impl.node.node import Node
 from impl.raft import ProtocolViolation
 from impl.runtime import event_loop
 from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
-from impl.runtime.config import ConfigError, NodeConfig, load_config, parse_address
+from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.file_limit import OWN_FILES, open_file_limit
 from impl.runtime.log_config import configure_logging
 from impl.runtime.output import OUT, explain
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, SnapshotMissing, StorageError, StorageFailed
-from impl.transport.tcp import AddressUnusable, Identity, TcpNetwork
+from impl.transport.tcp import AddressUnusable, TcpNetwork
 from impl.transport.tls.certificates import CertificateUnusable
 
 if TYPE_CHECKING:
@@ -119,7 +118,7 @@ def hand_over_timeout_s(config: NodeConfig) -> float:
 
 
 def make_application(
-    node: Node, callers: Callers, network: TcpNetwork, traffic: Traffic, writes: Attempts | None = None
+    node: ChatNode, callers: Callers, network: TcpNetwork, traffic: Traffic, writes: Attempts | None = None
 ) -> Starlette:
     """The HTTP API of a node, with its metrics."""
     from impl.api.app import create_app  # with the next one, a fifth of all that a node imports
@@ -136,24 +135,13 @@ def make_application(
     )
 
 
-async def run_node(config: NodeConfig, node_class: type[Node] = Node) -> None:
+async def run_node(config: NodeConfig, node_class: type[ChatNode] = ChatNode) -> None:
     """Run a node on the real disk, network and clock until cancelled or told to stop by a signal."""
     secure_peers, secure_clients = peer_security(config), https(config)
     random = Random()  # seeded by the system: real nodes must not draw the same election timeouts
     node = node_class(config, RealDisk(), random, SteadyClock())
     node.certificate_days = partial(days_of_certificates, secure_peers, secure_clients)
-    network = TcpNetwork(
-        identity=Identity(config.cluster, config.node_id, node.run_id, config.reply_to),
-        listen=parse_address(config.peer),
-        peers={},  # they follow from the group's configuration
-        deliver=node.deliver,
-        on_loss=node.on_loss,
-        random=random,
-        known=known(config),
-        admit=node.admit,
-        introduce=node.introduce,
-        security=secure_peers,
-    )
+    network = node.raft.tcp_network(random, secure_peers)
     traffic = Traffic()
     callers = Callers(node, request_timeout_s=REQUEST_TIMEOUT_S)
     writes = writes_of_users(config.user_writes_per_s)
@@ -181,7 +169,6 @@ async def run_node(config: NodeConfig, node_class: type[Node] = Node) -> None:
                 _say_ready(config)
                 front.start_soon(_complete, app)
                 await anext(aiter(signals))
-                node.feed.close("stopping")  # listening clients move to another node meanwhile
                 await node.hand_over(hand_over_timeout_s(config))
             shutdown.set()
         nursery.cancel_scope.cancel()
@@ -205,7 +192,7 @@ async def _complete(app: LateApplication) -> None:
     gc.freeze()
 
 
-def main(config_path: Path, *, node_class: type[Node] = Node) -> int:
+def main(config_path: Path, *, node_class: type[ChatNode] = ChatNode) -> int:
     """Run the node that a configuration file describes, to its end. Returns the exit status."""
     configure_logging()
     try:

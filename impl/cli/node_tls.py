@@ -8,8 +8,7 @@ import structlog
 import trio
 
 from impl.http.https import Https
-from impl.node.auth_bootstrap import is_loopback
-from impl.runtime.config import NodeConfig
+from impl.runtime.config import NodeConfig, is_loopback
 from impl.transport.peer_tls import PeerSecurity
 from impl.transport.tls.certificates import CertificateFiles
 

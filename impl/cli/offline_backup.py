@@ -9,8 +9,8 @@ from contextlib import closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from impl.chat.node.data_directory import DATABASE, open_chat_directory
 from impl.chat.store.database import StateUnusable
-from impl.node.data_directory import DATABASE, open_directory
 from impl.raft.log import RaftLog
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import done, explain
@@ -23,7 +23,7 @@ def save(config: NodeConfig, file: Path) -> Snapshot:
     """Write all that the node has applied to a new file. Raises ``StorageError``, ``StateUnusable`` and ``OSError``; no
     file is there then."""
     disk = RealDisk()
-    opened = open_directory(disk, config, config.data_dir / DATABASE)
+    opened = open_chat_directory(disk, config, config.data_dir / DATABASE)
     try:
         with TemporaryDirectory(prefix=f"{file.name}.", dir=file.parent) as folder:
             with closing(opened.machine.open_snapshot()) as state:

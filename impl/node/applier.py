@@ -11,15 +11,14 @@ A worker thread would not relieve it: each SQL statement releases Python's globa
 while the node is busy (512 messages took three times as long as in an idle one). Long answers, and everything that
 writes to the disk, go to a worker, one call at a time and each to its end; entries and queries wait meanwhile, and the
 rest of the node goes on. Pages of the file that are in no cache are read from the disk in either case: so nothing runs
-in place while the disk may hang. Everything goes to the worker if a process takes part, which may be slow: that of a
-custom state machine, or of the chat's own (``impl.chat.out_of_process``).
+in place while the disk may hang. Everything goes to the worker if ``Application.may_block`` is set.
 
 *At leisure.* Requests wait for their entries only at the leader. The other nodes collect entries for a moment, and
 apply them as a batch, or at once when there is a query.
 
 *Commits.* The reply is given as soon as an entry is applied: the logs of a majority have it. The transaction of the
 state machine stays open for ``COMMIT_ENTRIES`` or ``COMMIT_PERIOD_S``. Entries that a crash rolls back with it are
-applied again from the log. Checkpoints of the database take much longer than a commit, and have a worker of their own.
+applied again from the log.
 
 A query waits for an index. It is answered from the first state that has applied it, never from an earlier one.
 
@@ -37,36 +36,20 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, Generic, TypeVar, cast
 
 import msgspec
 import structlog
 import trio
 
-from impl.chat.commands import (
-    ListChats,
-    ListMembers,
-    ListOwnChats,
-    LookUpUsers,
-    Query,
-    ReadAround,
-    ReadMessages,
-    Reply,
-    in_session,
-)
-from impl.chat.rules.user_views import COUNTED
-from impl.chat.state_machine import Replied, StateMachineStatistics
 from impl.node.admission_control import within_bytes
 from impl.node.disk_io import RETRY_S, DiskRoom, RunBlocking, is_full
 from impl.node.futures import Slot, Slots, TimeIsUp, Tokens
 from impl.node.service import NotDone
+from impl.node.state_machine import Application, StateMachine
 from impl.raft.events import Token
 from impl.raft.messages import Base, Entry
 from impl.runtime.event_loop import Bell
-
-if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine, MachineApart  # few nodes have such processes
-    from impl.plugin.process import CustomProcess
 
 MAX_APPLY_ENTRIES = 64
 """Entries applied at once: a few milliseconds, less than a tick. The rest of the node goes on in between."""
@@ -82,12 +65,6 @@ MAX_BATCH_DELAY_S = 0.05
 """How long entries may wait for a batch when nobody here waits for them: less than the time between heartbeats. In a
 batch each entry costs a third, and a follower that is not applying entries answers its leader at once."""
 
-MAX_ITEMS_IN_PLACE = 100
-"""Items in an answer that is worked out without a worker thread."""
-
-MAX_COUNTED_IN_PLACE = 1000
-"""Messages that are looked at to count the unread ones, for such an answer."""
-
 COMMIT_ENTRIES = 2048
 """Writes after which a transaction is committed: enough that the share of each in its costs is small."""
 
@@ -98,6 +75,7 @@ WRITER = "state machine"
 """Its name among the writers that may find the disk full."""
 
 T = TypeVar("T")
+M = TypeVar("M", bound=StateMachine)
 log = structlog.get_logger()
 
 
@@ -108,7 +86,6 @@ class ApplyingStatistics(msgspec.Struct, frozen=True):
     restored: int  # states that were replaced by a received snapshot
     backlog: int  # committed entries that wait now
     waiting_queries: int  # now
-    machine: StateMachineStatistics
 
 
 class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
@@ -116,42 +93,39 @@ class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
 
     index: int
     token: Token
-    query: Query
-    slot: Slot[Reply]
+    query: Any
+    slot: Slot[Any]
 
 
-class Applying:
+class Applying(Generic[M]):
     """The state machine, and the entries, queries and jobs that wait for it."""
 
     def __init__(
         self,
-        machine: AnyMachine,
-        restore: Callable[[AnyMachine, Base], None],
+        machine: M,
+        restore: Callable[[M, Base], None],
         run_blocking: RunBlocking,
         room: DiskRoom,
         tokens: Tokens,
-        applied: Callable[[Sequence[Entry], Sequence[Replied]], None],
+        applied: Callable[[Sequence[Entry], Sequence[Any]], None],
         restored: Callable[[Base], None],
-        run_beside: RunBlocking | None = None,
+        application: Application,
     ) -> None:
-        """``restore`` replaces the machine's state by that of a snapshot; ``applied`` and ``restored`` are called
-        afterwards. ``run_beside`` makes checkpoints while ``run_blocking`` works; without it the machine makes its own.
-        """
+        """``restore`` loads a snapshot into the machine. ``applied`` and ``restored`` are completion callbacks."""
         self.machine = machine
-        """Others may read its applied index, and nothing else."""
+        """Other tasks may only read its properties; method calls go through ``between_batches``."""
         self._restore = restore
         self._run_blocking = run_blocking
-        self._run_beside = run_beside
-        machine.checkpoints_itself = run_beside is None
+        self._application = application
         self._disk_room = room
-        self._slots: Slots[Reply] = Slots(tokens)
+        self._slots: Slots[Any] = Slots(tokens)
         self._tell_applied = applied
         self._tell_restored = restored
         self._entries: deque[Entry] = deque()
         self._last_index = 0  # of the entry taken last
         self._snapshot: Base | None = None  # to be restored before the entries
         self._queries: list[_WaitingQuery] = []  # a heap by read index
-        self._jobs: deque[tuple[Callable[[AnyMachine], Any], Callable[[Any], None], Slot[tuple[Any]]]] = deque()
+        self._jobs: deque[tuple[Callable[[M], Any], Callable[[Any], None], Slot[tuple[Any]]]] = deque()
         self._job_slots: Slots[tuple[Any]] = Slots(tokens)
         self._wake = Bell()
         self._left = trio.Event()  # entries wait for a batch
@@ -194,7 +168,7 @@ class Applying:
         self._snapshot = base
         self._wake.ring()
 
-    async def query(self, query: Query, index: int, deadline: float = math.inf) -> Reply:
+    async def query(self, query: Any, index: int, deadline: float = math.inf) -> Any:
         """Answer from the first state that has applied ``index``; 0 for the present state. Raises ``NotDone``, and
         ``TimeIsUp`` at the deadline."""
         if index <= self.machine.applied_index and not self._entries and self._is_at_rest and self._is_quick((query,)):
@@ -212,7 +186,7 @@ class Applying:
                 heapq.heapify(self._queries)
                 raise
 
-    async def between_batches(self, job: Callable[[AnyMachine], T], release: Callable[[T], None] = lambda _: None) -> T:
+    async def between_batches(self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
         """Run a short job on the state machine, in its worker, while nothing else uses it. If the caller is cancelled,
         the job's result goes to ``release`` instead, which closes what the job has opened."""
         with self._job_slots.open() as slot:
@@ -230,11 +204,7 @@ class Applying:
         """Apply and answer, for ever. Raises an error that makes the state machine unusable."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._have_committed)
-            if self._run_beside is not None:
-                nursery.start_soon(self._have_checkpoints_made, self._run_beside)
             nursery.start_soon(self._have_left_applied)
-            if self.machine.custom is not None:
-                nursery.start_soon(_give_up_at_the_end, self.machine.custom)
             while True:
                 await self._wake.wait()
                 await self._take_turn()
@@ -248,13 +218,10 @@ class Applying:
             self._commit_is_due = True
             self._wake.ring()
 
-    async def _have_checkpoints_made(self, run_beside: RunBlocking) -> None:
-        """Have checkpoints made when they are needed, for ever, while entries are being applied."""
-        while True:
-            await self._committed.wait()
-            self._committed = trio.Event()
-            if self.machine.needs_checkpoint:
-                await run_beside(self.machine.checkpoint)
+    async def wait_for_commit(self) -> None:
+        """Wait until the state machine has committed since the last call returned. For one task only."""
+        await self._committed.wait()
+        self._committed = trio.Event()
 
     async def _have_left_applied(self) -> None:
         """Have entries that wait for a batch applied after ``MAX_BATCH_DELAY_S``, for ever."""
@@ -297,7 +264,7 @@ class Applying:
             self._have_applied(entries, replies)
         self._give(queries, answers)
 
-    def _have_applied(self, entries: Sequence[Entry], replies: Sequence[Replied]) -> None:
+    def _have_applied(self, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
         self._applied.set()
         if self.machine.uncommitted >= COMMIT_ENTRIES:
             self._commit_is_due = True
@@ -306,7 +273,7 @@ class Applying:
 
     async def _try_to_apply(
         self, entries: Sequence[Entry], reachable: int
-    ) -> tuple[list[_WaitingQuery], Sequence[Replied], list[Reply | NotDone]]:
+    ) -> tuple[list[_WaitingQuery], Sequence[Any], list[Any]]:
         queries = self._take_due(reachable)
         try:
             if self._is_quick([waiting.query for waiting in queries]):
@@ -322,11 +289,11 @@ class Applying:
         """Whether the task waits for something to do: nothing else uses the state machine then."""
         return self._wake.is_awaited
 
-    def _is_quick(self, queries: Iterable[Query]) -> bool:
+    def _is_quick(self, queries: Iterable[Any]) -> bool:
         """Whether these queries, and some entries before them, may be done in place: that takes little time, and the
         disk is in order."""
         is_in_order = not self._disk_room.is_lacked_by(WRITER) and not self._disk_room.may_hang
-        return is_in_order and self.machine.custom is None and all(map(is_short, queries))
+        return is_in_order and not self._application.may_block and all(map(self._application.is_short, queries))
 
     async def _replace(self, base: Base) -> None:
         if base.index <= self.machine.applied_index:
@@ -341,7 +308,7 @@ class Applying:
             try:
                 result = await attempt()
             except (sqlite3.OperationalError, OSError) as error:
-                if not await self._run_blocking(is_full, error, self.machine.path):
+                if not await self._run_blocking(is_full, error, self._application.state_file):
                     raise
                 self._disk_room.lacks(WRITER, error)
                 await self._answer_until(trio.current_time() + RETRY_S)
@@ -372,22 +339,22 @@ class Applying:
             due.append(heapq.heappop(self._queries))
         return due
 
-    def _give(self, queries: Sequence[_WaitingQuery], answers: Sequence[Reply | NotDone]) -> None:
+    def _give(self, queries: Sequence[_WaitingQuery], answers: Sequence[Any]) -> None:
         for waiting, answer in zip(queries, answers, strict=True):
             waiting.slot.put(answer)
             self._answered += not isinstance(answer, NotDone)
 
     def _apply_and_query(
         self, entries: Sequence[Entry], queries: Iterable[_WaitingQuery]
-    ) -> tuple[Sequence[Replied], list[Reply | NotDone]]:
+    ) -> tuple[Sequence[Any], list[Any]]:
         replies = self.machine.apply(entries, commit=False) if entries else []
         return replies, [self._query(waiting.query) for waiting in queries]
 
-    def _query(self, query: Query) -> Reply | NotDone:
+    def _query(self, query: Any) -> Any:
         try:
             return self.machine.query(query)
         except sqlite3.OperationalError as error:
-            if not is_full(error, self.machine.path):
+            if not is_full(error, self._application.state_file):
                 raise
             return NotDone("disk-full", "the disk of this node has no room to work out the answer: ask another node")
 
@@ -401,30 +368,4 @@ class Applying:
             restored=self._restored,
             backlog=len(self._entries),
             waiting_queries=len(self._queries),
-            machine=self.machine.statistics(),
         )
-
-
-async def _give_up_at_the_end(custom: CustomProcess | MachineApart) -> None:
-    """Kill the process when the node ends: an orderly end waits for the worker, which must not wait for a process that
-    hangs."""
-    try:
-        await trio.sleep_forever()
-    finally:
-        custom.give_up()
-
-
-def is_short(query: Query) -> bool:
-    """Whether the answer is short enough to be worked out in place."""
-    _, asked = in_session(query)
-    match asked:
-        case ReadMessages(limit=limit) | ReadAround(limit=limit):
-            return limit <= MAX_ITEMS_IN_PLACE
-        case ListMembers(page=page) | ListChats(page=page):
-            return page is not None and page.limit <= MAX_ITEMS_IN_PLACE
-        case ListOwnChats(page=page):
-            return page.limit * COUNTED <= MAX_COUNTED_IN_PLACE
-        case LookUpUsers(user_ids=user_ids):
-            return len(user_ids) <= MAX_ITEMS_IN_PLACE
-        case _:
-            return True

@@ -2,17 +2,16 @@
 
 Theory of operation
 -------------------
-The caller chooses how recent the state must be (``impl.chat.service.Consistency``):
+The caller chooses how recent the state must be (``impl.node.service.Consistency``):
 
 *linearizable*: the core gives a read index, a follower's core by asking the leader, and the query waits until this node
 has applied that index (dissertation 6.4). *lease*: the same, but a leader that holds a lease gives the index at once.
 *stale*: the query is answered from the present state of this node, and no other node is asked.
 
-*Stale reads of callers that are believed.* A node that is cut off does not hear that everybody has to log in from now
-on, and would go on answering every request that names a user's id. So where others can reach the node, and its state
-asks nobody to log in, such a query is answered from a state that is at most ``BELIEVED_S`` old: once in that time, one
-of them waits for a read index. There is no such limit on the loopback, nor for queries in a session: their callers make
-them linearizable, because an earlier state may not know that the session has ended.
+*Commit polling.* A leader announces a commit with its next append or heartbeat, which takes 60 ms if nobody else
+writes. That is too slow for a follower with subscribers. Such a follower requests a read index whenever it has stored
+entries that it does not know to be committed, and the resulting heartbeats carry the leader's commit index. Under load
+the next append arrives first, and no request is sent.
 
 A read that the core cannot confirm is refused and certainly not done. Queries have no effect and are never unknown.
 """
@@ -20,24 +19,28 @@ A read that the core cannot confirm is refused and certainly not done. Queries h
 from __future__ import annotations
 
 import math
-from typing import Final
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Any, Final, TypeAlias
 
 import msgspec
 import trio
 
-from impl.chat.commands import Query, QueryInSession, Reply
 from impl.node.applier import Applying
 from impl.node.driver import Driver
 from impl.node.futures import Slots, TimeIsUp, Tokens
 from impl.node.service import Consistency, NotDone
 from impl.raft.events import ReadReady, Refused
+from impl.runtime.event_loop import Bell
 
-BELIEVED_S: Final = 60.0
-"""The longest time for which a node that is cut off believes callers by their word: longer than elections and restarts
-take, and short for somebody who has just closed a group."""
+POLL_PAUSES_S: Final = (0.001, 0.004, 0.016)
+"""Delays before each commit poll. The first may come before the commit; after the last, a heartbeat is due."""
 
 AS_IT_IS = 0
 """The read index of a query that may be answered from any state."""
+
+StaleIndex: TypeAlias = Callable[[float], Awaitable[int]]
+"""Given a deadline, return the lowest applied index at which a stale read may be answered."""
 
 
 class ReadsStatistics(msgspec.Struct, frozen=True):
@@ -52,21 +55,20 @@ class ReadsStatistics(msgspec.Struct, frozen=True):
 class Reads:
     """The reads in progress on this node."""
 
-    def __init__(self, driver: Driver, applying: Applying, tokens: Tokens, *, is_reachable: bool = False) -> None:
-        """``is_reachable``: others than the programs of this machine can be clients of the node."""
-        self._is_reachable = is_reachable
-        self._recent = AS_IT_IS, -math.inf  # a read index, and when it was asked for
+    def __init__(self, driver: Driver, applying: Applying[Any], tokens: Tokens) -> None:
+        self._stored = Bell()
         self._driver = driver
         self._applying = applying
         self._slots: Slots[int] = Slots(tokens)
         self._confirmed = self._refused = self._stale = 0
 
-    async def query(self, query: Query, consistency: Consistency, deadline: float) -> Reply:
-        """Answer a query. Raises ``NotDone``."""
+    async def query(
+        self, query: Any, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
+    ) -> Any:
+        """Answer a query. ``stale_index`` bounds the staleness of a stale read. Raises ``NotDone``."""
         if consistency == "stale":
             self._stale += 1
-            is_believed = self._is_reachable and not isinstance(query, QueryInSession)
-            index = await self._recent_index(deadline) if is_believed else AS_IT_IS
+            index = AS_IT_IS if stale_index is None else await stale_index(deadline)
         else:
             index = await self.read_index(deadline, lease=consistency == "lease")
         try:
@@ -74,22 +76,6 @@ class Reads:
         except TimeIsUp:
             problem = "this node has not applied in time what the read has to show: it is behind"
             raise NotDone("read-timeout", problem) from None
-
-    async def _recent_index(self, deadline: float) -> int:
-        """The index that a caller without a session has to see. Raises ``NotDone``."""
-        if self._applying.machine.needs_sessions:
-            return AS_IT_IS  # the state machine refuses the caller
-        now = trio.current_time()
-        if now - self._recent[1] > BELIEVED_S:
-            try:
-                self._recent = await self.read_index(deadline), now
-            except NotDone as refusal:
-                problem = (
-                    f"nobody has to log in here, as far as this node knows, and it could not ask the others: "
-                    f"{refusal.detail}"
-                )
-                raise NotDone(refusal.reason, problem) from None
-        return self._recent[0]
 
     async def read_index(self, deadline: float = math.inf, *, lease: bool = False) -> int:
         """An index such that a state which has applied it is recent enough for a read that begins now.
@@ -103,6 +89,23 @@ class Reads:
             except TimeIsUp:
                 problem = "the read could not be confirmed in time: this node may be cut off"
                 raise NotDone("read-timeout", problem) from None
+
+    def poll_soon(self) -> None:
+        """Start commit polling: this follower has stored entries that subscribers wait for."""
+        self._stored.ring()
+
+    async def poll_commits(self) -> None:
+        """Background task: after ``poll_soon``, request read indexes until the stored entries are committed."""
+        core = self._driver.core
+        while True:
+            await self._stored.wait()
+            index = core.log.stable
+            for pause_s in POLL_PAUSES_S:
+                await trio.sleep(pause_s)
+                if core.commit_index >= index or core.role == "leader":
+                    break
+                with suppress(NotDone):
+                    await self.read_index()
 
     # --- results of the core -----------------------------------------------------------------------------------------
 

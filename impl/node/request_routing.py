@@ -13,8 +13,8 @@ its time is up. That does no harm: every write carries a transaction id, so the 
 however often it arrives, and a change of the group names the configuration that it changes.
 
 *Writes of other nodes* that arrive at the same time share one task of the leader, which waits for the outcomes of all.
-Each has an entry of the log. The writes that a client sends in one request share an entry
-(``impl.chat.commands.batch_entry``), and are a single request here, which counts as all the writes in it.
+Each has an entry of the log. An application may put several client writes into one entry: they are a single request
+here, which counts as all the writes in it.
 
 *Outcomes.* A request that was refused, or never reached a log, is *not done*. One that may be in some log when its time
 is up, or when a later attempt is refused, is *unknown*. Queries have no effect and are never unknown.
@@ -29,11 +29,9 @@ from typing import Any, Generic, NamedTuple, TypeVar
 import msgspec
 import trio
 
-from impl.chat.commands import UnknownSchema
-from impl.chat.commands.replies import hides_first_answer
 from impl.node.driver import Driver
 from impl.node.futures import Overtaken, Slots, TimeIsUp, Tokens
-from impl.node.service import EARLIER_RELEASE, NotDone, OutcomeUnknown
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.events import Token
 from impl.raft.messages import NOBODY, NodeId
 from impl.runtime.event_loop import current_time
@@ -51,10 +49,6 @@ RETRIED = frozenset({"no-leader", "not-leader", "lost-leadership", "transferring
 
 RETRY_PAUSE_S = 0.02
 """Time between attempts: within two ticks a node may learn of a new leader."""
-
-PRESENCE = 100
-"""The kind of a message that reports presence (``impl.chat.subscriptions.presence``): it is no request, and has no
-answer."""
 
 T = TypeVar("T")
 Q = TypeVar("Q")
@@ -79,6 +73,8 @@ class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
     returns the answer or the exception for each."""
     count: Callable[[Q], int] | None = None
     """The number of client requests that one request stands for; None: always one."""
+    hides_outcome: Callable[[A], bool] | None = None
+    """See ``Application.hides_outcome``."""
 
 
 class _Taken(NamedTuple):
@@ -153,6 +149,10 @@ class Requests:
         """The requests in progress. ``Writes.execute`` counts its own here."""
         self.most_open = MAX_OPEN_REQUESTS
 
+    def register(self, kind: RequestKind[Any, Any]) -> None:
+        """Accept forwarded requests of an application-defined kind. Numbers 0 to 3 belong to the node."""
+        self._kinds[kind.number] = kind
+
     # --- of clients --------------------------------------------------------------------------------------------------
 
     def at_leader(
@@ -163,7 +163,9 @@ class Requests:
         ``failed`` is the exception of a first attempt that the caller has made."""
         attempt = partial(self.ask, kind, request, deadline)
         count = kind.count(request) if kind.count else 1
-        return self.until_done(attempt, deadline, has_effect=kind.has_effect, count=count, failed=failed)
+        return self.until_done(
+            attempt, deadline, has_effect=kind.has_effect, count=count, failed=failed, hides_outcome=kind.hides_outcome
+        )
 
     async def until_done(
         self,
@@ -173,6 +175,7 @@ class Requests:
         has_effect: bool,
         count: int = 1,
         failed: Exception | None = None,
+        hides_outcome: Callable[[T], bool] | None = None,
     ) -> T:
         """Make attempts until one succeeds, is refused for good, or the time is up.
 
@@ -198,9 +201,11 @@ class Requests:
                         self._failed += count
                         raise end from None
                 else:
-                    if trials is not None and trials.maybe_done and hides_first_answer(answer):
+                    if trials is not None and trials.maybe_done and hides_outcome and hides_outcome(answer):
                         self._failed += count
-                        raise OutcomeUnknown("an earlier attempt may have succeeded, before the session ended")
+                        raise OutcomeUnknown(
+                            "an earlier attempt may have succeeded; the response to the retry does not say"
+                        )
                     return answer
                 await trio.sleep(RETRY_PAUSE_S)
                 self._repeated += count
@@ -264,11 +269,11 @@ class Requests:
             finally:
                 del self._asked[slot.token]
 
-    def tell_presence(self, said: bytes) -> None:
-        """Send this to all other members. A member of an earlier release refuses it, which does no harm."""
+    def broadcast(self, kind: int, body: bytes) -> None:
+        """Send a one-way message to all other members. A member that does not know its kind rejects it harmlessly."""
         for member in self._driver.core.configuration.members:
             if member.node_id != self._node_id:
-                self._send(self._message(member.node_id, PRESENCE, 0, said, 0))
+                self._send(self._message(member.node_id, kind, 0, body, 0))
 
     def _message(self, target: NodeId, kind: int, token: Token, body: bytes, timeout_ms: int) -> Forward:
         return Forward(self._group, self._node_id, target, self._run_id, token, kind, body, timeout_ms)
@@ -316,10 +321,6 @@ class Requests:
             self._begin(size)
         except NotDone as error:
             self._reply(message, "not-done", reason=error.reason, detail=error.detail)
-            return None
-        except UnknownSchema:
-            detail = f"node {self._node_id} leads, and runs an earlier release, which does not know this: upgrade it"
-            self._reply(message, "not-done", reason=EARLIER_RELEASE, detail=detail)
             return None
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             self._reply(message, "not-done", reason="bad-request", detail=str(error))

@@ -30,25 +30,22 @@ import sqlite3
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import Any
 
 import msgspec
 import structlog
 import trio
 
-from impl.chat.store.snapshot_export import SnapshotAbandoned, StateSnapshot
 from impl.node.applier import Applying
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.node.service import NotDone
 from impl.node.snapshot_transfer import Transfers
+from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
 from impl.raft.events import Compact
 from impl.raft.messages import Base, Entry
 from impl.storage.errors import DiskFull, SnapshotMissing
 from impl.storage.snapshots import Snapshot, SnapshotStore
-
-if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import SnapshotApart
 
 PAUSE_S = 10.0
 """Time before the next attempt after a snapshot could not be taken."""
@@ -88,7 +85,7 @@ class Snapshotting:
         store: SnapshotStore,
         policy: SnapshotPolicy,
         driver: Driver,
-        applying: Applying,
+        applying: Applying[Any],
         run_blocking: RunBlocking,
         transfers: Transfers,
         newest: Snapshot | None,
@@ -212,7 +209,7 @@ class Snapshotting:
         base = core.base_at(index)
         return base if base.configuration.voters else None  # it is not part of a group yet
 
-    def _write(self, base: Base, state: StateSnapshot | SnapshotApart) -> Snapshot:
+    def _write(self, base: Base, state: SnapshotSource) -> Snapshot:
         writer = self._store.create(base)
         try:
             state.write_to(writer.write)

@@ -100,6 +100,6 @@ async def test_snapshots_are_taken_by_size_and_keep_as_much_of_the_log_as_is_wan
 
 async def test_a_node_checks_its_invariants_and_does_not_stand_for_election_when_told_so(tmp_path, autojump_clock):
     async with MemoryCluster(tmp_path, 1, seed=1, priority=0).running() as cluster:
-        assert isinstance(cluster.nodes[1]._driver.core, CheckedCore)
+        assert isinstance(cluster.nodes[1].raft.driver.core, CheckedCore)
         with pytest.raises(trio.TooSlowError):
             await cluster.leader()

@@ -13,9 +13,9 @@ import msgspec
 
 from impl.api.auth.sessions import WithinSession
 from impl.chat.commands import Command, Done, Rejected, Reply
+from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine, Replied
 from impl.chat.store.cache import Known
-from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.writes import Writes
 from impl.raft import Core
@@ -31,7 +31,7 @@ def _without_confirmation(execute: Callable[..., Any]) -> Callable[..., Any]:
     """A node answers a query from what it has applied. Followers lag behind, and an old leader that is cut off stays in
     the past."""
 
-    async def wrong(self: Node, command: Command, **options: Any) -> Reply:
+    async def wrong(self: ChatNode, command: Command, **options: Any) -> Reply:
         reply: Reply = await execute(self, command, **options | {"consistency": "stale"})
         return reply
 
@@ -114,7 +114,7 @@ BUGS: dict[str, Bug] = subscriptions.BUGS | {
             "stale-read",
             DEMONSTRATED["stale-read"],
             source="C1",
-            replaces=(Replacement(Node, "execute", _without_confirmation),),
+            replaces=(Replacement(ChatNode, "execute", _without_confirmation),),
         ),
         Bug(
             "early-ack",

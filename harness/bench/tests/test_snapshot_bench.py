@@ -9,7 +9,8 @@ import pytest
 from harness.bench import core_figures, snapshot_bench
 from harness.bench.snapshot_bench import BATCH, SnapshotFigures, snapshot_figures
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshot_export import SnapshotAbandoned, StateSnapshot
+from impl.chat.store.snapshot_export import StateSnapshot
+from impl.node.state_machine import SnapshotAbandoned
 
 
 def test_a_state_is_exported_under_load_and_imported(tmp_path: Path) -> None:

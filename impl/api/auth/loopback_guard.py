@@ -3,9 +3,9 @@
 Theory of operation
 -------------------
 A group that was tried out on the loopback may believe whatever a client says of itself, as long as only programs of
-that machine can be its clients (``impl.node.auth_bootstrap``). The node knows its address and its proxies. A proxy that
-its configuration does not name shows itself by the headers that proxies add. The application and the quick way both ask
-here before they serve a user.
+that machine can be its clients (``impl.chat.node.auth_bootstrap``). The node knows its address and its proxies.
+A proxy that its configuration does not name shows itself by the headers that proxies add. The application and the fast
+path both ask here before they serve a user.
 """
 
 from __future__ import annotations

@@ -68,7 +68,7 @@ async def test_every_part_of_a_node_counts_its_requests(tmp_path, autojump_clock
         await chat.texts(leader)
         await chat.texts(leader, consistency="stale")
         view = await leader.cluster(timeout_s=3)
-        members, voters = leader._driver.core.configuration.members, leader._driver.core.configuration.voters
+        members, voters = leader.raft.driver.core.configuration.members, leader.raft.driver.core.configuration.voters
         with pytest.raises(NotDone):
             await leader.reconfigure(view.configuration_index + 1, 0, members, voters, timeout_s=3)
         await leader.reconfigure(view.configuration_index, view.configuration_term, members, voters, timeout_s=3)

@@ -24,8 +24,8 @@ from impl.chat.search_index import Question
 from impl.chat.state_machine import OutOfOrder, StateMachineStatistics
 from impl.chat.store.applied_progress import UnusableEntry
 from impl.chat.store.database import Origin, StateDamaged, StateUnusable
-from impl.chat.store.snapshot_export import SnapshotAbandoned
 from impl.chat.subscriptions.change_log import Change
+from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 
 VERSION: Final = 1

@@ -53,10 +53,10 @@ from impl.chat.out_of_process.protocol import (
 from impl.chat.search_index import Question
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, Replied, StateMachineStatistics
 from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.snapshot_export import SnapshotAbandoned
 from impl.chat.store.snapshot_format import decode_footer, read_blocks
 from impl.chat.store.snapshot_import import PreparedState, place_database, prepare_state
 from impl.chat.subscriptions.change_log import News
+from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 from impl.storage.disk import RealDisk
 

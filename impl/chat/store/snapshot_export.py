@@ -47,6 +47,7 @@ from impl.chat.store.snapshot_format import (
     encode_rows_block,
 )
 from impl.chat.store.snapshot_import import PreparedState, place_database, prepare_state, remove_database
+from impl.node.state_machine import SnapshotAbandoned
 
 __all__ = [
     "SnapshotAbandoned",
@@ -58,11 +59,6 @@ __all__ = [
     "prepare_state",
     "remove_database",
 ]
-
-
-class SnapshotAbandoned(Exception):
-    """A snapshot ended before it was read: too much was written meanwhile, or the machine was closed or got another
-    state. Take a new one."""
 
 
 class StateSnapshot:

@@ -102,9 +102,7 @@ class Feed:
         """The position of a listener that has read everything."""
         return self._machine.last_id
 
-    @property
-    def is_followed(self) -> bool:
-        """Whether anybody listens."""
+    def has_subscribers(self) -> bool:
         return bool(self._listeners)
 
     def listen(

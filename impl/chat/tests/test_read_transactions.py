@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 
 from impl.chat.store import snapshot_export as snapshots
-from impl.chat.store.snapshot_export import SnapshotAbandoned
 from impl.chat.tests.logs import LENGTH, applied, the_log
+from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 
 

@@ -15,7 +15,6 @@ from impl.chat.commands import CreateChat, CreateUser, Send
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
 from impl.chat.store import checkpoints
 from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.snapshot_export import SnapshotAbandoned
 from impl.chat.store.snapshot_format import SnapshotUnusable
 from impl.chat.store.snapshot_import import place_database, prepare_state
 from impl.chat.tests.logs import (
@@ -31,6 +30,7 @@ from impl.chat.tests.logs import (
     the_log,
 )
 from impl.chat.tests.power import crash_points
+from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Base, Configuration, Entry, Member
 from impl.storage.disk import RealDisk, RealFile
 from impl.storage.identity import Identity

@@ -107,7 +107,7 @@ def access(report: Report) -> str:
     if report.needs_sessions:
         return "everybody has to log in"
     if report.has_accounts and report.is_reachable:
-        from impl.node.auth_bootstrap import HOW_TO_SERVE, REFUSES_USERS  # a whole node, for few reports
+        from impl.chat.node.auth_bootstrap import HOW_TO_SERVE, REFUSES_USERS  # a whole node, for few reports
 
         return f"{REFUSES_USERS}; {HOW_TO_SERVE}"
     where = " where only programs of this machine reach the node" if report.has_accounts else ""

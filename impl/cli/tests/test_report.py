@@ -14,13 +14,13 @@ from contextlib import closing
 import pytest
 from typer.testing import CliRunner
 
+from impl.chat.node.data_directory import open_chat_directory
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin
 from impl.chat.tests.logs import MIDDLE, the_log
 from impl.cli.app import app
 from impl.cli.doctor.inspection import Report, examine
 from impl.cli.doctor.report import lines_of, main
-from impl.node.data_directory import open_directory
 from impl.raft.messages import Base, Configuration, Entry, HardState, Member
 from impl.runtime.config import NodeConfig
 from impl.storage.disk import RealDisk
@@ -243,7 +243,7 @@ def test_what_a_killed_comparison_leaves_behind_is_removed_when_the_node_starts(
     assert stop_comparing(node, signal.SIGKILL) == -signal.SIGKILL
     assert str(node / "chat.db.verify.new") in content_of(node)
     config = NodeConfig(cluster="town", node_id=1, data_dir=node, http="127.0.0.1:1", peer="127.0.0.1:2")
-    open_directory(RealDisk(), config, node / "chat.db").close()
+    open_chat_directory(RealDisk(), config, node / "chat.db").close()
     assert [name for name in content_of(node) if name not in before and ".verify" in name] == []
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from impl.chat.commands import CreateUser, Rejected, UserCreated, encode_command
+from impl.chat.node.data_directory import DATABASE, open_chat_directory
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin
 from impl.cli.offline_backup import save
 from impl.cli.restore import CannotRestore, main, restore
-from impl.node.data_directory import DATABASE, open_directory
 from impl.node.disk_io import InThread
 from impl.node.peer_verification import Admission
 from impl.raft.configuration import founding
@@ -60,7 +60,7 @@ def config(tmp_path, node_id, cluster="after"):
 def test_a_node_that_is_stopped_is_backed_up_from_its_disk(tmp_path, backup):
     at = config(tmp_path, 1)
     restore(at, backup)
-    opened = open_directory(RealDisk(), at, at.data_dir / DATABASE)
+    opened = open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)
     try:
         with pytest.raises(StorageError):
             save(at, tmp_path / "saved")  # it runs
@@ -81,7 +81,7 @@ def test_a_new_group_believes_as_little_as_the_old_one(tmp_path, backup, has_acc
         note_accounts(RealDisk(), at.data_dir)
     save(at, tmp_path / "saved")
     restore(later, tmp_path / "saved")
-    opened = open_directory(RealDisk(), later, later.data_dir / DATABASE)
+    opened = open_chat_directory(RealDisk(), later, later.data_dir / DATABASE)
     opened.close()
     assert opened.has_accounts is opened.snapshots.has_accounts is has_accounts
 
@@ -92,7 +92,7 @@ def test_all_members_begin_with_the_same_state_and_the_same_group(tmp_path, back
         at = config(tmp_path, node_id)
         made = restore(at, backup)
         assert (made.cluster_before, made.index, made.voters) == ("before", 10, MEMBERS)
-        opened = open_directory(RealDisk(), at, at.data_dir / DATABASE)
+        opened = open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)
         try:
             assert opened.newest is not None
             assert opened.base == opened.newest.base
@@ -118,7 +118,7 @@ def test_another_cluster_from_the_same_backup_has_other_incarnations(tmp_path, b
         at = config(tmp_path / cluster, 1, cluster)
         at.data_dir.parent.mkdir()
         restore(at, backup)
-        opened = open_directory(RealDisk(), at, at.data_dir / DATABASE)
+        opened = open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)
         incarnations.add(opened.identity.incarnation)
         opened.close()
     assert len(incarnations) == 2
@@ -180,7 +180,7 @@ def test_the_data_directory_may_be_the_root_of_a_disk(tmp_path, backup, monkeypa
     assert target.stat().st_ino == root
     assert not (target / "restoring").exists()
     assert sorted(path.name for path in tmp_path.iterdir()) == ["new-1", "old"]
-    open_directory(RealDisk(), config(tmp_path, 1), target / DATABASE).close()
+    open_chat_directory(RealDisk(), config(tmp_path, 1), target / DATABASE).close()
 
 
 def test_a_restore_that_was_cut_short_does_not_start_and_is_named(tmp_path, backup, monkeypatch):
@@ -189,7 +189,7 @@ def test_a_restore_that_was_cut_short_does_not_start_and_is_named(tmp_path, back
     (target / "restoring").mkdir()
     (target / "identity").rename(target / "restoring" / "identity")
     with pytest.raises(LogDamaged, match="the file that says whose is missing"):
-        open_directory(RealDisk(), config(tmp_path, 1), target / DATABASE)
+        open_chat_directory(RealDisk(), config(tmp_path, 1), target / DATABASE)
     with pytest.raises(CannotRestore, match="holds the rest of a restore that was cut short: empty it"):
         restore(config(tmp_path, 1), backup)
 
@@ -200,7 +200,7 @@ async def test_a_member_that_is_restored_twice_is_refused_by_those_who_met_it_th
     at = config(tmp_path, 1)
     for _ in range(2):
         restore(at, backup)
-        opened = open_directory(RealDisk(), at, at.data_dir / DATABASE)
+        opened = open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)
         opened.close()
         shown.append(
             Hello(

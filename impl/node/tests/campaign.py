@@ -259,7 +259,7 @@ class Campaign:
     async def _lose_link(self, victim):
         for node_id, node in self._cluster.nodes.items():
             if node_id != victim:
-                node.on_loss(victim)
+                node.raft.on_loss(victim)
 
     async def _slow_disk(self, victim):
         self._cluster.disk_speeds[victim].delay_s = self.random.choice((0.005, 0.03, 0.15, 0.8))

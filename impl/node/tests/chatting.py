@@ -7,8 +7,19 @@ from dataclasses import dataclass
 from typing import Any
 
 from harness.simulation.memory_cluster import MemoryCluster, ask
-from impl.chat.commands import CreateChat, CreateUser, Posted, ReadMessages, Send
-from impl.node.node import Node
+from impl.chat.commands import (
+    CreateChat,
+    CreateUser,
+    Posted,
+    ReadMessages,
+    Send,
+    decode_command,
+    decode_reply,
+    encode_command,
+    encode_reply,
+)
+from impl.chat.node.node import ChatNode
+from impl.node.state_machine import Application
 
 OFTEN: dict[str, Any] = {"snapshot_entries": 40, "keep_entries": 5}
 """Settings under which a node takes snapshots all the time, and keeps next to nothing of its log."""
@@ -19,7 +30,7 @@ class Chat:
     """One user and its chat. Every message has its text as transaction id."""
 
     cluster: MemoryCluster
-    leader: Node
+    leader: ChatNode
     """The one that led when the chat was made."""
     user: int
     chat: int
@@ -70,3 +81,15 @@ async def chatting(folder, count=3, seed=1, **settings):
         chat = await open_chat(cluster)
         await cluster.settled()
         yield chat
+
+
+def application(**options):
+    """The chat's commands without stamps or checks, for tests of single parts of a node."""
+    return Application(
+        to_entry=encode_command,
+        encode_command=encode_command,
+        decode_command=decode_command,
+        encode_response=encode_reply,
+        decode_response=decode_reply,
+        **options,
+    )

@@ -14,6 +14,7 @@ import impl
 
 SOURCES = str(Path(impl.__file__).parent)
 STATE_MACHINE = str(Path(SOURCES, "chat"))
+CHAT_NODE = str(Path(STATE_MACHINE, "node"))
 
 
 @contextmanager
@@ -24,7 +25,8 @@ def counted_calls(*, state_machine=False):
 
     def count(frame, event, _):
         file = frame.f_code.co_filename
-        if event == "call" and file.startswith(SOURCES) and file.startswith(STATE_MACHINE) == state_machine:
+        is_state_machine = file.startswith(STATE_MACHINE) and not file.startswith(CHAT_NODE)
+        if event == "call" and file.startswith(SOURCES) and is_state_machine == state_machine:
             calls[file.removeprefix(SOURCES)] += 1
 
     sys.setprofile(count)

@@ -11,11 +11,10 @@ import trio
 from harness.simulation.memory_cluster import InPlace
 from impl.chat.commands import Posted, Send
 from impl.chat.service import execute_each, execute_many, overload
-from impl.chat.snowflake import EPOCH_MS
 from impl.node import admission_control, driver, request_routing
 from impl.node.futures import Tokens
 from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
+from impl.node.tests.chatting import application, chatting
 from impl.node.writes import Writes
 
 
@@ -35,7 +34,7 @@ async def test_a_late_write_is_withdrawn_while_others_that_came_with_it_still_wa
     """Otherwise it could reach the log after its time, and its outcome would be unknown."""
     waiting, tokens = admission_control.BeforeLog(), Tokens()
     leader = SimpleNamespace(before_log=waiting, propose=waiting.add, withdraw=waiting.withdraw)
-    writes = Writes(leader, tokens, lambda: EPOCH_MS, lambda command: None)
+    writes = Writes(leader, tokens, application())
     async with trio.open_nursery() as nursery:
         nursery.start_soon(tokens.deadlines.run)
         sends = [(Send(1, 2, f"{deadline}", "x"), trio.current_time() + deadline) for deadline in (1, 9)]
@@ -91,8 +90,8 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
     """It takes 0.4 s for 10 messages, so no more than 60 of 200 are done before others have waited for too long."""
     monkeypatch.setattr(driver, limit, room)
     async with chatting(tmp_path) as chat:
-        chat.leader._applying._is_quick = lambda queries: False
-        chat.leader._applying._run_blocking = InPlace(0.4)
+        chat.leader.raft.applying._is_quick = lambda queries: False
+        chat.leader.raft.applying._run_blocking = InPlace(0.4)
         nodes = [chat.leader] if asked == "leader" else list(chat.cluster.nodes.values())
         refused_before = chat.leader.statistics().writes.refused
         outcomes, done, waited = await sent_at_once(chat, nodes, 20, 10, send)
@@ -106,8 +105,8 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
 async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, autojump_clock, monkeypatch):
     monkeypatch.setattr(driver, "MAX_IN_LOG", 10)
     async with chatting(tmp_path) as chat:
-        chat.leader._applying._is_quick = lambda queries: False
-        chat.leader._applying._run_blocking = InPlace(10.0)
+        chat.leader.raft.applying._is_quick = lambda queries: False
+        chat.leader.raft.applying._run_blocking = InPlace(10.0)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sent_at_once, chat, [chat.leader], 2, 10, alone)
             await trio.sleep(admission_control.LONG_WAIT_S + 0.3)

@@ -28,6 +28,7 @@ from impl.chat.commands import (
     Users,
     encode_command,
 )
+from impl.chat.node.node import MAX_ITEMS_IN_PLACE, is_short
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
 from impl.chat.rules.chats import Progress
 from impl.chat.state_machine import ChatStateMachine
@@ -38,13 +39,12 @@ from impl.node.applier import (
     MAX_APPLY_ENTRIES,
     MAX_BATCH_DELAY_S,
     MAX_ENTRIES_AT_ONCE,
-    MAX_ITEMS_IN_PLACE,
     Applying,
-    is_short,
 )
 from impl.node.disk_io import HANGS_AFTER_S, DiskRoom, is_full
 from impl.node.futures import Tokens
 from impl.node.service import NotDone
+from impl.node.tests.chatting import application
 from impl.raft.events import DiskSpace, Event
 from impl.raft.messages import NO_OP, NORMAL, Base, Entry
 from impl.tests.cleanup import closed_after_test
@@ -114,6 +114,7 @@ class Task:
             Tokens(),
             lambda _, replies: self.replies.extend(replies),
             lambda _: None,
+            application(may_block=self.machine.custom is not None, is_short=is_short, state_file=self.machine.path),
         )
 
     def _restore(self, machine: ChatStateMachine, base: Base):

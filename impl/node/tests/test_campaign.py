@@ -99,7 +99,7 @@ async def test_a_node_votes_once_in_a_term_unless_it_forgets_its_vote_at_a_resta
             cluster.isolate(voter)
             for candidate in (chat.leader_id, other):
                 await trio.sleep(0.5)  # it hears of no leader any more
-                await cluster.nodes[voter].deliver(RequestVote(0, candidate, voter, 50, 1000, 50))
+                await cluster.nodes[voter].raft.deliver(RequestVote(0, candidate, voter, 50, 1000, 50))
                 await trio.sleep(0.05)
                 await cluster.crash(voter)
                 await cluster.start(voter)

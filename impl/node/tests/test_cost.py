@@ -90,7 +90,7 @@ async def test_writes_that_come_one_by_one_are_few_batches_for_the_state_machine
     async with chatting(tmp_path) as chat:
 
         def batches():
-            return [node.statistics().applying.machine.batches for node in chat.cluster.nodes.values()]
+            return [node.statistics().machine.batches for node in chat.cluster.nodes.values()]
 
         before = batches()
         for turn in range(MESSAGES):
@@ -134,8 +134,8 @@ async def test_messages_of_one_request_share_what_an_entry_costs(state_machine, 
     """The bounds are a fifth above what is needed."""
     async with chatting(tmp_path, 1, check_invariants=False) as chat:
         sends = [Send(chat.user, chat.chat, f"{number}", "x") for number in range(100)]
-        before = chat.leader.statistics().applying.machine.applied_index
+        before = chat.leader.statistics().machine.applied_index
         with counted_calls(state_machine=state_machine) as calls:
             await chat.leader.execute_many(sends, timeout_s=3.0)
-        assert chat.leader.statistics().applying.machine.applied_index == before + 1
+        assert chat.leader.statistics().machine.applied_index == before + 1
         assert calls.total() / len(sends) <= most_calls, calls

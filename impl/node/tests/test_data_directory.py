@@ -9,8 +9,9 @@ import pytest
 
 from harness.simulation.disk import SimulatedDisk
 from impl.chat.commands import CreateUser, encode_command
+from impl.chat.node.data_directory import open_chat_directory, origin_of
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.data_directory import fits, last_index, open_directory, origin_of
+from impl.node.data_directory import fits, last_index
 from impl.raft.messages import NOBODY, Base, Configuration, Entry, HardState, Member
 from impl.runtime.config import NodeConfig
 from impl.storage.errors import NotFormatted, SnapshotNeeded, WrongIdentity
@@ -50,7 +51,7 @@ def test_a_vote_outlives_a_crash_before_the_log_begins_at_the_snapshot(promised,
     writer.finish()
     for _ in range(2):  # the second start reads what the first has written
         disk = disk.crash(Random(1))
-        opened = open_directory(disk, CONFIG, ":memory:")
+        opened = open_chat_directory(disk, CONFIG, ":memory:")
         assert (opened.hard_state, opened.base, opened.machine.applied_index) == (kept, base, 1)
         opened.machine.close()
 
@@ -92,7 +93,7 @@ def test_a_node_opens_no_directory_but_its_own(owner, error, words):
         format_directory(disk, DIRECTORY, owner, Base(0, 0, GROUP), segment_bytes=4096)
     for _ in range(2):
         with pytest.raises(error, match=words):
-            open_directory(disk, CONFIG, ":memory:")
+            open_chat_directory(disk, CONFIG, ":memory:")
 
 
 @pytest.mark.parametrize("base", [Base(1, 1, GROUP, 0), Base(50, 3, GROUP, 0)])
@@ -101,7 +102,7 @@ def test_a_log_that_begins_behind_a_snapshot_needs_that(base):
     format_directory(disk, DIRECTORY, IDENTITY, base, segment_bytes=4096)
     for _ in range(2):
         with pytest.raises(SnapshotNeeded, match=f"{base.index}"):
-            open_directory(disk, CONFIG, ":memory:")
+            open_chat_directory(disk, CONFIG, ":memory:")
 
 
 def test_a_state_that_cannot_be_put_in_place_leaves_no_file(tmp_path, monkeypatch):

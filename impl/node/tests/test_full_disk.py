@@ -48,7 +48,7 @@ async def test_a_database_without_room_beside_a_log_that_has_some(tmp_path, auto
     monkeypatch.setattr(cache, "MAX_UNWRITTEN", 1)  # each entry meets the limit by itself
     async with chatting(tmp_path, 1) as chat:
         node = chat.leader
-        database = served(node._applying.machine).database.conn
+        database = served(node.raft.machine).database.conn
         database.execute("PRAGMA max_page_count = 1")  # as many as it has now: SQLite itself says that it is full
         acknowledged = []
 
@@ -87,7 +87,7 @@ async def test_answered_messages_whose_rows_find_no_room_are_neither_lost_nor_le
     async with chatting(tmp_path, 1) as chat:
         node, texts = chat.leader, [f"{number} " + "x" * 3000 for number in range(5)]
         await chat.texts(node)
-        database = served(node._applying.machine).database.conn
+        database = served(node.raft.machine).database.conn
         database.execute("PRAGMA max_page_count = 1")
         for text in texts:
             await chat.send(node, text, timeout_s=0.5)

@@ -98,7 +98,7 @@ async def test_members_keep_their_links_to_a_removed_one_until_that_is_committed
         cluster, linked = chat.cluster, []
 
         def watch(source, _, __):
-            core = cluster.nodes[source]._driver.core
+            core = cluster.nodes[source].raft.driver.core
             if core.configuration_index > core.commit_index:
                 linked.append(cluster.port(source).links.peers | {source})
 

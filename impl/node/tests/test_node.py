@@ -106,7 +106,7 @@ async def test_a_write_whose_reply_is_lost_with_the_link_is_sent_again_at_once(t
             nursery.start_soon(chat.send, cluster.nodes[asked], "once", 30.0)
             await trio.sleep(0.05)
             cluster.cuts.clear()
-            cluster.nodes[asked].on_loss(chat.leader_id)
+            cluster.nodes[asked].raft.on_loss(chat.leader_id)
         assert trio.current_time() - started < 1.0
         assert await chat.texts(chat.leader) == ["once"]
 
@@ -171,7 +171,7 @@ async def test_a_forwarded_write_without_an_answer_is_unknown_when_its_time_is_u
             async def lose_the_link():
                 if lost_s is not None:
                     await trio.sleep(lost_s)
-                    asked.on_loss(chat.leader_id)
+                    asked.raft.on_loss(chat.leader_id)
 
             nursery.start_soon(lose_the_link)
             with pytest.raises(OutcomeUnknown):
@@ -319,7 +319,7 @@ async def test_a_peer_that_says_more_than_a_node_can_take_is_held_up(tmp_path, a
         follower = chat.cluster.nodes[chat.followers[0]]
         stale = RequestVoteResponse(0, chat.leader_id, chat.followers[0], 0, 0, False)
         for _ in range(200):
-            await follower.deliver(stale)
+            await follower.raft.deliver(stale)
             assert follower.statistics().driver.inbox <= 50
         await chat.send(follower, "in between")
 

@@ -49,8 +49,8 @@ async def test_a_reply_that_fits_no_frame_leaves_the_outcome_unknown(tmp_path, a
         return bytes(MAX_FRAME_BYTES)
 
     async with chatting(tmp_path) as chat:
-        (write,) = (kind for kind in chat.leader._requests._kinds.values() if kind.number == 0)
-        chat.leader._requests._kinds[0] = RequestKind(0, enormous, write.encode, write.decode, bytes, bytes)
+        (write,) = (kind for kind in chat.leader.raft.requests._kinds.values() if kind.number == 0)
+        chat.leader.raft.requests._kinds[0] = RequestKind(0, enormous, write.encode, write.decode, bytes, bytes)
         with pytest.raises(OutcomeUnknown, match="cannot be sent"):
             await chat.send(chat.cluster.nodes[chat.followers[0]], "x")
 
@@ -71,7 +71,7 @@ async def test_a_reply_of_another_release_leaves_the_outcome_unknown(tmp_path, a
             nursery.start_soon(create)
             await trio.testing.wait_all_tasks_blocked()
             odd = msgspec.msgpack.encode([99, "a reply that this release does not know"])
-            await follower.deliver(ForwardReply(0, *ids, follower.run_id, forwards[0].request, "ok", odd))
+            await follower.raft.deliver(ForwardReply(0, *ids, follower.raft.run_id, forwards[0].request, "ok", odd))
 
 
 async def test_writes_whose_entries_a_snapshot_has_replaced_are_tried_again_and_no_others(tmp_path, autojump_clock):
@@ -83,7 +83,7 @@ async def test_writes_whose_entries_a_snapshot_has_replaced_are_tried_again_and_
             for number in range(3):
                 nursery.start_soon(chat.send, node, f"{number}")
                 await trio.testing.wait_all_tasks_blocked()
-            node._writes.restored(Base(first + 1, node.status().term))
+            node.raft.writes.restored(Base(first + 1, node.status().term))
             assert node.statistics().writes.overtaken == 2
             await trio.sleep(0.1)
             assert node.statistics().requests.repeated == 2
@@ -147,14 +147,14 @@ async def test_a_node_without_room_that_is_asked_to_take_over_refuses_and_logs_i
         async def ask_to_take_over(times):
             with structlog.testing.capture_logs() as logged:
                 for _ in range(times):
-                    await follower.deliver(asked)
+                    await follower.raft.deliver(asked)
                     await trio.testing.wait_all_tasks_blocked()
             return [(line["event"], line.get("why", "")) for line in logged if line["event"].startswith("asked")]
 
-        follower._driver.post(DiskSpace(True))
+        follower.raft.driver.post(DiskSpace(True))
         assert await ask_to_take_over(3) == [("asked to take over, and refused", "its disk is full")]
         assert await ask_to_take_over(1) == []
-        follower._driver.post(DiskSpace(False))
+        follower.raft.driver.post(DiskSpace(False))
         assert await ask_to_take_over(1) == [("asked to take over", "")]
         assert follower.status().role == "candidate"
         await chat.cluster.leader(among={chat.followers[0]})
@@ -169,7 +169,7 @@ async def test_a_member_that_has_lost_what_it_had_acknowledged_is_logged_once(tm
     async with chatting(tmp_path) as chat:
         leader, peer = chat.leader, chat.followers[0]
         await trio.sleep(1.0)  # some rounds
-        core = leader._driver.core
+        core = leader.raft.driver.core
         match = core.progress[peer].match
         refusal = AppendEntriesResponse(
             0, peer, chat.leader_id, core.term, False, match, match - 1, core.term, core.leader.round
@@ -177,11 +177,11 @@ async def test_a_member_that_has_lost_what_it_had_acknowledged_is_logged_once(tm
         with structlog.testing.capture_logs() as logged:
             ordinary = structs.replace(refusal, index=match + 1, hint_index=match)
             for node in (leader, chat.cluster.nodes[peer]):  # the other one, as if it had led when it asked
-                await node.deliver(ordinary)
-                await node.deliver(structs.replace(ordinary, source=9))
+                await node.raft.deliver(ordinary)
+                await node.raft.deliver(structs.replace(ordinary, source=9))
             assert [line for line in logged if line["log_level"] == "error"] == []
             for _ in range(3):
-                await leader.deliver(refusal)
+                await leader.raft.deliver(refusal)
                 await trio.testing.wait_all_tasks_blocked()
         (error,) = [line for line in logged if line["log_level"] == "error"]
         assert (error["peer"], error["acknowledged"]) == (peer, match)

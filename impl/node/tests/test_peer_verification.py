@@ -167,11 +167,11 @@ async def test_a_node_knows_the_present_incarnation_by_the_group(tmp_path, autoj
         leader = await cluster.leader()
         await cluster.join(3, votes=False)
         with pytest.raises(NotAdmitted):
-            await leader.admit(hello(OLD, 1))
-        answer = leader.introduce(3)
+            await leader.raft.admit(hello(OLD, 1))
+        answer = leader.raft.introduce(3)
         assert answer.expects == cluster.nodes[3].status().incarnation
         assert answer.configuration_index == leader.status().configuration_index
-        await leader.admit(cluster.nodes[3].introduce(1))
+        await leader.raft.admit(cluster.nodes[3].raft.introduce(1))
 
 
 async def test_a_group_that_was_restored_hears_nobody_of_the_one_before(tmp_path, autojump_clock):
@@ -180,7 +180,7 @@ async def test_a_group_that_was_restored_hears_nobody_of_the_one_before(tmp_path
         cluster = chat.cluster
         for left, node_id in product((3, 4), (1, 2)):
             with pytest.raises(NotAdmitted):
-                await cluster.nodes[node_id].admit(hello(9, 1000, source=left, target=node_id, expects=9))
+                await cluster.nodes[node_id].raft.admit(hello(9, 1000, source=left, target=node_id, expects=9))
             assert cluster.nodes[node_id].status().membership == "voter"
         await cluster.stop(3)
         await cluster.start(3)

@@ -49,7 +49,7 @@ async def download(node, *, fresh=True):
 
 def damage(cluster, node):
     """Flip a bit in the middle of the newest snapshot of a node."""
-    newest = node._snapshotting.newest
+    newest = node.raft.snapshotting.newest
     cluster.disks[node.config.node_id].flip_bit(newest.path, newest.size_bytes // 2, 3)
 
 
@@ -65,7 +65,7 @@ async def in_vain(chat, node, text):
 
 async def stop_one_behind_a_snapshot(chat, piece_bytes=PIECE_BYTES):
     """Stop a follower that will need the leader's only snapshot: its id, and the snapshot as a backup."""
-    core = chat.leader._driver.core
+    core = chat.leader.raft.driver.core
     core.leader._settings = replace(core.leader._settings, snapshot_chunk_bytes=piece_bytes)
     away = chat.followers[0]
     await chat.cluster.stop(away)
@@ -86,8 +86,8 @@ async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, autojump_clock
         for number in range(100):
             await chat.send(chat.leader, f"{number}".ljust(1000, "x"))
             await trio.sleep(0.1)
-            if chat.leader._snapshotting.newest != newest:
-                newest = chat.leader._snapshotting.newest
+            if chat.leader.raft.snapshotting.newest != newest:
+                newest = chat.leader.raft.snapshotting.newest
                 written += newest.size_bytes
         assert newest.size_bytes > 60_000
         assert 200_000 < written < 500_000
@@ -128,7 +128,7 @@ async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(t
             for number in range(300):
                 nursery.start_soon(chat.send, chat.leader, f"{number}", 30.0)
                 await trio.sleep(0.003)
-        snapshots = chat.leader._snapshotting
+        snapshots = chat.leader.raft.snapshotting
         base = snapshots.newest.base
         header = decode_header(next(iter(read_blocks(snapshots._store.open(base)))))
         assert (header.applied_index, header.applied_term) == (base.index, base.term)
@@ -158,7 +158,7 @@ async def test_a_snapshot_is_taken_when_so_much_has_been_applied_and_the_log_kee
             assert node.statistics().snapshots.entries_since == 10, "and the first entry of another term"
             before = node.status().applied_index
         assert len(files(cluster, node)) == 1
-        assert node.statistics().applying.machine.open_snapshots == 0
+        assert node.statistics().machine.open_snapshots == 0
 
 
 async def test_a_snapshot_that_fails_leaves_no_file_and_is_tried_again_after_a_pause(
@@ -210,7 +210,7 @@ async def test_a_long_log_is_applied_again_in_pieces_and_reads_wait_for_its_end(
         chat.cluster.disk_speeds[1].delay_s = 0.05  # so that the read comes while entries are still being applied
         node = await chat.cluster.start(1)
         assert len(await chat.texts(node, timeout_s=10.0)) == count
-        assert node.statistics().applying.machine.batches >= 3
+        assert node.statistics().machine.batches >= 3
 
 
 # --- sent ------------------------------------------------------------------------------------------------------------
@@ -279,7 +279,7 @@ async def test_pieces_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp
     async with chatting(tmp_path, 1) as chat:
         chat.cluster.disk_speeds[1].delay_s = 0.1
         for _ in range(100):
-            chat.leader._transfers.store_chunk(StoreChunk(Base(1000, 1), 0, b"a", 9))
+            chat.leader.raft._transfers.store_chunk(StoreChunk(Base(1000, 1), 0, b"a", 9))
         await trio.sleep(20.0)
         assert chat.leader.statistics().transfers.received_pieces == snapshot_transfer.MAX_RECEIVED_PIECES
 
@@ -335,12 +335,12 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
                     await trio.sleep(1.0)
                 return result
 
-        monkeypatch.setattr(node._snapshotting, "_run_blocking", PausesAfterWriting())
+        monkeypatch.setattr(node.raft.snapshotting, "_run_blocking", PausesAfterWriting())
         async with trio.open_nursery() as nursery:
             got = []
 
             async def take():
-                got.append((await node._snapshotting.take()).base.index)
+                got.append((await node.raft.snapshotting.take()).base.index)
 
             nursery.start_soon(take)
             await written.wait()
@@ -489,7 +489,7 @@ async def test_who_needs_a_damaged_snapshot_gets_another_one_at_once(written_sin
         cluster, leader = chat.cluster, chat.leader
         away, _ = await stop_one_behind_a_snapshot(chat)
         await chat.send_many(leader, "b", written_since)
-        leader._snapshotting._store._verified.clear()  # as after a start
+        leader.raft.snapshotting._store._verified.clear()  # as after a start
         damage(cluster, leader)
         node = await cluster.start(away)
         await cluster.settled(within_s=3.0)

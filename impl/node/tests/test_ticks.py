@@ -6,9 +6,8 @@ from random import Random
 import pytest
 import trio
 
-from impl.node.driver import Driver, EffectHandlers
+from impl.node.driver import MAX_CATCH_UP_TICKS, Driver, EffectHandlers, Ticks
 from impl.node.tests.chatting import chatting
-from impl.node.ticks import MAX_CATCH_UP_TICKS, Ticks
 from impl.raft import Core, Settings
 from impl.raft.events import Tick, Unreachable
 

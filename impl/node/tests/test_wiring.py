@@ -15,12 +15,13 @@ from harness.simulation import memory_cluster
 from harness.simulation.memory_cluster import InPlace, MemoryCluster, ask
 from impl.chat import snowflake
 from impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
+from impl.chat.node.node import ChatNode
 from impl.node import data_directory
 from impl.node import node as node_module
 from impl.node.driver import DriverStatistics
 from impl.node.group_commit import SYNC_BUCKETS_S
 from impl.node.membership import MembershipStatistics, role_in
-from impl.node.node import Node, monotonic_ms
+from impl.node.node import monotonic_ms
 from impl.node.peer_verification import AdmissionStatistics
 from impl.node.reads import ReadsStatistics
 from impl.node.request_routing import RequestsStatistics
@@ -44,17 +45,17 @@ async def test_the_core_has_the_options_of_its_node(check_invariants, core, tmp_
     async with MemoryCluster(tmp_path, 1, seed=1, check_invariants=check_invariants, **OPTIONS).running() as cluster:
         cluster.format(2)
         node = await cluster.start(2)
-        assert type(node._driver.core) is core
-        run_id, incarnation = int(node.run_id, 16), node.status().incarnation
+        assert type(node.raft.driver.core) is core
+        run_id, incarnation = int(node.raft.run_id, 16), node.status().incarnation
         assert incarnation > 1
-        assert node._driver.core.settings == Settings(2, run_id=run_id, incarnation=incarnation, **OPTIONS)
+        assert node.raft.driver.core.settings == Settings(2, run_id=run_id, incarnation=incarnation, **OPTIONS)
 
 
 async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
     cluster = MemoryCluster(tmp_path, 1, seed=1)
     cluster.format(1)
-    node = Node(cluster.config(1), cluster.disks[1], Random(1), int, database=":memory:", run_blocking=InPlace())
-    closed_after_test(node._applying)
+    node = ChatNode(cluster.config(1), cluster.disks[1], Random(1), int, database=":memory:", run_blocking=InPlace())
+    closed_after_test(node.raft.applying)
     now = node.statistics()
     assert now.driver == DriverStatistics(proposals=0, reads=0, leader_changes=0, inbox=0)
     assert now.snapshots == SnapshotStatistics(0, 0, 0, 0, 0, 0.0, 0)
@@ -77,13 +78,13 @@ async def test_a_node_introduces_itself_with_all_that_others_judge_it_by(tmp_pat
         node = await cluster.join(3, votes=False)
         await cluster.settled()
         status = node.status()
-        directories = {node_id: cluster.nodes[node_id].admission.directory_id for node_id in (1, 2, 3)}
-        assert node.introduce(2) == Hello(
+        directories = {node_id: cluster.nodes[node_id].raft.admission.directory_id for node_id in (1, 2, 3)}
+        assert node.raft.introduce(2) == Hello(
             version=WIRE_VERSION,
             cluster="memory",
             source=3,
             target=2,
-            run_id=node.run_id,
+            run_id=node.raft.run_id,
             reply_to="node-3.example:7",
             incarnation=status.incarnation,
             directory_id=directories[3],
@@ -170,7 +171,7 @@ async def test_all_that_nodes_of_another_group_say_and_make_names_their_group(tm
 
 async def test_requests_between_nodes_have_the_same_numbers_in_every_release(tmp_path, autojump_clock):
     async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
-        kinds = cluster.nodes[1]._requests._kinds
+        kinds = cluster.nodes[1].raft.requests._kinds
         assert {number: (kind.carry_out.__name__, kind.has_effect) for number, kind in kinds.items()} == {
             0: ("write", True),
             1: ("view", False),
@@ -224,11 +225,11 @@ async def test_a_node_that_cannot_be_made_lets_its_directory_go(tmp_path, monkey
 
     cluster = MemoryCluster(tmp_path, 1, seed=1)
     cluster.format(1)
-    node = partial(Node, cluster.config(1), cluster.disks[1], Random(1), int, database=tmp_path / "chat.db")
+    node = partial(ChatNode, cluster.config(1), cluster.disks[1], Random(1), int, database=tmp_path / "chat.db")
     with monkeypatch.context() as broken:
         broken.setattr(node_module, "CheckedCore", fail)
         with pytest.raises(ProtocolViolation, match="the log is not one"):
             node()
     second = node(run_id=7)
-    closed_after_test(second._applying)
-    assert second.run_id == "0000000000000007"
+    closed_after_test(second.raft.applying)
+    assert second.raft.run_id == "0000000000000007"

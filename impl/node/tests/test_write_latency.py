@@ -3,8 +3,8 @@
 import pytest
 import trio
 
+from impl.node.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S, WriteTime
 from impl.node.tests.chatting import chatting
-from impl.node.write_latency import KEPT_S, PAUSE_S, WriteTime
 
 
 def test_a_write_that_hangs_shows_before_it_ends():
@@ -15,17 +15,17 @@ def test_a_write_that_hangs_shows_before_it_ends():
     assert (times.latest_s(9.0), times.measured, times.total_s) == (0.5, 1, 0.5)
     times.begin(8, since_s=10.0)
     assert times.latest_s(10.25) == 0.5
-    assert times.latest_s(1.5 + KEPT_S) == 1.5  # the one under way
+    assert times.latest_s(1.5 + SAMPLE_LIFETIME_S) == 1.5  # the one under way
     assert times.latest_s(12.0) == 2.0
     times.end(now_s=12.0)
-    assert times.latest_s(12.0 + KEPT_S) is None  # it says nothing of the present
+    assert times.latest_s(12.0 + SAMPLE_LIFETIME_S) is None  # it says nothing of the present
     times.forget()
     assert times.latest_s(13.0) is None
 
 
 async def test_the_leader_alone_tells_the_time_from_the_arrival_to_the_reply(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
-        await trio.sleep(PAUSE_S)
+        await trio.sleep(SAMPLE_INTERVAL_S)
         began_s = trio.current_time()
         await chat.send(chat.leader, "a")
         took_ms = (trio.current_time() - began_s) * 1000

@@ -21,8 +21,8 @@ from impl.chat.out_of_process.server import Serving, address_of, listen
 from impl.chat.out_of_process.tests.in_thread import InThread, opened
 from impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
 from impl.chat.store.database import StateUnusable
-from impl.chat.store.snapshot_export import SnapshotAbandoned
 from impl.chat.tests.logs import LENGTH, digest_after, the_log
+from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 
 BATCH = 20

@@ -10,10 +10,10 @@ from impl.api.auth.loopback_guard import OF_PROXIES
 from impl.api.fast_path import QuickWay
 from impl.api.tests.asgi import call
 from impl.chat.commands import CreateUser, LogIn, Register, SetAdministrator
+from impl.chat.node.auth_bootstrap import HOW_TO_SERVE
 from impl.chat.secrets import digest_of
 from impl.http.parser import Head
 from impl.http.tokens import token_of
-from impl.node.auth_bootstrap import HOW_TO_SERVE
 from impl.storage.identity import read_identity_file
 
 LOOPBACK = {"http": "127.0.0.1:8101", "proxies": ()}

@@ -1,10 +1,8 @@
-"""The commands that all members of the group can carry out, while nodes are upgraded one after the other.
+"""Keeps commands out of the log until every member can apply them, during a rolling upgrade.
 
-A node stops at a committed entry that its release does not know, and at a command for a custom state machine if it has
-none. So a leader proposes no such command while it knows of a member that cannot carry it out: each member says in its
-``Hello`` which schema versions it knows. A command's version covers its kind and its arguments, too
-(``impl.chat.commands.versions``). A member that has not connected since this process began does not count: it is
-assumed to be down for its upgrade.
+A node stops at a committed entry that its release does not know, and at a plug-in command if it has no plug-in. Each
+member announces its schema version (``impl.chat.commands.versions``) in its ``Hello``. A member that has not connected
+since this process started is ignored: it is assumed to be down for its upgrade.
 """
 
 from __future__ import annotations
@@ -17,8 +15,8 @@ from impl.raft.messages import NodeId
 from impl.transport.framing import Hello
 
 
-class Releases:
-    """The releases of the members, as far as one node knows them."""
+class VersionGate:
+    """Tracks the members' schema versions and rejects commands that one of them cannot apply."""
 
     def __init__(self, driver: Driver, node_id: NodeId, *, has_program: bool) -> None:
         self._driver = driver

@@ -22,27 +22,26 @@ sessions yet, and is a trial group until it is told to.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import math
 from contextlib import suppress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import structlog
 import trio
 
-from impl.chat.commands import AskForSessions, Reply, Write
+from impl.chat.commands import AskForSessions, Write
 from impl.chat.commands.batch_entry import Together
 from impl.chat.secrets import digest_of, new_secret
-from impl.node.applier import Applying
-from impl.node.disk_io import RunBlocking
-from impl.node.driver import Driver
-from impl.node.peer_verification import Admission
+from impl.node.node import Node
+from impl.node.reads import AS_IT_IS
 from impl.node.service import EARLIER_RELEASE, NotDone, OutcomeUnknown
-from impl.runtime.config import NodeConfig, is_loopback, is_reachable
+from impl.runtime.config import is_reachable
 from impl.storage.checksummed_file import replace_file
 from impl.storage.disk import Disk
 from impl.storage.errors import disk_operation
 
-__all__ = ["Founding", "is_loopback", "CLAIM_FILE", "HOW_TO_SERVE", "REFUSES_USERS"]
+if TYPE_CHECKING:
+    from impl.chat.out_of_process.proxy import AnyMachine
 
 CLAIM_FILE: Final = "first-administrator"
 DRAFT_SUFFIX: Final = ".new"
@@ -50,6 +49,9 @@ DRAFT_SUFFIX: Final = ".new"
 FOUNDING_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.1
 """Time between two checks whether this node leads the new group."""
+
+MAX_TRUST_S: Final = 60.0
+"""How long a partitioned node keeps trusting user ids in stale reads: longer than elections and restarts take."""
 
 REFUSES_USERS: Final = "others can reach this node, and nobody has to log in to its group: it serves no users"
 HOW_TO_SERVE: Final = (
@@ -61,28 +63,38 @@ HOW_TO_SERVE: Final = (
 log = structlog.get_logger()
 
 
-class Founding:
-    """The beginning of a group, as one node sees it."""
+class AuthBootstrap:
+    """Makes a new, reachable cluster require logins, and restricts a reachable one that does not."""
 
-    def __init__(
-        self,
-        config: NodeConfig,
-        disk: Disk,
-        driver: Driver,
-        applying: Applying,
-        run_blocking: RunBlocking,
-        propose: Callable[[Write, float], Awaitable[Reply]],
-        admission: Admission,
-    ) -> None:
-        self._file = config.data_dir / CLAIM_FILE
+    def __init__(self, node: Node[AnyMachine], disk: Disk) -> None:
+        self._node = node
+        self._machine = node.machine
+        self._file = node.config.data_dir / CLAIM_FILE
         self._disk = disk
-        self._driver = driver
-        self._applying = applying
-        self._run_blocking = run_blocking
-        self._propose = propose
-        self._admission = admission
-        self.is_reachable: Final = is_reachable(config)
+        self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
+        self._recent = AS_IT_IS, -math.inf  # a read index, and when it was requested
+
+    async def stale_index(self, deadline: float) -> int:
+        """Return the lowest index at which a stale read without a session may be answered. Raises ``NotDone``.
+
+        A partitioned node does not learn that logins have become mandatory, and would keep trusting user ids. So a
+        reachable node confirms its state with a read index once every ``MAX_TRUST_S``. Reads in a session need no such
+        bound: their callers make them linearizable, because an older state may not know that the session has ended.
+        """
+        if self._machine.needs_sessions:
+            return AS_IT_IS  # the state machine rejects the caller
+        now = trio.current_time()
+        if now - self._recent[1] > MAX_TRUST_S:
+            try:
+                self._recent = await self._node.reads.read_index(deadline), now
+            except NotDone as refusal:
+                problem = (
+                    f"nobody has to log in here, as far as this node knows, and it could not ask the others: "
+                    f"{refusal.detail}"
+                )
+                raise NotDone(refusal.reason, problem) from None
+        return self._recent[0]
 
     def check(self, command: Write | Together) -> None:
         """Raises ``NotDone`` for a write that comes too early."""
@@ -92,25 +104,24 @@ class Founding:
     def refuses_users(self, *, is_forwarded: bool = False) -> bool:
         """Whether this node must not serve users: others can reach a trial group here, or a proxy has forwarded the
         request of one."""
-        if not (self.is_reachable or is_forwarded) or not self._admission.has_accounts:
+        if not (self.is_reachable or is_forwarded) or not self._node.admission.has_accounts:
             return False
-        return not self._applying.machine.needs_sessions and not self._is_new
+        return not self._machine.needs_sessions and not self._is_new
 
     @property
     def _is_new(self) -> bool:
         if self._may_be_new:
-            machine = self._applying.machine
-            self._may_be_new = not machine.last_id and not machine.needs_sessions
+            self._may_be_new = not self._machine.last_id and not self._machine.needs_sessions
         return self._may_be_new
 
     async def run(self) -> None:
         """As long as the group is new, ask for sessions if this node leads. Then log who has to log in."""
         while self._is_new:
-            if self._driver.core.role == "leader":
+            if self._node.driver.core.role == "leader":
                 await self._ask_for_sessions()
             await trio.sleep(POLL_S)
-        machine = self._applying.machine
-        if machine.claim and digest_of(await self._run_blocking(self._read_secret)) == machine.claim:
+        machine = self._machine
+        if machine.claim and digest_of(await self._node.run_blocking(self._read_secret)) == machine.claim:
             log.warning(
                 "everybody has to log in, and the first administrator is to be made",
                 do=f"telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
@@ -124,9 +135,9 @@ class Founding:
             )
 
     async def _ask_for_sessions(self) -> None:
-        secret = await self._run_blocking(self._secret_in_file)
+        secret = await self._node.run_blocking(self._secret_in_file)
         try:
-            await self._propose(AskForSessions(digest_of(secret)), trio.current_time() + FOUNDING_TIMEOUT_S)
+            await self._node.execute(AskForSessions(digest_of(secret)), trio.current_time() + FOUNDING_TIMEOUT_S)
         except NotDone as refused:
             self._may_be_new = refused.reason != EARLIER_RELEASE
         except OutcomeUnknown:

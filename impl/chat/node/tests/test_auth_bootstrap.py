@@ -16,11 +16,12 @@ from impl.chat.commands import (
     UserCreated,
     WriteInSession,
 )
+from impl.chat.node import auth_bootstrap
+from impl.chat.node.auth_bootstrap import CLAIM_FILE
 from impl.chat.secrets import digest_of
-from impl.node import auth_bootstrap
-from impl.node.auth_bootstrap import CLAIM_FILE, is_loopback
 from impl.node.node import Node
 from impl.node.service import NotDone
+from impl.runtime.config import is_loopback
 
 
 class Reachable(MemoryCluster):

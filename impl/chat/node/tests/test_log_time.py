@@ -5,8 +5,8 @@ import trio
 
 from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import FindSession, LogIn, Register
+from impl.chat.node import maintenance
 from impl.chat.rules import accounts
-from impl.node import log_time
 
 STEP_MS = 50 * 60 * 1000
 
@@ -16,7 +16,7 @@ STEPS = 10
 
 @pytest.mark.usefixtures("everywhere")
 async def test_a_session_expires_though_nobody_writes(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(log_time, "LOOK_S", 0.1)
+    monkeypatch.setattr(maintenance, "LOG_TIME_CHECK_S", 0.1)
     monkeypatch.setattr(accounts, "IDLE_MS", STEPS * STEP_MS)
     async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()

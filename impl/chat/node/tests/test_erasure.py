@@ -5,7 +5,7 @@ import trio
 
 from harness.simulation.memory_cluster import ask
 from impl.chat.commands import Send, SendAbout
-from impl.node.erasure import HOUR_MS
+from impl.chat.node.maintenance import HOUR_MS
 from impl.node.tests.chatting import chatting
 from impl.storage.errors import DiskFull
 
@@ -83,7 +83,7 @@ async def test_without_a_limit_everything_stays_until_the_log_is_long(tmp_path, 
 async def test_without_room_for_another_file_the_log_goes_on_in_the_old_one(tmp_path, autojump_clock, monkeypatch):
     async with chatting(tmp_path, 1, erase_hours=LIMIT_H) as chat:
         await deleted(chat, "a secret")
-        wal = chat.leader._persistence._wal
+        wal = chat.leader.raft.persistence._wal
 
         def has_no_room():
             raise DiskFull(tmp_path, 1, OSError())
@@ -100,6 +100,6 @@ async def test_without_room_for_another_file_the_log_goes_on_in_the_old_one(tmp_
 async def test_a_log_that_is_empty_already_does_not_keep_the_file(tmp_path, autojump_clock):
     async with chatting(tmp_path, 1, erase_hours=LIMIT_H, keep_entries=0) as chat:
         await deleted(chat, "a secret")
-        await chat.leader._snapshotting.take()
+        await chat.leader.raft.snapshotting.take()
         await pass_time(chat.cluster, 2)
         assert kept(chat.cluster, b"a secret") == []

@@ -1,0 +1,1 @@
+"""The chat as an application of the generic node (``impl.node``)."""

@@ -1,0 +1,95 @@
+"""Opens a data directory with the chat's state machine, in this process or in a separate one.
+
+If ``chat.db`` does not match the log, it is set aside and rebuilt from the newest snapshot. A separate process
+(``impl.chat.out_of_process``) leaves the file to the node until that is done.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, cast
+
+import msgspec
+import structlog
+
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.database import Origin
+from impl.chat.store.rebuild import LogExtent, applied_in, open_or_rebuild
+from impl.node.data_directory import OpenDirectory, last_index, open_directory
+from impl.raft.messages import Base, Entry
+from impl.runtime.config import ConfigError, NodeConfig
+from impl.storage.disk import Disk
+from impl.storage.identity import Identity
+from impl.storage.initialization import STATE_FILE
+
+if TYPE_CHECKING:
+    from impl.chat.out_of_process.proxy import AnyMachine
+
+DATABASE = STATE_FILE
+
+log = structlog.get_logger()
+
+
+def origin_of(identity: Identity) -> Origin:
+    """Return the owner that a node's ``chat.db`` must name."""
+    return Origin(identity.cluster, identity.group, identity.incarnation)
+
+
+def open_chat_directory(disk: Disk, config: NodeConfig, database: Path | str) -> OpenDirectory[ChatStateMachine]:
+    """Open the data directory with an in-process state machine.
+
+    Raises ``StorageError``, ``StateUnusable``, or ``ConfigError`` if the configured plug-in does not start."""
+
+    def open_machine(
+        identity: Identity, base: Base, entries: list[Entry], read_snapshot: Callable[[], Iterable[bytes] | None]
+    ) -> ChatStateMachine:
+        def term_at(index: int) -> int:
+            return base.term if index == base.index else entries[index - base.index - 1].term
+
+        extent = LogExtent(base.index, last_index(base, entries), term_at)
+        machine, why = open_or_rebuild(ChatStateMachine, database, origin_of(identity), extent, read_snapshot)
+        if why is not None:
+            log.warning("the state was made anew from snapshot and log", why=why)
+        if config.state_machine is not None:
+            _start_plugin(machine, config.state_machine)
+        return machine
+
+    return open_directory(disk, config, open_machine, lambda identity: applied_in(database, origin_of(identity)))
+
+
+def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> OpenDirectory[AnyMachine]:
+    """Open the data directory with the state machine in the process that ``config.chat_process`` selects."""
+    if config.chat_process == "none":
+        return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database))
+    from impl.chat.out_of_process.connection import Process
+    from impl.chat.out_of_process.proxy import MachineApart  # deferred: rarely used
+
+    path = Path(database)
+    machine = MachineApart(path, Process(path, is_child=config.chat_process == "child"), config.state_machine)
+    try:
+        machine.take()
+        opened = open_chat_directory(disk, config, database)
+        try:
+            opened.machine.close()
+            machine.open(opened.machine.origin)
+        except BaseException:
+            opened.close()
+            raise
+    except BaseException:
+        machine.close()
+        raise
+    return msgspec.structs.replace(cast("OpenDirectory[AnyMachine]", opened), machine=machine)
+
+
+def _start_plugin(machine: ChatStateMachine, program: Path) -> None:
+    """Start the plug-in process. On failure, close the machine and raise ``ConfigError``."""
+    from impl.plugin.process import CustomProcess, ProcessFailed  # deferred: rarely used
+
+    machine.custom = CustomProcess(program)
+    try:
+        machine.custom.start()
+    except ProcessFailed as error:
+        machine.close()
+        words = f"the state machine {program} does not start: its process {error}"
+        raise ConfigError(f"{words}. What it has written is in the log of the node") from error

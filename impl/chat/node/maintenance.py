@@ -1,0 +1,112 @@
+"""Runs the chat's periodic jobs: erasing deleted data from files, advancing log time, and SQLite checkpoints."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import chain
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from impl.chat.commands import UseSession
+from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
+from impl.chat.state_machine import writes_of
+from impl.chat.store.applied_progress import NEVER_AN_ID
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS
+from impl.node.node import Node
+from impl.node.service import NotDone, OutcomeUnknown
+from impl.raft.messages import NORMAL
+
+if TYPE_CHECKING:
+    from impl.chat.out_of_process.proxy import AnyMachine
+
+HOUR_MS: Final = 3_600_000
+
+LOG_TIME_CHECK_S: Final = 600.0
+"""Interval at which the leader checks how long the log has been idle."""
+
+MAX_IDLE_MS: Final = LOG_TIME_STEP_MS - 2 * int(LOG_TIME_CHECK_S * 1000)
+"""Idle time after which the leader proposes an entry. Two more checks fit into the hour, in case one fails."""
+
+PROPOSAL_TIMEOUT_S: Final = 5.0
+
+
+async def make_checkpoints(node: Node[AnyMachine]) -> None:
+    """Background task: checkpoint the database on a worker thread when due, while entries are being applied."""
+    while True:
+        await node.applying.wait_for_commit()
+        if node.machine.needs_checkpoint:
+            await node.run_blocking(node.machine.checkpoint)
+
+
+async def advance_log_time(node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
+    """Background task: on the leader, keep log time advancing in an idle cluster so that sessions expire.
+
+    The state machine reads no clock. It sums the intervals between entry stamps, capped at ``LOG_TIME_STEP_MS`` each so
+    that a leader with a wrong clock does little harm. Days without writes would thus count as one hour. So, if any
+    session exists, the leader proposes a no-op about once an hour: ``UseSession`` for a session that does not exist.
+    Time without a leader still counts as one hour at most.
+    """
+    while True:
+        await trio.sleep(LOG_TIME_CHECK_S)
+        if node.driver.core.role != "leader" or clock_ms() - EPOCH_MS - node.machine.stamp_ms < MAX_IDLE_MS:
+            continue
+        if await node.applying.between_batches(lambda machine: machine.has_sessions()):
+            with suppress(NotDone, OutcomeUnknown):  # the next check is early enough
+                await node.execute(UseSession(NEVER_AN_ID), trio.current_time() + PROPOSAL_TIMEOUT_S)
+
+
+class Erasure:
+    """Removes deleted data from the log and the snapshots within ``erase_hours``.
+
+    A deleted text leaves the state at once, but stays in the log and the newest snapshot until enough has been written,
+    which in a quiet cluster may take years. So each node checks its log hourly. Once an entry is ``age_ms`` old, the
+    node ensures that a snapshot covers it and compacts the log past it. The next check starts a new segment, because
+    the current one still holds the entry; that segment is removed when its last entry reaches the same age.
+
+    An entry's age comes from its stamp, so restarts do not affect it, and a clock that was ahead delays erasure by as
+    much. An idle cluster ends up with an empty log, and a member that was away for longer needs a snapshot.
+    """
+
+    def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
+        self._hours = node.config.erase_hours  # 0: no limit
+        self._driver = node.driver
+        self._snapshotting = node.snapshotting
+        self._persistence = node.persistence
+        self._clock_ms = clock_ms
+        self.age_ms: Final = self._hours * HOUR_MS * 6 // 16
+        """Twice this age plus four check intervals is within the limit."""
+
+    async def run(self) -> None:
+        """Look at the log now and then, for ever. Raises ``StorageError``."""
+        while self._hours:
+            await trio.sleep(min(self._hours / 16, 1) * HOUR_MS / 1000)
+            await self.look()
+
+    async def look(self) -> None:
+        """Take the old entries out of the log, and their remains out of its files, if there are any."""
+        self._persistence.begin_file()
+        await self._snapshotting.remove_older()
+        index = self._last_old()
+        if index > self._driver.core.log.base.index:
+            snapshot = await self._snapshotting.cover(index)
+            if snapshot is not None:
+                self._snapshotting.shorten_log(snapshot, index)
+
+    def _last_old(self) -> int:
+        """The index of the last applied entry that has reached its age; that of the log's base if none has."""
+        core = self._driver.core
+        applied = range(core.log.base.index + 1, core.released_index + 1)
+        oldest_kept = (self._clock_ms() - EPOCH_MS - self.age_ms) << TIME_SHIFT
+        return applied.start - 1 + bisect_left(applied, oldest_kept, key=lambda index: self._stamp(index, applied))
+
+    def _stamp(self, index: int, applied: range) -> int:
+        """The stamp of the entry. One without a command, which opens a term or changes the group, counts like the last
+        one before it that has a stamp, or else like the next."""
+        for near in chain(range(index, applied.start - 1, -1), range(index + 1, applied.stop)):
+            (entry,) = self._driver.core.log.slice(near, near)
+            if entry.payload and entry.kind == NORMAL:
+                return writes_of(entry).proposed_id
+        return self._clock_ms() - EPOCH_MS << TIME_SHIFT

@@ -1,0 +1,364 @@
+"""Implements ``ChatService`` on the generic node: id stamping, batch entries, subscriptions and search."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import structlog
+import trio
+
+from impl.chat.commands import (
+    SCHEMA_VERSION,
+    CatchUp,
+    Command,
+    FoundMessages,
+    ListChats,
+    ListMembers,
+    ListOwnChats,
+    LookUpUsers,
+    Query,
+    QueryInSession,
+    ReadAround,
+    ReadMessages,
+    Reply,
+    UnknownSchema,
+    Write,
+    decode_command,
+    decode_reply,
+    encode_command,
+    encode_reply,
+    in_session,
+    stamped,
+)
+from impl.chat.commands.batch_entry import (
+    TOGETHER_SCHEMA,
+    Together,
+    decode_replies,
+    decode_together,
+    encode_replies,
+    encode_together,
+    may_share,
+)
+from impl.chat.commands.replies import hides_first_answer
+from impl.chat.node.auth_bootstrap import AuthBootstrap
+from impl.chat.node.data_directory import DATABASE, open_configured
+from impl.chat.node.maintenance import Erasure, advance_log_time, make_checkpoints
+from impl.chat.node.version_gate import VersionGate
+from impl.chat.rules.chats import is_write
+from impl.chat.rules.user_views import COUNTED
+from impl.chat.search_index import Question, SearchIndex
+from impl.chat.service import Outcome, execute_each
+from impl.chat.snowflake import SnowflakeOutOfRange, Snowflakes
+from impl.chat.state_machine import StateMachineStatistics
+from impl.chat.store.database import is_about_content
+from impl.chat.subscriptions.dispatcher import Feed, FeedStatistics
+from impl.node.admission_control import MAX_GROUP_BYTES
+from impl.node.applier import Applying
+from impl.node.disk_io import InThread, RunBlocking
+from impl.node.node import Network, Node, NodeStatistics, monotonic_ms
+from impl.node.request_routing import RequestKind
+from impl.node.service import EARLIER_RELEASE, Consistency, NodeStatus, NotDone, OutcomeUnknown
+from impl.node.state_machine import Application
+from impl.runtime.config import NodeConfig
+from impl.runtime.event_loop import current_time
+from impl.storage.disk import Disk
+
+if TYPE_CHECKING:
+    from impl.chat.out_of_process.proxy import AnyMachine, StateBeside
+
+BATCH_KIND = 4
+PRESENCE_KIND = 100
+"""Kinds of messages between nodes. The numbers are part of the wire format."""
+
+CATCH_UP_TIMEOUT_S = 4.0
+"""Timeout for a subscriber's read of missed messages; the same as for a client request."""
+
+MAX_ITEMS_IN_PLACE = 100
+"""The most items in a query result that is computed on the event loop."""
+
+MAX_COUNTED_IN_PLACE = 1000
+"""The most messages that such a query may scan to count unread ones."""
+
+log = structlog.get_logger()
+
+
+class ChatStatistics(NodeStatistics, frozen=True):
+    """The node's statistics, plus those of the chat."""
+
+    machine: StateMachineStatistics
+    feed: FeedStatistics
+
+
+class ChatNode:
+    """A cluster member that serves the chat. ``raft`` is the generic node underneath."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        disk: Disk,
+        random: Random,
+        clock_ms: Callable[[], int],
+        *,
+        database: Path | str | None = None,
+        run_blocking: RunBlocking | None = None,
+        run_id: int | None = None,
+        monotonic_ms: Callable[[], int] = monotonic_ms,
+    ) -> None:
+        """Open and recover the data directory.
+
+        ``clock_ms`` returns Unix milliseconds for stamps. ``database`` overrides the path of ``chat.db``. The other
+        arguments are those of ``Node``. Raises ``StorageError`` if the directory is unformatted, damaged, in use or
+        another node's, and ``StateUnusable`` if the database needs an operator.
+        """
+        opened = open_configured(disk, config, database or config.data_dir / DATABASE)
+        machine = opened.machine
+        machine.checkpoints_itself = False  # see ``make_checkpoints``
+        self.config = config
+        self.feed = Feed(machine, self._query_for_feed)
+        self.certificate_days: Callable[[], int | None] = lambda: None
+        """Returns the days until this node's first certificate expires; None without TLS."""
+        application = Application(
+            to_entry=self._to_entry,
+            encode_command=encode_command,
+            decode_command=self._decode_forwarded,
+            encode_response=encode_reply,
+            decode_response=decode_reply,
+            hides_outcome=hides_first_answer,
+            may_block=machine.custom is not None,
+            is_short=is_short,
+            state_file=machine.path,
+            has_subscribers=self.feed.has_subscribers,
+            schema=SCHEMA_VERSION,
+            has_program=config.state_machine is not None,
+            on_peer=lambda hello: self._versions.met(hello),
+            on_applied=self.feed.applied,
+            on_restored=self.feed.begin_anew,
+        )
+        self.raft = raft = Node(
+            config,
+            disk,
+            random,
+            opened,
+            application,
+            run_blocking=run_blocking,
+            run_id=run_id,
+            monotonic_ms=monotonic_ms,
+        )
+        self._clock_ms = clock_ms
+        self._snowflakes = Snowflakes(clock_ms, group=raft.identity.group)
+        self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=application.has_program)
+        self._auth = AuthBootstrap(raft, disk)
+        self._erasure = Erasure(raft, clock_ms)
+        self._search = SearchWorker(raft.applying, run_blocking or InThread(1))
+        self._batches = RequestKind(
+            BATCH_KIND,
+            self.write_together,
+            encode_together,
+            decode_together,
+            encode_replies,
+            decode_replies,
+            count=lambda batch: len(batch.commands),
+            hides_outcome=hides_first_answer,
+        )
+        raft.requests.register(self._batches)
+        raft.on_broadcast[PRESENCE_KIND] = self.feed.presence.hear
+        self.feed.presence.tell = partial(raft.requests.broadcast, PRESENCE_KIND)
+
+        # The rest of ``ChatService`` and ``ClusterService``, bound directly because some run for every request.
+        self.refuses_users = self._auth.refuses_users
+        self.leadership, self.overload = raft.leadership, raft.overload
+        self.cluster, self.reconfigure = raft.cluster, raft.reconfigure
+        self.transfer, self.backup = raft.transfer, raft.backup
+
+    async def run(self, network: Network, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Run until cancelled or until an error stops the node, then close the data directory."""
+        raft = self.raft
+        tasks = (
+            self.feed.run,
+            self.feed.presence.run,
+            partial(self.feed.keep_alive, raft.driver.leader_known.is_set),
+            self._auth.run,
+            self._erasure.run,
+            partial(advance_log_time, raft, self._clock_ms),
+            partial(make_checkpoints, raft),
+            self._stop_process_on_exit,
+        )
+        try:
+            await raft.run(network, tasks, task_status=task_status)
+        except* sqlite3.DatabaseError as errors:
+            if errors.subgroup(is_about_content) is not None:
+                log.error("the state cannot be read: the next start makes it anew from snapshot and log")
+                raft.machine.condemn()
+            raise
+        finally:
+            self._search.close()
+            raft.close()
+
+    async def _stop_process_on_exit(self) -> None:
+        """Kill the state machine's process, if any, on cancellation, so that it cannot block shutdown."""
+        if (process := self.raft.machine.custom) is not None:
+            try:
+                await trio.sleep_forever()
+            finally:
+                process.give_up()
+
+    async def hand_over(self, timeout_s: float) -> None:
+        """Prepare for shutdown: send subscribers to other nodes, and transfer leadership."""
+        self.feed.close("stopping")
+        await self.raft.hand_over(timeout_s)
+
+    def execute(
+        self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable"
+    ) -> Coroutine[Any, Any, Reply]:
+        """Execute a write or a query; see ``impl.chat.service.ChatService``."""
+        deadline = current_time() + timeout_s
+        if is_write(command):
+            return self.raft.execute(command, deadline)
+        if consistency == "stale" and self._auth.is_reachable and not isinstance(command, QueryInSession):
+            return self.raft.query(command, consistency, deadline, self._auth.stale_index)
+        return self.raft.query(command, consistency, deadline)
+
+    async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
+        """Execute writes in one log entry if all members support that; see ``impl.chat.service.execute_many``."""
+        if not may_share(commands):
+            return await execute_each(self, commands, timeout_s=timeout_s)
+        deadline = trio.current_time() + timeout_s
+        try:
+            self._versions.check_schema(TOGETHER_SCHEMA)
+            return [*await self.raft.requests.at_leader(self._batches, Together(tuple(commands)), deadline)]
+        except (NotDone, OutcomeUnknown) as error:
+            if isinstance(error, NotDone) and error.reason == EARLIER_RELEASE:
+                return await execute_each(self, commands, timeout_s=timeout_s)
+            return [error] * len(commands)
+
+    def write_together(self, batch: Together, deadline: float) -> Awaitable[tuple[Reply, ...]]:
+        """On the leader, make one attempt to commit a batch entry."""
+        return self.raft.writes.write(batch, deadline, len(batch.commands))
+
+    async def search(self, question: Question, *, timeout_s: float) -> FoundMessages:
+        """Search a user's chats; see ``impl.chat.service.search``."""
+        return await self._search.search(question, trio.current_time() + timeout_s)
+
+    def status(self) -> NodeStatus:
+        """Return the node's current status, without disk or network access."""
+        return msgspec.structs.replace(
+            self.raft.status(),
+            needs_sessions=self.raft.machine.needs_sessions,
+            refuses_users="reachable" if self.refuses_users() else "",
+            certificate_days=self.certificate_days(),
+        )
+
+    def statistics(self) -> ChatStatistics:
+        """Return the counters of the node, the state machine and the subscriptions."""
+        common = msgspec.structs.asdict(self.raft.statistics())
+        return ChatStatistics(**common, machine=self.raft.machine.statistics(), feed=self.feed.statistics())
+
+    def _to_entry(self, command: Write | Together) -> bytes:
+        """Stamp a command with a new id and encode it. Raises ``NotDone`` if it must not be proposed now."""
+        self._auth.check(command)
+        self._versions.check(command)
+        try:
+            proposed_id = self._snowflakes.next()
+        except SnowflakeOutOfRange as error:
+            raise NotDone("wrong-clock", f"the leader can make no id: {error}") from error
+        if not isinstance(command, Together):
+            return encode_command(stamped(command, proposed_id))
+        payload = encode_together(Together(command.commands, proposed_id))
+        if len(payload) > MAX_GROUP_BYTES:
+            raise NotDone("too-large", f"{len(payload)} bytes are too many for one entry of the log: send less at once")
+        return payload
+
+    def _decode_forwarded(self, payload: bytes) -> Write:
+        try:
+            command = decode_command(payload)
+        except UnknownSchema:
+            problem = f"node {self.config.node_id} leads, and runs an earlier release, which does not know this"
+            raise NotDone(EARLIER_RELEASE, f"{problem}: upgrade it") from None
+        if not isinstance(command, Write):
+            raise ValueError("queries are answered by the node that is asked")
+        return command
+
+    async def _query_for_feed(self, query: CatchUp | ListMembers, session_id: int, is_linearizable: bool) -> Reply:
+        return await self.execute(
+            QueryInSession(session_id, query) if session_id else query,
+            timeout_s=CATCH_UP_TIMEOUT_S,
+            consistency="linearizable" if is_linearizable else "stale",
+        )
+
+
+def is_short(query: Query) -> bool:
+    """Return whether a query is cheap enough to run on the event loop."""
+    _, asked = in_session(query)
+    match asked:
+        case ReadMessages(limit=limit) | ReadAround(limit=limit):
+            return limit <= MAX_ITEMS_IN_PLACE
+        case ListMembers(page=page) | ListChats(page=page):
+            return page is not None and page.limit <= MAX_ITEMS_IN_PLACE
+        case ListOwnChats(page=page):
+            return page.limit * COUNTED <= MAX_COUNTED_IN_PLACE
+        case LookUpUsers(user_ids=user_ids):
+            return len(user_ids) <= MAX_ITEMS_IN_PLACE
+        case _:
+            return True
+
+
+class SearchWorker:
+    """Updates and queries the search index on its own thread, while entries are applied and queries answered.
+
+    Searches run one at a time, so a user who searches constantly delays only other searches. If a search times out
+    while it is indexing new messages, the next one continues from there.
+    """
+
+    def __init__(self, applying: Applying[AnyMachine], run_blocking: RunBlocking) -> None:
+        """``run_blocking`` must not share a thread with the state machine."""
+        self._applying = applying
+        self._run_blocking = run_blocking
+        self._index = SearchIndex(applying.machine.path)
+        self._turn = trio.Lock()
+
+    async def search(self, question: Question, deadline: float) -> FoundMessages:
+        """Return one page of results from the current state or a later one. Raises ``NotDone``."""
+        with trio.move_on_at(deadline):
+            async with self._turn:
+                while True:
+                    state = await self._applying.between_batches(_read_beside, _release)
+                    if isinstance(state, sqlite3.Error):
+                        raise NotDone("search-failed", f"the state cannot be read beside the node's work now: {state}")
+                    try:
+                        found = await self._run_blocking(self._answer, state, question)
+                    except sqlite3.Error as error:
+                        raise NotDone("search-failed", f"the search index cannot be used now: {error}") from error
+                    finally:
+                        state.close()
+                    if found is not None:
+                        return found
+        raise NotDone(
+            "indexing", "new messages, or other searches, came first: ask again, and this node goes on from there"
+        )
+
+    def _answer(self, state: sqlite3.Connection | StateBeside, question: Question) -> FoundMessages | None:
+        if isinstance(state, sqlite3.Connection):
+            return self._index.answer(state, question)
+        return state.answer(question)  # the process that has the state has the index, too
+
+    def close(self) -> None:
+        self._index.close()
+
+
+def _read_beside(machine: AnyMachine) -> sqlite3.Connection | StateBeside | sqlite3.Error:
+    """Open a reader on the current state. An error is returned, because raising it here would stop the node."""
+    try:
+        return machine.read_beside()
+    except sqlite3.Error as error:
+        return error
+
+
+def _release(state: sqlite3.Connection | StateBeside | sqlite3.Error) -> None:
+    if not isinstance(state, sqlite3.Error):
+        state.close()
