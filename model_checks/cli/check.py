@@ -26,8 +26,7 @@ from impl.cli.options import JsonOption
 from linearizability.verdict import EXIT_CODES, ExitCode
 from model_checks.cli.exit_codes import NoAnswer
 from model_checks.cli.options import print_list
-from model_checks.explorer.limits import Limits
-from model_checks.explorer.progress import Progress
+from model_checks.explorer.limits import Limits, Progress
 from model_checks.explorer.result import Path, Result
 from model_checks.explorer.transition_system import ExplorerError, WorkerLost
 
@@ -86,7 +85,7 @@ def check_command(
 
     if profile == "list":
         about = {each.name: each.about for each in profiles.PROFILES.values()}
-        about["two-phase-N"] = f"two-phase commit among N resource managers, N up to {profiles.MOST_MANAGERS}"
+        about["two-phase-N"] = f"two-phase commit among N resource managers, N up to {profiles.MAX_MANAGERS}"
         print_list(about, as_json=as_json)
         return
     given = {"servers": servers, "values": values, "max_term": max_term, "max_log": max_log}
@@ -119,7 +118,7 @@ def check_command(
                 runs=simulate or 1,
                 seed=seed,
                 weights=weights_of(weight or []),
-                told=telling,
+                on_progress=telling,
             )
     except WorkerLost as error:
         raise NoAnswer(str(error), ExitCode.UNKNOWN) from None

@@ -1,1 +1,1 @@
-"""The explicit-state checker: every state that a specification can reach, within its bounds."""
+"""Explicit-state model checker: visits every reachable state of a specification within its bounds."""

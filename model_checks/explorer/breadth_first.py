@@ -1,59 +1,55 @@
-"""Breadth first: every state within the bounds, level by level, and the shortest path to a violation.
+"""Breadth-first search: visits all states level by level and finds a shortest path to a violation.
 
-Theory of operation
--------------------
-A *level* is the set of states whose shortest path has the same length. The search expands one level at a time; the new
-states that it reaches are the next level. A level is completed before it is judged, so the answer does not depend on
-the order within it: the level with the first violation is the last, and the counts include all of it. For each action,
-the search counts the states that it was the first to reach; within a level, the first action by name counts.
+A *level* is the set of states at the same distance from the initial states. Each level is completed before it is
+checked, so the result does not depend on the order within it, and the counts include the entire last level. A new state
+is credited to the action that reached it first; within a level, ties go to the first action name.
 
-The same code runs in one process and in several. With several, each process keeps and expands the states that it
-*owns*. After each expansion the processes send each other the states that they do not own, and agree how to continue,
-all through a ``Crew`` (see ``workers``). A crew of one has nothing to send. Each state of a level has one owner, so
-neither the counts nor the counterexample depend on the number of processes.
+The same code runs in one process or several. Each process stores and expands the states that it *owns* and exchanges
+the others through a ``Communicator`` (see ``workers``). Every state has one owner, so counts and counterexamples do not
+depend on the number of processes.
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from model_checks.explorer.limits import Clock, Limits, OutOfTime
-from model_checks.explorer.progress import Listener, Progress, silent
-from model_checks.explorer.property_checker import Judge, Seen, Violation
-from model_checks.explorer.transition_system import Key, System, unhurried
+from model_checks.explorer.limits import Clock, Limits, OutOfTime, Progress, ProgressCallback, ignore_progress
+from model_checks.explorer.property_checker import Occurrence, PropertyChecker, Violation
+from model_checks.explorer.transition_system import Key, System, no_deadline
 
 
 @dataclass
 class Level:
-    """The results of a level, of this process or of all together."""
+    """The results of one level, for one process or summed over all."""
 
     new: int = 0
-    late: bool = False  # the time limit was reached meanwhile
+    timed_out: bool = False  # the time limit was reached during this level
     violations: list[Violation] = field(default_factory=list)
-    reached: dict[int, Seen] = field(default_factory=dict)
+    reached: dict[int, Occurrence] = field(default_factory=dict)
     by_action: Counter[str] = field(default_factory=Counter)
 
 
-class Crew(Protocol):
-    """All processes of a search."""
+class Communicator(Protocol):
+    """Collective operations between the processes of a search."""
 
     size: int
 
     def agree(self, parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]: ...
 
     def share(self, reached: dict[str, set[Key]]) -> dict[str, set[Key]]:
-        """Send each process the states that it owns. Returns the states of this process, from all."""
+        """Send each state to its owner, and return the states that this process owns."""
         ...
 
     def add_up(self, level: Level) -> Level:
-        """The results of all processes together."""
+        """Return the sum of the results of all processes."""
         ...
 
 
-class Alone:
-    """A crew of one."""
+class SingleProcess:
+    """The communicator of a search that has only one process."""
 
     size = 1
 
@@ -67,120 +63,121 @@ class Alone:
         return level
 
 
-class Hiring(Protocol):
-    """Decides after a level whether the search continues in several processes."""
-
-    def __call__(self, search: BreadthFirst) -> Crew | None: ...
-
-
 class BreadthFirst:
-    """One search. Afterwards: ``levels`` (this process's share), ``distinct``, ``depth``, ``violations``, ``stopped``.
+    """A breadth-first search that stores full states. ``levels`` holds only this process's share.
 
-    ``by_action`` counts the states first reached by each name. ``stopped`` is None if nothing ended the search early.
+    ``by_action`` counts the new states per action name. ``stopped`` is the reason if the search ended early.
     """
 
-    def __init__(self, system: System, judge: Judge, limits: Limits, clock: Clock, told: Listener = silent) -> None:
+    def __init__(
+        self,
+        system: System,
+        checker: PropertyChecker,
+        limits: Limits,
+        clock: Clock,
+        on_progress: ProgressCallback = ignore_progress,
+    ) -> None:
         self.system = system
-        self.judge = judge
+        self.checker = checker
         self.limits = limits
         self.clock = clock
-        self.told = told
-        self.crew: Crew = Alone()
+        self.on_progress = on_progress
+        self.communicator: Communicator = SingleProcess()
         self.levels: list[list[Key]] = []
         self.seen: set[Key] = set()
         self.frontier: list[Key] = []
         self.distinct = 0
-        self.queue = 0  # states of the last level, of all workers
+        self.queue = 0  # size of the last level, over all workers
         self.depth = 0
         self.by_action: Counter[str] = Counter()
         self.violations: list[Violation] = []
         self.stopped: str | None = None
-        self.expanded = -1  # the level that was expanded last
-        self._late = False
+        self.expanded = -1  # index of the last expanded level
+        self._timed_out = False
 
-    def run(self, hiring: Hiring | None = None) -> None:
-        """Search; in a worker that was forked during the search, continue it."""
+    def run(self, fork: Callable[[BreadthFirst], Communicator | None] | None = None) -> None:
+        """Run the search, or continue it in a forked worker. ``fork`` is called before each level until it forks."""
         if not self.levels:
-            self._begin()
+            self._start()
         while self.stopped is None and not self.violations:
-            if hiring is not None and self.crew.size == 1:
-                crew = hiring(self)
-                if crew is not None:
-                    self.crew, hiring = crew, None
-            if not self._level():
+            if fork is not None and self.communicator.size == 1:
+                communicator = fork(self)
+                if communicator is not None:
+                    self.communicator, fork = communicator, None
+            if not self._expand_level():
                 break
-            self.told(Progress(self.distinct, self.queue, self.depth, self.clock.seconds))
+            self.on_progress(Progress(self.distinct, self.queue, self.depth, self.clock.seconds))
 
-    def _begin(self) -> None:
+    def _start(self) -> None:
         self.frontier = list(self.system.canonical(set(self.system.initial())))
         self.seen = set(self.frontier)
         level = Level(new=len(self.frontier))
-        self._judge_states(level)
-        self._take(level)
+        self._check_states(level)
+        self._record_level(level)
 
-    def _level(self) -> bool:
-        """Expand the frontier and judge what is new. False if the search ends."""
-        if stopped := self._limit():
+    def _expand_level(self) -> bool:
+        """Expand the frontier and check the new states. Return False if the search is over."""
+        if stopped := self._limit_reached():
             self.stopped = stopped
             return False
-        # In a crew no process may stop within a level, since the others wait for it: the clock is read between levels.
-        look = self.clock.look if self.crew.size == 1 else unhurried
+        # Workers wait for each other, so with several of them the clock is only checked between levels.
+        check = self.clock.check if self.communicator.size == 1 else no_deadline
         try:
-            reached = self.system.expand(self.frontier, self.crew.agree, look)
+            reached = self.system.expand(self.frontier, self.communicator.agree, check)
             level = Level()
-            if self.judge.judges_steps:
-                level.violations += self.judge.steps(self.frontier)
+            if self.checker.checks_steps:
+                level.violations += self.checker.steps(self.frontier)
         except OutOfTime:
-            self.stopped = self.clock.why
+            self.stopped = self.clock.stop_reason
             return False
-        self.frontier = self._new(reached, level)
+        self.frontier = self._new_states(reached, level)
         level.new = len(self.frontier)
-        self._judge_states(level)
-        level.late = self.clock.is_over
-        level = self.crew.add_up(level)
+        self._check_states(level)
+        level.timed_out = self.clock.is_over
+        level = self.communicator.add_up(level)
         self.expanded = len(self.levels) - 1
         if not level.new:
             self.violations = level.violations
-            self.judge.reached.update(level.reached)
+            self.checker.reached.update(level.reached)
             return False
-        self._take(level)
+        self._record_level(level)
         return True
 
-    def _limit(self) -> str | None:
-        """The limit that forbids to expand the frontier, or None."""
+    def _limit_reached(self) -> str | None:
+        """Return the limit that prevents expanding the frontier, if any."""
         limits = self.limits
         if limits.max_depth is not None and self.depth >= limits.max_depth:
             return f"depth {limits.max_depth}"
         if limits.max_states is not None and self.distinct >= limits.max_states:
             return f"{limits.max_states:,} states"
-        return self.clock.why if self._late else None
+        return self.clock.stop_reason if self._timed_out else None
 
-    def _new(self, reached: dict[str, set[Key]], level: Level) -> list[Key]:
-        """The states that were not seen before. They are marked as seen."""
+    def _new_states(self, reached: dict[str, set[Key]], level: Level) -> list[Key]:
+        """Return the states that were not seen before, and mark them as seen."""
         system, seen = self.system, self.seen
-        if self.crew.size > 1:
-            reached = self.crew.share({name: system.canonical(keys - seen) for name, keys in reached.items()})
+        if self.communicator.size > 1:
+            reached = self.communicator.share({name: system.canonical(keys - seen) for name, keys in reached.items()})
         new: list[Key] = []
         for name in sorted(reached):
             keys = reached[name] - seen  # not -=, which may iterate over all of ``seen``
-            if self.crew.size == 1 and system.is_symmetric:
+            if self.communicator.size == 1 and system.is_symmetric:
                 keys = system.canonical(keys) - seen
             seen |= keys
             new += keys
             level.by_action[name] = len(keys)
         return new
 
-    def _judge_states(self, level: Level) -> None:
-        level.violations += self.judge.states(self.frontier)
-        level.reached = dict(self.judge.reached)
+    def _check_states(self, level: Level) -> None:
+        level.violations += self.checker.states(self.frontier)
+        level.reached = dict(self.checker.reached)
 
-    def _take(self, level: Level) -> None:
+    def _record_level(self, level: Level) -> None:
         self.levels.append(self.frontier)
         self.distinct += level.new
         self.queue = level.new
         self.by_action += level.by_action
         if level.new:
             self.depth += 1
-        self._late = level.late
-        self.judge.reached.update(level.reached)
+        self._timed_out = level.timed_out
+        self.checker.reached.update(level.reached)
         self.violations = level.violations

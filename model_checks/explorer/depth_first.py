@@ -1,37 +1,41 @@
-"""Depth first: follow one path to its end, then backtrack. The path to a violation is at hand, and seldom short.
+"""Depth-first search. Its counterexamples are seldom the shortest.
 
-Theory of operation
--------------------
-The search keeps the current path and the states that it has seen, the latter canonical under symmetry. A seen state is
-not expanded again, so every state within the bounds is visited once, and an exhaustive run gives the same answer as
-breadth-first. With ``max_depth`` it may not: a state that is first reached at this depth is not expanded, even if a
-shorter path leads to it. Such a run is not exhaustive.
+Each state (under symmetry, each orbit) is expanded once, so an exhaustive run agrees with breadth-first search. With
+``max_depth``, a state first reached at that depth is never expanded, even if a shorter path leads to it; such a run is
+not exhaustive.
 """
 
 from __future__ import annotations
 
-from model_checks.explorer.limits import Clock, Limits
-from model_checks.explorer.path_search import OnePath
-from model_checks.explorer.progress import Listener, Progress, silent
-from model_checks.explorer.property_checker import Judge
+from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback, ignore_progress
+from model_checks.explorer.property_checker import PropertyChecker
+from model_checks.explorer.search import PathSearch
 from model_checks.explorer.transition_system import Key, Successor, System, name_of
 
-STEPS_PER_LOOK = 4096
-"""Steps between two checks of the clock, and between two lines of progress."""
+STEPS_PER_CLOCK_CHECK = 4096
+"""Steps between clock checks and progress reports."""
 
 
-class DepthFirst(OnePath):
-    """One search."""
+class DepthFirst(PathSearch):
+    """A search that follows one path to its end and then backtracks."""
 
-    def __init__(self, system: System, judge: Judge, limits: Limits, clock: Clock, told: Listener = silent) -> None:
-        super().__init__(system, judge, limits, clock, told)
+    def __init__(
+        self,
+        system: System,
+        checker: PropertyChecker,
+        limits: Limits,
+        clock: Clock,
+        on_progress: ProgressCallback = ignore_progress,
+    ) -> None:
+        super().__init__(system, checker, limits, clock, on_progress)
         self.cut_by_depth = False  # some states have successors that were not visited
+        self._seen: set[Key] = set()
         self._taken = 0
 
     def run(self) -> None:
         for key in self.system.initial():
             if self._is_new(key):
-                self._below(key)
+                self._search_from(key)
             if self.stopped is not None or self.violation is not None:
                 return
 
@@ -43,11 +47,11 @@ class DepthFirst(OnePath):
         self.distinct += 1
         return True
 
-    def _below(self, start: Key) -> None:
+    def _search_from(self, start: Key) -> None:
         keys: list[Key] = [start]
         actions: list[object] = []
         pending: list[list[Successor]] = []
-        if self._ends_at(keys, actions, pending):
+        if self._visit(keys, actions, pending):
             return
         while keys:
             if not pending[-1]:
@@ -62,14 +66,14 @@ class DepthFirst(OnePath):
             self.by_action[name_of(step.action)] += 1
             keys.append(step.key)
             actions.append(step.action)
-            if self._ends_at(keys, actions, pending):
+            if self._visit(keys, actions, pending):
                 return
 
-    def _ends_at(self, keys: list[Key], actions: list[object], pending: list[list[Successor]]) -> bool:
-        """Judge the last state of the path, and list its successors. Returns True if the search is over."""
+    def _visit(self, keys: list[Key], actions: list[object], pending: list[list[Successor]]) -> bool:
+        """Check the last state of the path and push its successors. Return True if the search is over."""
         self.depth = max(self.depth, len(keys))
         pending.append(self._steps(keys[-1]))
-        if self._judged(keys, actions) or self._is_over():
+        if self._check(keys, actions) or self._is_over():
             return True
         if self.limits.max_depth is not None and len(keys) >= self.limits.max_depth and pending[-1]:
             self.cut_by_depth = True
@@ -77,7 +81,7 @@ class DepthFirst(OnePath):
         return False
 
     def _steps(self, key: Key) -> list[Successor]:
-        """The successors of a state, the first action last."""
+        """Count the successors of a state and return them in reverse order."""
         steps = self.system.steps(key)
         for step in steps:
             self.tally.generated[name_of(step.action)] += 1
@@ -90,8 +94,8 @@ class DepthFirst(OnePath):
         if limits.max_states is not None and self.distinct >= limits.max_states:
             self.stopped = f"{limits.max_states:,} states"
         self._taken += 1
-        if self._taken % STEPS_PER_LOOK == 0:
-            self.told(Progress(self.distinct, 0, self.depth, self.clock.seconds))
+        if self._taken % STEPS_PER_CLOCK_CHECK == 0:
+            self.on_progress(Progress(self.distinct, 0, self.depth, self.clock.seconds))
             if self.clock.is_over:
-                self.stopped = self.clock.why
+                self.stopped = self.clock.stop_reason
         return self.stopped is not None

@@ -1,12 +1,8 @@
-"""The content of a value as bytes: the same in every process, and different for different values.
+"""Canonical byte encoding and fingerprints of states, identical in every process.
 
-Theory of operation
--------------------
-``repr`` will not do: equal frozensets may print their elements in different orders, and strings hash differently from
-process to process. Here the elements of a set are sorted by their own content, and each value is written with its kind
-and, if it has one, its length. Where the explorer has to choose one of several values (the state that stands for an
-orbit, the counterexample that is reported) it takes the one with the least content, so that the choice depends on
-nothing else.
+``repr`` is unsuitable because set order depends on the hash seed. Here sets are sorted by their elements' encodings,
+and each value is tagged with its type and length. Wherever the explorer must choose among values (an orbit's
+representative, the reported counterexample), it takes the smallest encoding, so the choice is deterministic.
 """
 
 from __future__ import annotations
@@ -19,9 +15,11 @@ from typing import Any
 FINGERPRINT_BYTES = 8
 
 
-def content(value: Any) -> bytes:
-    """Bytes that two values share if and only if they are equal and of the same type. Raises ``TypeError`` for types
-    that states must not contain."""
+def canonical_bytes(value: Any) -> bytes:
+    """Encode a value so that two encodings match exactly if the values are equal and of the same type.
+
+    Raises ``TypeError`` for types that are not allowed in states.
+    """
     kind = type(value)
     if kind is int:
         return b"i%d;" % value
@@ -32,22 +30,22 @@ def content(value: Any) -> bytes:
         return {None: b"n", False: b"f", True: b"t"}[value]
     if isinstance(value, tuple):
         name = b"" if kind is tuple else kind.__qualname__.encode()
-        return b"(%b:%b)" % (name, b"".join(map(content, value)))
+        return b"(%b:%b)" % (name, b"".join(map(canonical_bytes, value)))
     if isinstance(value, frozenset):
-        return b"{%b}" % b"".join(sorted(map(content, value)))
+        return b"{%b}" % b"".join(sorted(map(canonical_bytes, value)))
     if isinstance(value, enum.Enum):
         return b"e%b.%b;" % (kind.__qualname__.encode(), value.name.encode())
     if isinstance(value, bytes):
         return b"b%d:%b" % (len(value), value)
     if is_dataclass(value):
-        inner = b"".join(content(getattr(value, field.name)) for field in fields(value))
+        inner = b"".join(canonical_bytes(getattr(value, field.name)) for field in fields(value))
         return b"d%b:%b)" % (kind.__qualname__.encode(), inner)
     raise TypeError(
-        f"a state holds a {kind.__qualname__}: states are made of numbers, text, None, tuples, named tuples, "
+        f"a state contains a {kind.__qualname__}; allowed are integers, strings, None, tuples, named tuples, "
         "frozen sets, enumerations and frozen dataclasses"
     )
 
 
 def fingerprint(value: Any) -> int:
-    """64 bits of the content's BLAKE2b digest."""
-    return int.from_bytes(blake2b(content(value), digest_size=FINGERPRINT_BYTES).digest(), "little")
+    """Return a 64-bit BLAKE2b digest of the value's canonical encoding."""
+    return int.from_bytes(blake2b(canonical_bytes(value), digest_size=FINGERPRINT_BYTES).digest(), "little")

@@ -1,39 +1,38 @@
-"""Limits that end a search early."""
+"""Limits that end a search early, and progress reports while it runs."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 
 class OutOfTime(Exception):
-    """The search has to end now; unfinished work is discarded."""
+    """Raised on a deadline or interrupt. Unfinished work is discarded."""
 
 
 def never() -> bool:
-    """There is no interrupt."""
+    """Return False: the default interrupt check."""
     return False
 
 
 @dataclass(frozen=True)
 class Limits:
-    """``max_states``: a level-by-level search ends after the level in which it reaches this number; ``max_depth``
-    states on a path; ``deadline_s`` seconds of wall time; ``memory_bytes`` for the table of a search in bounded memory.
-    None: no limit. ``interrupted`` is called now and then; if it returns True, the search ends."""
+    """Limits of a search; None means unlimited."""
 
-    max_states: int | None = None
-    max_depth: int | None = None
-    deadline_s: float | None = None
-    memory_bytes: int | None = None
-    interrupted: Callable[[], bool] = never
+    max_states: int | None = None  # breadth-first search finishes the level that reaches it
+    max_depth: int | None = None  # states on a path
+    deadline_s: float | None = None  # wall-clock time
+    memory_bytes: int | None = None  # selects the bounded-memory search and sizes its table
+    interrupted: Callable[[], bool] = never  # polled; True ends the search
 
     def clock(self) -> Clock:
         return Clock(self.deadline_s, self.interrupted)
 
 
 class Clock:
-    """Measures the time since the beginning of the search, and says when the search has to end."""
+    """Tracks the elapsed time of a search, its deadline and interrupts."""
 
     def __init__(self, deadline_s: float | None, interrupted: Callable[[], bool] = never) -> None:
         self._deadline_s = deadline_s
@@ -50,13 +49,39 @@ class Clock:
         return self._interrupted() or (self._ends is not None and time.perf_counter() >= self._ends)
 
     @property
-    def why(self) -> str:
-        """The reason for which the search ended, once it is over."""
+    def stop_reason(self) -> str:
+        """Describe why the search ended: an interrupt or the deadline."""
         if self._deadline_s is None or self._interrupted():
             return "an interrupt"
         return f"the deadline of {self._deadline_s:g} s"
 
-    def look(self) -> None:
-        """Raises ``OutOfTime`` if it is over."""
+    def check(self) -> None:
+        """Raise ``OutOfTime`` if the search must end."""
         if self.is_over:
             raise OutOfTime
+
+
+class Progress(NamedTuple):
+    """A progress report. ``queue`` counts unexpanded states; ``rate`` is distinct states per second."""
+
+    distinct: int
+    queue: int
+    depth: int
+    seconds: float
+
+    @property
+    def rate(self) -> float:
+        return self.distinct / self.seconds if self.seconds > 0 else 0.0
+
+    def __str__(self) -> str:
+        return (
+            f"{self.distinct:,} distinct states, {self.queue:,} in the queue, depth {self.depth}, "
+            f"{self.rate:,.0f} states/s, {self.seconds:.1f} s"
+        )
+
+
+ProgressCallback = Callable[[Progress], None]
+
+
+def ignore_progress(progress: Progress) -> None:
+    """Discard a progress report."""

@@ -1,26 +1,18 @@
-"""Liveness: a property is violated if there is a fair cycle in which the required state never occurs.
+"""Checks liveness properties by searching for a fair cycle that never reaches the required state.
 
-Theory of operation
--------------------
-``Eventually`` says: whenever ``after`` holds, ``holds`` holds then or later, in every weakly fair behaviour. It is
-violated by a path to a state where ``after`` holds, and from there through states where ``holds`` does not, into a fair
-cycle of such states. A cycle is fair if, for each class of actions, some state of the cycle has none of the class
-enabled, or some step of the cycle is of the class.
+``Eventually`` requires that in every weakly fair behavior, ``after`` leads to ``holds``. A counterexample reaches a
+state where ``after`` is true and continues, with ``holds`` false throughout, into a fair cycle. A cycle is fair if each
+fairness class is either disabled in one of its states or taken by one of its steps.
 
-So the graph has only the states where ``holds`` is false and that can be reached, through such states, from one where
-``after`` holds. It falls into strongly connected components (Tarjan, without recursion). One round trip in a component
-can visit every state and take every step. So a component has a fair cycle if and only if it is fair as a whole: for
-each class there is a state without it, or a step of it inside. (Parts of a component need no check: a class that is
-enabled everywhere and taken nowhere in the component is so in every part of it.)
+The graph of these states is split into strongly connected components. One round trip can cover all states and steps of
+a component, so it has a fair cycle exactly if it is fair as a whole. Subsets need no check: a class that is always
+enabled and never taken in a component is so in every subset.
 
-*Enabled* is defined as in TLA+: an action that changes nothing does not count. And a behaviour may always stay in its
-state: a single state in which no class is enabled is a fair cycle by itself.
+As in TLA+, an action that changes nothing is not *enabled*, and a behavior may stutter: a single state with no enabled
+class is a fair cycle. A step out of the bounds, or to a state that an interrupted search did not visit, counts as
+enabled but never taken, so every counterexample is also one of the unbounded model.
 
-A step that leads outside the bounds counts as enabled in its state, and as never taken: behaviours that leave the
-bounds are not judged. So each counterexample is also one of the unbounded model. The same applies to a step to a state
-that the search has not visited because it was ended early.
-
-Symmetry is refused: a cycle of orbits need not be a cycle of states.
+Symmetry is rejected because a cycle of orbits need not be a cycle of states.
 """
 
 from __future__ import annotations
@@ -30,7 +22,7 @@ from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from model_checks.explorer.fingerprint import content
+from model_checks.explorer.fingerprint import canonical_bytes
 from model_checks.explorer.limits import Clock
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
@@ -39,7 +31,7 @@ from spec.language import Eventually
 
 
 class Edge(NamedTuple):
-    """A step between states of the graph; ``fair`` is its class, or None."""
+    """A step in the graph; ``fair`` is its fairness class, if any."""
 
     action: Action
     target: int
@@ -66,9 +58,9 @@ class Graph:
         constants, decode = system.constants, system.decode
         visited = set(keys)
         number: dict[Key, int] = {}
-        for looked, key in enumerate(keys):
-            if looked % 1024 == 0:
-                clock.look()
+        for count_done, key in enumerate(keys):
+            if count_done % 1024 == 0:
+                clock.check()
             state = decode(key)
             if not property_.holds(constants, state) and property_.after(constants, state):
                 number[key] = len(self.nodes)
@@ -78,7 +70,7 @@ class Graph:
         at = 0
         while at < len(self.nodes):
             if at % 1024 == 0:
-                clock.look()
+                clock.check()
             node = self.nodes[at]
             at += 1
             for action, after, _ in system.steps(node.key):
@@ -99,11 +91,11 @@ class Graph:
                     node.edges.append(Edge(action, target, fair))
 
     def fair_component(self) -> list[int] | None:
-        """The states of a fair component: of several, the one that has the state with the least content."""
+        """Return a fair component, if any. Ties go to the one whose state has the smallest encoding."""
         found = [component for component in components(self.nodes) if self._is_fair(component)]
         if not found:
             return None
-        return min(found, key=lambda component: min(self._content(n) for n in component))
+        return min(found, key=lambda component: min(self._encoding(n) for n in component))
 
     def _is_fair(self, component: Sequence[int]) -> bool:
         inside = set(component)
@@ -111,63 +103,63 @@ class Graph:
         taken = {edge.fair for n in component for edge in self.nodes[n].edges if edge.target in inside}
         return always <= taken
 
-    def _content(self, n: int) -> bytes:
-        return content(self._system.decode(self.nodes[n].key))
+    def _encoding(self, n: int) -> bytes:
+        return canonical_bytes(self._system.decode(self.nodes[n].key))
 
     def lasso(self, component: Sequence[int]) -> tuple[Key, list[tuple[Action, int]], list[tuple[Action, int]]]:
-        """A start, the steps from it into the component, and those of a fair round trip in it (none: it stays)."""
+        """Return a start state, the steps from it into the component, and a fair cycle (empty for stuttering)."""
         inside = set(component)
-        start, way = self._way(sorted(self.starts, key=self._content), inside, None)
-        entry = way[-1][1] if way else start
-        trip: list[tuple[Action, int]] = []
+        start, steps = self._shortest_path(sorted(self.starts, key=self._encoding), inside, None)
+        entry = steps[-1][1] if steps else start
+        cycle: list[tuple[Action, int]] = []
         at = entry
-        for fair in sorted(set.union(*(self.nodes[n].enabled for n in component)), key=content):
+        for fair in sorted(set.union(*(self.nodes[n].enabled for n in component)), key=canonical_bytes):
             without = {n for n in component if fair not in self.nodes[n].enabled}
-            if without & {entry, *(n for _, n in trip)} or any(self._is_of(step, fair) for step in trip):
+            if without & {entry, *(n for _, n in cycle)} or any(self._in_class(step, fair) for step in cycle):
                 continue
             if without:
-                at, part = self._last(at, self._way([at], without, inside)[1])
-                trip += part
+                at, part = self._last(at, self._shortest_path([at], without, inside)[1])
+                cycle += part
                 continue
             sources = {n for n in component if any(e.fair == fair and e.target in inside for e in self.nodes[n].edges)}
-            at, part = self._last(at, self._way([at], sources, inside)[1])
+            at, part = self._last(at, self._shortest_path([at], sources, inside)[1])
             edge = next(e for e in self.nodes[at].edges if e.fair == fair and e.target in inside)
-            trip += [*part, (edge.action, edge.target)]
+            cycle += [*part, (edge.action, edge.target)]
             at = edge.target
         if at != entry:
-            trip += self._way([at], {entry}, inside)[1]
-        return self.nodes[start].key, way, trip
+            cycle += self._shortest_path([at], {entry}, inside)[1]
+        return self.nodes[start].key, steps, cycle
 
-    def _is_of(self, step: tuple[Action, int], fair: Hashable) -> bool:
+    def _in_class(self, step: tuple[Action, int], fair: Hashable) -> bool:
         return self._property.fair(self._system.constants, step[0]) == fair
 
     @staticmethod
-    def _last(at: int, way: list[tuple[Action, int]]) -> tuple[int, list[tuple[Action, int]]]:
-        return (way[-1][1] if way else at), way
+    def _last(at: int, steps: list[tuple[Action, int]]) -> tuple[int, list[tuple[Action, int]]]:
+        return (steps[-1][1] if steps else at), steps
 
-    def _way(
+    def _shortest_path(
         self, starts: Sequence[int], goals: set[int], inside: set[int] | None
     ) -> tuple[int, list[tuple[Action, int]]]:
-        """The shortest way from one of the starts to one of the goals; the start, and the steps."""
-        came: dict[int, tuple[int, Action] | None] = dict.fromkeys(starts, None)
+        """Return the start and the steps of a shortest path from any of ``starts`` to any of ``goals``."""
+        parents: dict[int, tuple[int, Action] | None] = dict.fromkeys(starts, None)
         queue = deque(starts)
         while queue:
             n = queue.popleft()
             if n in goals:
-                way: list[tuple[Action, int]] = []
-                while (step := came[n]) is not None:
-                    way.append((step[1], n))
+                steps: list[tuple[Action, int]] = []
+                while (step := parents[n]) is not None:
+                    steps.append((step[1], n))
                     n = step[0]
-                return n, way[::-1]
+                return n, steps[::-1]
             for edge in self.nodes[n].edges:
-                if edge.target not in came and (inside is None or edge.target in inside):
-                    came[edge.target] = (n, edge.action)
+                if edge.target not in parents and (inside is None or edge.target in inside):
+                    parents[edge.target] = (n, edge.action)
                     queue.append(edge.target)
-        raise AssertionError("a component that cannot be reached, or is none")
+        raise AssertionError("the component is unreachable or not strongly connected")
 
 
 def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
-    """Strongly connected components (Tarjan 1972), single states among them."""
+    """Yield the strongly connected components, including single states (Tarjan 1972, without recursion)."""
     index: dict[int, int] = {}
     low: dict[int, int] = {}
     stack: list[int] = []
@@ -210,18 +202,18 @@ def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
 def violating_lasso(
     system: System, property_: Eventually, keys: Collection[Key], path_to: Any, clock: Clock
 ) -> Path | None:
-    """A lasso that violates the liveness property, or None. ``path_to(key)`` gives the path to a state."""
+    """Return a lasso that violates the liveness property, or None. ``path_to(key)`` supplies the prefix."""
     graph = Graph(system, property_, keys, clock)
     component = graph.fair_component()
     if component is None:
         return None
-    start, way, trip = graph.lasso(component)
+    start, steps, cycle = graph.lasso(component)
     prefix: Path = path_to(start)
-    states = [*prefix.states, *(system.decode(graph.nodes[n].key) for _, n in way)]
-    actions = [*prefix.actions, *(action for action, _ in way)]
+    states = [*prefix.states, *(system.decode(graph.nodes[n].key) for _, n in steps)]
+    actions = [*prefix.actions, *(action for action, _ in steps)]
     loop = len(states) - 1
-    if not trip:
+    if not cycle:
         return Path(tuple(states), (*actions, None), loop)
-    states += [system.decode(graph.nodes[n].key) for _, n in trip[:-1]]
-    actions += [action for action, _ in trip]
+    states += [system.decode(graph.nodes[n].key) for _, n in cycle[:-1]]
+    actions += [action for action, _ in cycle]
     return Path(tuple(states), tuple(actions), loop)

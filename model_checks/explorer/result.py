@@ -1,15 +1,8 @@
-"""The result of an exploration: one frozen record, and the path that shows a violation.
+"""The result of a model-checking run, and the path that demonstrates a violation.
 
-Theory of operation
--------------------
-A *path* is a behaviour written down: states, and between them the actions that were taken. Nothing in it depends on how
-it was found, so a story, a page or a replay needs only the specification and the path. A *lasso* is a path that
-returns: its last action leads back to one of its own states, and the steps from there repeat for ever.
-
-A *result* is ``exhaustive`` if every state of the model was visited. (The bounds of ``within`` belong to the model, and
-``cut`` counts the steps that led outside.) If the search was ended early, the result is not exhaustive, and ``stopped``
-gives the reason. The verdict is ``valid`` only if an exhaustive run visited something, reached every ``Sometimes`` and
-found no violation. It is ``invalid`` if there is a violation, with a path. Everything else is ``unknown``.
+The verdict is ``valid`` only if the run was exhaustive (up to fingerprint collisions), took at least one step, reached
+every ``Sometimes`` and found no violation. It is ``invalid`` if there is a violation, and otherwise ``unknown``. The
+bounds of ``within`` are part of the model, so a run that cuts steps at them can still be exhaustive.
 """
 
 from __future__ import annotations
@@ -25,11 +18,10 @@ __all__ = ["ActionCount", "Cut", "Path", "Result", "Verdict", "Witness"]
 
 @dataclass(frozen=True, slots=True)
 class Path:
-    """A behaviour from an initial state.
+    """A behavior from an initial state: action k leads from state k to state k + 1.
 
-    ``states`` n + 1 of them for n ``actions``; action k leads from state k to state k + 1. In a lasso there is one more
-    action, which leads from the last state back to state ``loop`` (an index; None if the path just ends). A lasso that
-    stays in its last state for ever, because nothing that must happen can, has an action None there.
+    A *lasso* has one more action, which leads from the last state back to the state at index ``loop``. That action is
+    None if the behavior stutters in its last state forever.
     """
 
     states: tuple[State, ...]
@@ -45,16 +37,15 @@ class Path:
 
 
 class ActionCount(NamedTuple):
-    """The number of times that actions of a name were taken."""
+    """How often the actions with one name were taken."""
 
     name: str
-    generated: int  # steps, those that change nothing or lead outside the bounds included
-    new: int  # states first reached by it; of several actions that reach a state at one depth, the first by name
+    generated: int  # includes steps that change nothing or exceed the bounds
+    new: int  # states that it reached first; ties at one depth go to the first name
 
 
 class Cut(NamedTuple):
-    """The number of steps that led outside a bound. The states behind them are not in the model: not counted, not
-    judged."""
+    """The number of steps that exceeded a bound. Their target states are neither counted nor checked."""
 
     bound: str
     steps: int
@@ -70,46 +61,36 @@ class Witness(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The result of an exploration.
-
-    ``distinct`` states visited (under symmetry: orbits), ``generated`` initial states and steps taken, ``depth`` the
-    number of states on the longest of the shortest paths (an initial state alone is 1; of a simulation or a depth-first
-    search: of the longest path), ``seconds`` of wall time.
-    ``violated`` the property that does not hold, by name, and ``path`` how it is violated: the last state violates a
-    state invariant, the last step a step invariant, the loop a liveness property.
-    ``reason`` the verdict in one sentence. ``stopped`` what ended the search early, or None.
-    ``bytes_per_state`` the peak memory of all processes for each state; None where there are too few states to tell.
-    ``collision_probability`` that two different states were taken for one; 0.0 where states are kept whole.
-    """
+    """The verdict and statistics of a model-checking run."""
 
     verdict: Verdict
-    reason: str
-    distinct: int
-    generated: int
-    depth: int
-    seconds: float
-    exhaustive: bool
+    reason: str  # the verdict in one sentence
+    distinct: int  # states visited; under symmetry, orbits
+    generated: int  # initial states plus steps taken
+    depth: int  # states on the longest shortest path (depth-first and simulation: on the longest path)
+    seconds: float  # wall-clock time
+    exhaustive: bool  # every state of the model was visited
     cut: tuple[Cut, ...] = ()
     actions: tuple[ActionCount, ...] = ()
     sometimes: tuple[Witness, ...] = ()
-    violated: str | None = None
-    path: Path | None = None
-    stopped: str | None = None
+    violated: str | None = None  # name of the violated property
+    path: Path | None = None  # the violation is in its last state, last step or (for liveness) loop
+    stopped: str | None = None  # why the search ended early
     search: str = "breadth-first"
     compilation: str = "direct"
     symmetry: bool = False
     workers: int = 1
     properties: tuple[str, ...] = ()
-    bytes_per_state: float | None = None
-    collision_probability: float = 0.0
+    bytes_per_state: float | None = None  # peak RSS of all processes; None if there are too few states
+    collision_probability: float = 0.0  # nonzero only if fingerprints are stored instead of states
     seed: int | None = None
 
     @property
     def word(self) -> str:
-        """EXHAUSTIVE or BOUNDED."""
+        """Return "EXHAUSTIVE" or "BOUNDED"."""
         return "EXHAUSTIVE" if self.exhaustive else "BOUNDED"
 
     @property
     def idle_actions(self) -> tuple[str, ...]:
-        """Names of actions that never happened: the model may prove less than it seems to."""
+        """Return the names of actions that were never taken; the model may prove less than it appears to."""
         return tuple(count.name for count in self.actions if not count.generated)

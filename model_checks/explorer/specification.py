@@ -1,19 +1,10 @@
-"""The interface between the explorer and a specification: five functions, and two optional extensions for speed.
+"""Protocols that a specification implements for the explorer: five functions and optional extensions.
 
-Theory of operation
--------------------
-``Specification`` is the contract that ``spec.language`` describes; any module or object with these five functions will
-do. Two extensions are optional. They change no result, only the time:
+``Grouped`` splits a state into *parts* and the actions into *groups* that each touch only some parts, which lets the
+explorer cache steps (see ``compiled_steps``). ``within`` must then depend on single parts only.
 
-``Grouped``: the state falls into *parts* (each server, the network), and its actions into *groups*, each of which reads
-and writes only some of the parts. The explorer then gives every part a small number, remembers the steps of a group by
-the numbers of its parts alone, and a state is one integer. (The technique is known as local transition caching over a
-dependency matrix, from LTSmin.) ``within`` must then depend on single parts only.
-
-``Symmetric``: renaming servers (or values) in a state gives a state that behaves alike. The explorer then keeps one
-state of each orbit, the least over *all* permutations.
-
-Tests compare both extensions with the five functions: same states, same counts.
+``Symmetric`` declares that permuting servers or values yields an equivalent state, so the explorer stores one state per
+orbit. The extensions affect speed, not verdicts; tests compare them with the five plain functions.
 """
 
 from __future__ import annotations
@@ -22,20 +13,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Protocol, runtime_checkable
 
 from spec.language import Group as Group
-from spec.language import Property
-
-__all__ = [
-    "Action",
-    "Group",
-    "Grouped",
-    "Named",
-    "Part",
-    "Property",
-    "Specification",
-    "State",
-    "Symmetric",
-    "SymmetricParts",
-]
+from spec.language import Property as Property
 
 State = Hashable
 Action = Hashable
@@ -58,14 +36,14 @@ class Specification(Protocol):
 
 @runtime_checkable
 class Grouped(Protocol):
-    """States in parts, actions in groups."""
+    """A specification whose states split into parts and whose actions form groups."""
 
     def split(self, constants: Any, state: Any) -> tuple[Any, ...]:
-        """The parts of a state; always the same number of them."""
+        """Return the parts of a state. Their number is constant."""
         ...
 
     def join(self, constants: Any, parts: tuple[Any, ...]) -> Any:
-        """The inverse."""
+        """Build a state from its parts; the inverse of ``split``."""
         ...
 
     def groups(self, constants: Any) -> Sequence[Group]: ...
@@ -73,21 +51,20 @@ class Grouped(Protocol):
     def group_steps(
         self, constants: Any, group: Group, parts: tuple[Any, ...]
     ) -> Iterable[tuple[Any, tuple[Any, ...]]]:
-        """Every enabled action of the group, with the group's parts after it. All groups together have the actions of
-        ``actions``. Each action is in exactly one group, which the specification chooses."""
+        """Yield each enabled action of the group with the resulting parts. The groups partition ``actions``."""
         ...
 
     def part_within(self, constants: Any, position: int, part: Any) -> str | None:
-        """The bound that a part exceeds, or None. A state is within its bounds if all of its parts are."""
+        """Return the bound that a part exceeds, or None. A state is within bounds if all its parts are."""
         ...
 
 
 @runtime_checkable
 class Symmetric(Protocol):
-    """States that may be renamed."""
+    """A specification whose states can be permuted."""
 
     def permutations(self, constants: Any) -> Iterable[Any]:
-        """All renamings, including the identity; each a hashable value."""
+        """Return all permutations as hashable values, including the identity."""
         ...
 
     def permute(self, constants: Any, permutation: Any, state: Any) -> Any: ...
@@ -100,15 +77,12 @@ class SymmetricParts(Protocol):
     def permutations(self, constants: Any) -> Iterable[Any]: ...
 
     def permute_part(self, constants: Any, permutation: Any, position: int, part: Any) -> tuple[int, Any]:
-        """The new position of a part, and the renamed part. Two parts never get the same position."""
+        """Return the new position of a part and the permuted part. No two parts get the same position."""
         ...
 
 
 @runtime_checkable
 class Named(Protocol):
-    """Actions whose names are known beforehand: a name that never occurs is then a zero row, not a missing one.
-
-    An action is any hashable value with an attribute ``name``.
-    """
+    """A specification that lists its action names, so that actions never taken are reported with a zero count."""
 
     def action_names(self, constants: Any) -> Sequence[str]: ...

@@ -1,25 +1,16 @@
-"""One state of each orbit: the least over all permutations, found by trying hardly any of them.
+"""Symmetry reduction: finds the canonical state of an orbit while trying very few permutations.
 
-Theory of operation
--------------------
-Renaming servers maps a state to one that behaves alike; the states that renaming can reach are its *orbit*. The search
-keeps one state of each orbit, and it must be the same one whichever was met: the least over **all** permutations.
-(Sorting servers by their content is not enough: servers with equal content may differ in which other parts mention
-them.)
+The *orbit* of a state is the set of its images under all permutations of the servers. Its representative must not
+depend on which member was found. Sorting servers by content is not enough, because equal servers may differ in which
+other parts refer to them.
 
-Parts have orbits as well, by position and content: a follower that voted for itself, on server 1 or 2, is one orbit.
-Orbits are numbered as they are met, and the number, the part's *rank*, does not change under renaming. Only the
-permutations that sort the servers by rank matter: mostly one, and more only where ranks are tied. They depend on the
-ranks alone, and are cached by them.
+Parts have orbits too, numbered in discovery order. This number, the part's *rank*, is invariant under permutation. Only
+permutations that sort the servers by rank are candidates: usually one, more if ranks tie. Of several, those that
+minimize the *fixed* parts (which keep their position, like the network) remain. If no ranked part refers to a server,
+these all give the same state and one is kept; otherwise all are tried.
 
-If several permutations are left, those that make the *fixed* parts least are chosen (parts that stay in their position,
-such as the network). That is cached, too, by the ranks and the fixed parts. If none of the ranked parts mentions a
-server, all permutations left give the same state, and one is kept. Otherwise all of them are tried.
-
-The result: (fixed parts, moving parts) is least among the renamings that sort the ranks. It is a function of the orbit:
-every state of an orbit has the same renamings with sorted ranks.
-
-Part ids under a permutation are cached, so trying one takes a few look-ups and additions.
+The result minimizes (fixed parts, moving parts) among the permutations that sort the ranks, and so depends only on the
+orbit. Both selections and the permuted part ids are cached.
 """
 
 from __future__ import annotations
@@ -29,28 +20,28 @@ from operator import getitem, itemgetter
 from typing import Any
 
 from model_checks.explorer.specification import Part
-from model_checks.explorer.transition_system import ExplorerError, renamings
+from model_checks.explorer.transition_system import ExplorerError, all_permutations
 
 Tables = tuple[dict[int, int], ...]
-"""A permutation: for each position, the bits of a part there -> its bits where it goes."""
+"""A permutation: for each position, maps the bits of a part to its bits at the new position."""
 
 
-class Remembered(dict[int, Any]):
-    """A function of integers that is called once for each, and cached."""
+class Memo(dict[int, Any]):
+    """A dict that computes and caches missing values with a function."""
 
-    __slots__ = ("_asked",)
+    __slots__ = ("_function",)
 
-    def __init__(self, asked: Callable[[int], Any]) -> None:
+    def __init__(self, function: Callable[[int], Any]) -> None:
         super().__init__()
-        self._asked = asked
+        self._function = function
 
     def __missing__(self, number: int) -> Any:
-        found = self[number] = self._asked(number)
+        found = self[number] = self._function(number)
         return found
 
 
 class Orbits:
-    """Numbers parts orbit by orbit, and makes states canonical."""
+    """Assigns ids to parts orbit by orbit, and canonicalizes states."""
 
     def __init__(
         self,
@@ -61,34 +52,34 @@ class Orbits:
         number: Callable[[int, Part], int],
         id_of: Callable[[int, Part], int | None],
     ) -> None:
-        """``number`` gives a part its number; ``id_of`` finds the number that it has."""
+        """Use ``number`` to assign an id to a new part, and ``id_of`` to look one up."""
         if not hasattr(specification, "permute_part"):
-            raise ExplorerError("this specification does not say how its parts may be renamed: leave symmetry out")
+            raise ExplorerError("this specification does not define permute_part; run without symmetry")
         self._spec = specification
         self._constants = constants
         self._width = width
         self._number = number
         self._id_of = id_of
-        self._permutations: list[Any] = renamings(specification, constants)
+        self._permutations: list[Any] = all_permutations(specification, constants)
         self._parts: list[dict[int, Part]] = [{} for _ in range(positions)]  # by bits
         self._ranks: list[dict[int, int]] = [{} for _ in range(positions)]  # by bits; shifted to their position
-        self._plain: list[bool] = []  # by rank: mentions no server, so one part for each position
+        self._plain: list[bool] = []  # by rank: the part refers to no server, so its orbit has one part per position
         self._tables = [
-            [Remembered(self._looker(permutation, position)) for position in range(positions)]
+            [Memo(self._permuter(permutation, position)) for position in range(positions)]
             for permutation in self._permutations
         ]
         self._masks = [((1 << width) - 1) << position * width for position in range(positions)]
         self._positions = positions
-        self._moving: list[int] | None = None  # positions, once they are known
+        self._moving: list[int] | None = None  # positions; set on first use
         self._fixed: list[int] = []
         self._fixed_mask = 0
         self._arrangements: list[Callable[[tuple[int, ...]], tuple[int, ...]]] = []
         self._by_pattern: dict[tuple[int, ...], tuple[Tables, ...]] = {}  # 0 for the least rank, 1 for the next ...
-        self._sorting: dict[int, tuple[Tables, ...]] = Remembered(self._that_sort)
-        self._least: dict[int, tuple[Tables, ...]] = Remembered(self._that_make_least)
+        self._sorting: dict[int, tuple[Tables, ...]] = Memo(self._sorting_permutations)
+        self._least: dict[int, tuple[Tables, ...]] = Memo(self._minimizing_permutations)
 
-    def meet(self, position: int, part: Part) -> None:
-        """Number a part and all that it can be renamed to."""
+    def intern(self, position: int, part: Part) -> None:
+        """Assign ids to a part and all its permutations."""
         images: dict[tuple[int, Part], None] = {}
         for permutation in self._permutations:
             images[self._spec.permute_part(self._constants, permutation, position, part)] = None
@@ -99,36 +90,36 @@ class Orbits:
             self._ranks[where][bits] = rank << where * self._width
         self._plain.append(len({where for where, _ in images}) == len(images))
 
-    def _looker(self, permutation: Any, position: int) -> Callable[[int], int]:
+    def _permuter(self, permutation: Any, position: int) -> Callable[[int], int]:
         def look_up(bits: int) -> int:
             where: int
             where, image = self._spec.permute_part(self._constants, permutation, position, self._parts[position][bits])
             number = self._id_of(where, image)
-            assert number is not None, "parts are numbered with all that they can be renamed to"
+            assert number is not None, "a part is numbered together with all its permutations"
             return number << where * self._width
 
         return look_up
 
-    def _learn_places(self, key: int) -> list[int]:
-        """Which positions move, and how each permutation arranges them: known from any state."""
-        goes = []
+    def _find_moving_positions(self, key: int) -> list[int]:
+        """Derive from any one state how each permutation moves positions, and return those that move."""
+        mappings = []
         for permutation in self._permutations:
             parts = [(k, self._parts[k][key & self._masks[k]]) for k in range(self._positions)]
-            goes.append([self._spec.permute_part(self._constants, permutation, k, part)[0] for k, part in parts])
-        self._fixed = [k for k in range(self._positions) if all(places[k] == k for places in goes)]
+            mappings.append([self._spec.permute_part(self._constants, permutation, k, part)[0] for k, part in parts])
+        self._fixed = [k for k in range(self._positions) if all(targets[k] == k for targets in mappings)]
         moving = [k for k in range(self._positions) if k not in self._fixed]
         self._fixed_mask = sum(self._masks[k] for k in self._fixed)
-        for places in goes:
-            comes_from = [moving.index(places.index(k)) for k in moving]
+        for targets in mappings:
+            comes_from = [moving.index(targets.index(k)) for k in moving]
             self._arrangements.append(itemgetter(*comes_from) if moving else tuple)
         return moving
 
     def canonical(self, keys: Collection[int]) -> set[int]:
-        """The canonical states of these states' orbits."""
+        """Return the representatives of these states' orbits."""
         if self._moving is None:
             if not keys:
                 return set()
-            self._moving = self._learn_places(next(iter(keys)))
+            self._moving = self._find_moving_positions(next(iter(keys)))
         sorting, least = self._sorting, self._least
         fixed_mask = self._fixed_mask
         moving_masks = [self._masks[k] for k in self._moving]
@@ -149,9 +140,9 @@ class Orbits:
                 add(min([sum(map(getitem, table, bits)) for table in tables]))
         return found
 
-    def _that_sort(self, ranked: int) -> tuple[Tables, ...]:
-        """The permutations that sort these ranks; their tables are for the moving positions, then the fixed ones."""
-        ranks = self._unpacked(ranked)
+    def _sorting_permutations(self, ranked: int) -> tuple[Tables, ...]:
+        """Return the permutations that sort these ranks, with tables for the moving positions first."""
+        ranks = self._unpack_ranks(ranked)
         pattern = tuple(map(sorted(set(ranks)).index, ranks))
         known = self._by_pattern.get(pattern)
         if known is None:
@@ -164,9 +155,9 @@ class Orbits:
             )
         return known
 
-    def _that_make_least(self, ranked_and_fixed: int) -> tuple[Tables, ...]:
-        """Of the permutations that sort the ranks, those that make the fixed parts least."""
-        ranks = self._unpacked(ranked_and_fixed)
+    def _minimizing_permutations(self, ranked_and_fixed: int) -> tuple[Tables, ...]:
+        """Return the rank-sorting permutations that minimize the fixed parts."""
+        ranks = self._unpack_ranks(ranked_and_fixed)
         fixed = [ranked_and_fixed & self._masks[k] for k in self._fixed]
         sorting = self._sorting[ranked_and_fixed & ~self._fixed_mask]
         results = [sum(map(getitem, tables[len(ranks) :], fixed)) for tables in sorting]
@@ -174,9 +165,9 @@ class Orbits:
         left = tuple(tables for tables, result in zip(sorting, results, strict=True) if result == least)
         return left[:1] if all(self._plain[rank] for rank in ranks) else left
 
-    def _unpacked(self, ranked: int) -> tuple[int, ...]:
+    def _unpack_ranks(self, ranked: int) -> tuple[int, ...]:
         return tuple((ranked & self._masks[k]) >> k * self._width for k in self._moving_positions())
 
     def _moving_positions(self) -> list[int]:
-        assert self._moving is not None, "known as soon as a state is"
+        assert self._moving is not None, "set by the first call of canonical"
         return self._moving

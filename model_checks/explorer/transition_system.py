@@ -1,17 +1,11 @@
-"""The interface between searches and specifications: keys that stand for states, and their successors.
+"""The transition system that searches run on: compact keys for states, and their successors.
 
-Theory of operation
--------------------
-A *system* is a specification compiled for a search. Its states are *keys*: hashable, and small where possible. There
-are two compilations. ``Direct``, here, calls the five functions and uses the state itself as its key: it is the
-reference for the other, ``grouped``.
+``DirectSystem`` calls the specification's five functions and uses each state as its own key. It is the reference for
+the faster ``GroupedSystem``. ``steps`` lists the steps from one state; ``expand`` processes a full level at once and
+counts every step, including those that change nothing or exceed the bounds.
 
-A search uses one of two methods. ``steps`` lists the steps from one state. ``expand`` takes a whole level of a
-breadth-first search at once, which a compilation may answer much faster, and gives the keys reached, by name of action.
-Every step taken is counted, whether it leads to something new, to the state itself or outside the bounds.
-
-Under symmetry a system's keys stand for orbits. ``canonical`` maps any key to the one that stands for its orbit.
-``steps`` and ``expand`` do not apply it, because it saves work to check first whether the key itself is known.
+Under symmetry, ``canonical`` maps a key to its orbit's representative. ``steps`` and ``expand`` do not apply it,
+because it is cheaper to check first whether the key itself is known.
 """
 
 from __future__ import annotations
@@ -21,11 +15,11 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from itertools import islice
 from typing import Any, NamedTuple, Protocol
 
-from model_checks.explorer.fingerprint import content, fingerprint
+from model_checks.explorer.fingerprint import canonical_bytes, fingerprint
 from model_checks.explorer.specification import Action, Specification, State, Symmetric
 
-MOST_RENAMINGS = 5040
-"""The most renamings of a symmetric model: 7!. Each part of a state is renamed in every way when it is first met."""
+MAX_PERMUTATIONS = 5040
+"""7!. Every new part of a state is permuted in every way."""
 
 Key = Any
 """A hashable value that stands for a state."""
@@ -33,16 +27,16 @@ Key = Any
 Agree = Callable[[list[tuple[int, Any]]], list[tuple[int, Any]]]
 """Given the new parts of this process, returns those of all processes, in the same order in each: see ``workers``."""
 
-Alive = Callable[[], None]
-"""Called now and then during long operations; ends them by raising."""
+DeadlineCheck = Callable[[], None]
+"""Callback polled during long operations; it aborts them by raising."""
 
 
 class ExplorerError(ValueError):
-    """Something was asked of the explorer that it cannot do; the message says what to do instead."""
+    """An invalid or unsupported request to the model checker."""
 
 
 class WorkerLost(ExplorerError):
-    """A process of the search was killed, or had no memory left: nothing is known."""
+    """A worker process was killed or ran out of memory, so the search has no result."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -58,7 +52,7 @@ class Successor(NamedTuple):
 
 
 class Tally:
-    """The numbers of steps: by name of action, and by the bound that they exceed."""
+    """Step counts by action name and by exceeded bound."""
 
     __slots__ = ("cut", "generated")
 
@@ -67,17 +61,17 @@ class Tally:
         self.cut: Counter[str] = Counter()
 
 
-def alone(parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
-    """The agreement of one process."""
+def agree_locally(parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
+    """Return the parts unchanged: a single process has no other to agree with."""
     return parts
 
 
-def unhurried() -> None:
-    """No deadline."""
+def no_deadline() -> None:
+    """Do nothing: the default deadline check."""
 
 
 def name_of(action: Action) -> str:
-    """The name under which an action is counted."""
+    """Return the name under which an action is counted."""
     return str(getattr(action, "name", action))
 
 
@@ -88,17 +82,19 @@ class System(Protocol):
     is_symmetric: bool  # keys stand for orbits
 
     def initial(self) -> list[Key]:
-        """Initial states within the bounds, each once, not canonical."""
+        """Return the distinct initial states within the bounds, not canonicalized."""
         ...
 
     def steps(self, key: Key) -> list[Successor]: ...
 
-    def expand(self, frontier: Collection[Key], agree: Agree = alone, alive: Alive = unhurried) -> dict[str, set[Key]]:
-        """Keys reached in one step, by name of action; a key may be there under several names."""
+    def expand(
+        self, frontier: Collection[Key], agree: Agree = agree_locally, check_deadline: DeadlineCheck = no_deadline
+    ) -> dict[str, set[Key]]:
+        """Return the keys reached in one step, by action name. A key may appear under several names."""
         ...
 
     def tally(self) -> Tally:
-        """The steps that ``expand`` has counted so far."""
+        """Return the steps that ``expand`` has counted so far."""
         ...
 
     def canonical(self, keys: set[Key]) -> set[Key]: ...
@@ -110,23 +106,23 @@ class System(Protocol):
     def fingerprint(self, key: Key) -> int: ...
 
     def owned(self, keys: Iterable[Key], worker: int, workers: int) -> list[Key]:
-        """The keys that this worker keeps; every key is kept by one of the workers 0 to ``workers`` - 1."""
+        """Return the keys that this worker owns. Each key has one owner, from 0 to ``workers`` - 1."""
         ...
 
 
-def renamings(specification: Any, constants: Any) -> list[Any]:
-    """All ways to rename what is alike. Raises ``ExplorerError`` if they are too many to be tried on every part."""
-    found = list(islice(specification.permutations(constants), MOST_RENAMINGS + 1))
-    if len(found) > MOST_RENAMINGS:
+def all_permutations(specification: Any, constants: Any) -> list[Any]:
+    """Return all symmetry permutations. Raises ``ExplorerError`` if there are too many."""
+    found = list(islice(specification.permutations(constants), MAX_PERMUTATIONS + 1))
+    if len(found) > MAX_PERMUTATIONS:
         raise ExplorerError(
-            f"there are more than {MOST_RENAMINGS:,} ways to rename what is alike here: leave symmetry out, or choose "
+            f"the model has more than {MAX_PERMUTATIONS:,} permutations; run without symmetry, or use "
             "fewer servers (resource managers, values)"
         )
     return found
 
 
 def initial_states(specification: Specification, constants: Any) -> tuple[list[State], Counter[str]]:
-    """The initial states within the bounds, and how many others exceed each bound."""
+    """Return the initial states within the bounds, and how many others exceed each bound."""
     cut: Counter[str] = Counter()
     inside: dict[Hashable, None] = {}
     for state in specification.initial(constants):
@@ -138,8 +134,8 @@ def initial_states(specification: Specification, constants: Any) -> tuple[list[S
     return list(inside), cut
 
 
-class Direct:
-    """The five functions as they are."""
+class DirectSystem:
+    """A transition system that calls the specification for every step, without caching."""
 
     compilation = "direct"
 
@@ -151,8 +147,8 @@ class Direct:
         self._permutations: Sequence[Any] = ()
         if symmetry:
             if not isinstance(specification, Symmetric):
-                raise ExplorerError("this specification does not say how its states may be renamed: leave symmetry out")
-            self._permutations = renamings(specification, constants)
+                raise ExplorerError("this specification does not define permutations; run without symmetry")
+            self._permutations = all_permutations(specification, constants)
 
     def initial(self) -> list[State]:
         states, cut = initial_states(self.specification, self.constants)
@@ -169,12 +165,12 @@ class Direct:
         return found
 
     def expand(
-        self, frontier: Collection[State], agree: Agree = alone, alive: Alive = unhurried
+        self, frontier: Collection[State], agree: Agree = agree_locally, check_deadline: DeadlineCheck = no_deadline
     ) -> dict[str, set[State]]:
         reached: dict[str, set[State]] = {}
         generated, cut = self._tally.generated, self._tally.cut
         for key in frontier:
-            alive()
+            check_deadline()
             for action, after, bound in self.steps(key):
                 name = name_of(action)
                 generated[name] += 1
@@ -196,7 +192,7 @@ class Direct:
             return keys
         permute = self.specification.permute  # type: ignore[attr-defined]
         return {
-            min((permute(self.constants, permutation, key) for permutation in self._permutations), key=content)
+            min((permute(self.constants, permutation, key) for permutation in self._permutations), key=canonical_bytes)
             for key in keys
         }
 

@@ -1,24 +1,15 @@
-"""A breadth-first search in several processes, with the same counts as in one.
+"""Runs a breadth-first search in several processes, with the same results as in one.
 
-Theory of operation
--------------------
-A search begins in one process. Once it has seen ``WORTH_FORKING`` states it *forks*: every process begins with all that
-is known (tables, numbers of parts, states seen) and drops the states that it does not own. From then on all run the
-same loop over levels, each over its own states, and synchronise three times in each level:
+The search forks after ``FORK_THRESHOLD`` states. Each process inherits all caches and drops the states that it does not
+own (see ``System.owned``). The processes then synchronize three times per level:
 
-``agree``   numbers of parts are the same in all processes. A process announces new parts before it numbers them; all
-            number the parts of worker 0, then those of worker 1, and so on. So a state is the same integer everywhere,
-            and can be sent as it is.
-``share``   every state reached goes to its owner, which alone knows whether it is new.
-``add_up``  counts and violations are added up, in all processes alike, so that all continue or end together.
+    agree    New parts are announced and numbered in worker order, so a state is the same integer everywhere.
+    share    Each reached state is sent to its owner, which decides whether it is new.
+    add_up   Counts and violations are summed in every process, so all continue or stop together.
 
-The owner of a state is a function of the state (see ``System.owned``). A level is the union of the workers' shares, so
-counts, depth and counterexample are the same as in one process.
-
-Processes communicate in pairs, over pipes. The pairs have a fixed order, and the lower worker sends first, so there is
-no deadlock. The first worker is the process that began the search, and the only one to return. At the end it gathers
-the levels of the others, if there is a path to show. A worker that dies closes its pipes, and the search ends with an
-error. A process with more than one thread cannot fork safely, so there the search continues without workers.
+Pairs of processes communicate over pipes in a fixed order, the lower worker sending first, which prevents deadlock.
+Only worker 0 returns; it gathers the other workers' levels if a path is needed. If a worker dies, its pipes close and
+the search fails. A multithreaded process cannot fork safely, so it searches without workers.
 """
 
 from __future__ import annotations
@@ -37,13 +28,13 @@ from typing import Any, NoReturn
 
 from impl.runtime.shutdown import end_with_parent
 from model_checks.explorer.breadth_first import BreadthFirst, Level
-from model_checks.explorer.fingerprint import content
-from model_checks.explorer.progress import silent
-from model_checks.explorer.property_checker import Seen
+from model_checks.explorer.fingerprint import canonical_bytes
+from model_checks.explorer.limits import ignore_progress
+from model_checks.explorer.property_checker import Occurrence
 from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerLost
 
-WORTH_FORKING = 50_000
-"""States seen before the search forks. With fewer states, synchronising costs more than the shared work saves."""
+FORK_THRESHOLD = 50_000
+"""States seen before forking. With fewer, synchronization costs more than it saves."""
 
 MAX_WORKERS = 64
 """Each pair of workers has a pipe."""
@@ -52,7 +43,7 @@ KIBIBYTE = 1024
 
 
 def peak_bytes() -> int:
-    """The peak memory of this process; 0 on Windows, where it is not available."""
+    """Return the peak RSS of this process, or 0 on Windows, where it is unavailable."""
     if sys.platform == "win32":
         return 0
     import resource
@@ -61,7 +52,7 @@ def peak_bytes() -> int:
 
 
 def can_fork() -> bool:
-    """Whether this process can fork safely: a child would inherit the locks of other threads, never to be released."""
+    """Return whether forking is safe. A child would inherit other threads' locks and never release them."""
     try:
         threads = len(os.listdir("/proc/self/task"))  # includes threads that Python did not start
     except OSError:
@@ -69,24 +60,24 @@ def can_fork() -> bool:
     return hasattr(os, "fork") and threads == 1
 
 
-class Team:
-    """One process of a crew, and its pipes to the others."""
+class PipeCommunicator:
+    """One worker's pipes to all other workers."""
 
-    def __init__(self, me: int, pipes: Sequence[Connection | None], system: System) -> None:
-        self.me = me
+    def __init__(self, worker: int, pipes: Sequence[Connection | None], system: System) -> None:
+        self.worker = worker
         self.size = len(pipes)
         self._pipes = pipes
         self._system = system
-        self.peaks_bytes: list[int] = []  # of the others, once they were gathered
+        self.peaks_bytes: list[int] = []  # peak RSS of the other workers; set by ``gather``
 
-    def _meet(self, messages: Sequence[bytes]) -> list[bytes]:
-        """Send each other worker its message. Returns one message of each worker, including this one."""
+    def _exchange(self, messages: Sequence[bytes]) -> list[bytes]:
+        """Send each other worker its message, and return one message per worker, including this one."""
         received = list(messages)
         for other, pipe in enumerate(self._pipes):
             if pipe is None:
                 continue
             try:
-                if self.me < other:
+                if self.worker < other:
                     pipe.send_bytes(messages[other])
                     received[other] = pipe.recv_bytes()
                 else:
@@ -96,50 +87,48 @@ class Team:
                 raise WorkerLost from None
         return received
 
-    def _all(self, value: Any) -> list[Any]:
-        """The values of all workers, in their order."""
-        return [pickle.loads(each) for each in self._meet([pickle.dumps(value)] * self.size)]
+    def _all_gather(self, value: Any) -> list[Any]:
+        """Broadcast a value and return the values of all workers, in worker order."""
+        return [pickle.loads(each) for each in self._exchange([pickle.dumps(value)] * self.size)]
 
     def agree(self, parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
-        met: dict[tuple[int, Any], None] = {}
-        for theirs in self._all(parts):
-            met.update(dict.fromkeys(theirs))
-        return list(met)
+        new_parts: dict[tuple[int, Any], None] = {}
+        for theirs in self._all_gather(parts):
+            new_parts.update(dict.fromkeys(theirs))
+        return list(new_parts)
 
     def share(self, reached: dict[str, set[Key]]) -> dict[str, set[Key]]:
         for_others: list[dict[str, list[Key]]] = [{} for _ in range(self.size)]
         for name, keys in reached.items():
             for other in range(self.size):
-                if other != self.me:
+                if other != self.worker:
                     theirs = for_others[other][name] = self._system.owned(keys, other, self.size)
                     keys.difference_update(theirs)
         mine = reached
-        for other, message in enumerate(self._meet([packed(theirs) for theirs in for_others])):
-            if other != self.me:
-                for name, given in unpacked(message).items():
+        for other, message in enumerate(self._exchange([pack(theirs) for theirs in for_others])):
+            if other != self.worker:
+                for name, given in unpack(message).items():
                     mine.setdefault(name, set()).update(given)
         return mine
 
     def add_up(self, level: Level) -> Level:
         total = Level()
-        for each in self._all(level):
+        for each in self._all_gather(level):
             total.new += each.new
-            total.late = total.late or each.late
+            total.timed_out = total.timed_out or each.timed_out
             total.violations += each.violations
             total.by_action += each.by_action
-            for place, seen in each.reached.items():
-                known = total.reached.get(place)
-                if known is None or self._content(seen) < self._content(known):
-                    total.reached[place] = seen
+            for index, seen in each.reached.items():
+                known = total.reached.get(index)
+                if known is None or self._encoding(seen) < self._encoding(known):
+                    total.reached[index] = seen
         return total
 
-    def _content(self, seen: Seen) -> tuple[bytes, bytes]:
-        return content(self._system.decode(seen.key)), content(seen.action)
+    def _encoding(self, seen: Occurrence) -> tuple[bytes, bytes]:
+        return canonical_bytes(self._system.decode(seen.key)), canonical_bytes(seen.action)
 
-    # The end
-
-    def gathered(self, search: BreadthFirst, with_levels: bool) -> Tally:
-        """In worker 0: the counts of all workers. Adds the levels of all to ``search``."""
+    def gather(self, search: BreadthFirst, with_levels: bool) -> Tally:
+        """In worker 0, return the step counts of all workers and optionally add their levels to ``search``."""
         tally = search.system.tally()
         for pipe in self._pipes:
             if pipe is None:
@@ -157,31 +146,31 @@ class Team:
         return tally
 
 
-def packed(by_name: dict[str, list[Key]]) -> bytes:
-    """Integers go by ``marshal``, which is faster by far; states that are not integers by ``pickle``."""
+def pack(by_name: dict[str, list[Key]]) -> bytes:
+    """Serialize keys with ``marshal``, which is much faster, or with ``pickle`` if they are not integers."""
     try:
         return b"m" + marshal.dumps(by_name)
     except ValueError:
         return b"p" + pickle.dumps(by_name)
 
 
-def unpacked(message: bytes) -> dict[str, list[Key]]:
+def unpack(message: bytes) -> dict[str, list[Key]]:
     found: dict[str, list[Key]] = (marshal if message[:1] == b"m" else pickle).loads(message[1:])
     return found
 
 
-class Crews:
-    """Forks workers for a search once it is large enough; ``with`` ends them."""
+class WorkerPool:
+    """Context manager that forks workers once a search is large enough, and joins them on exit."""
 
-    def __init__(self, workers: int, worth: int = WORTH_FORKING) -> None:
+    def __init__(self, workers: int, fork_threshold: int = FORK_THRESHOLD) -> None:
         if not 1 <= workers <= MAX_WORKERS:
-            raise ExplorerError(f"{workers} workers: choose 1 to {MAX_WORKERS}")
+            raise ExplorerError(f"invalid number of workers {workers}; expected 1 to {MAX_WORKERS}")
         self._workers = workers
-        self._worth = worth
-        self.team: Team | None = None
+        self._fork_threshold = fork_threshold
+        self.communicator: PipeCommunicator | None = None
         self._processes: list[Any] = []
 
-    def __enter__(self) -> Crews:
+    def __enter__(self) -> WorkerPool:
         return self
 
     def __exit__(self, *exc: object) -> None:
@@ -190,8 +179,8 @@ class Crews:
                 process.terminate()
             process.join()
 
-    def __call__(self, search: BreadthFirst) -> Team | None:
-        if self._workers == 1 or search.distinct < self._worth or not can_fork():
+    def __call__(self, search: BreadthFirst) -> PipeCommunicator | None:
+        if self._workers == 1 or search.distinct < self._fork_threshold or not can_fork():
             return None
         count = self._workers
         context = multiprocessing.get_context("fork")
@@ -199,46 +188,45 @@ class Crews:
         for one in range(count):
             for other in range(one + 1, count):
                 ends[one][other], ends[other][one] = context.Pipe()
-        for me in range(1, count):
-            process = context.Process(target=_work, args=(os.getpid(), me, ends, search), daemon=True)
+        for worker in range(1, count):
+            process = context.Process(target=_work, args=(os.getpid(), worker, ends, search), daemon=True)
             process.start()
             self._processes.append(process)
-        self.team = _joined(0, ends, search)
-        return self.team
+        self.communicator = _join(0, ends, search)
+        return self.communicator
 
 
-def _joined(me: int, ends: Sequence[Sequence[Connection | None]], search: BreadthFirst) -> Team:
-    """Close the pipes of others and drop their states."""
+def _join(worker: int, ends: Sequence[Sequence[Connection | None]], search: BreadthFirst) -> PipeCommunicator:
+    """Close the other workers' pipes, drop their states and return this worker's communicator."""
     for one, pipes in enumerate(ends):
-        if one != me:
+        if one != worker:
             for pipe in pipes:
                 if pipe is not None:
                     pipe.close()
-    team = Team(me, ends[me], search.system)
-    search.seen = set(search.system.owned(search.seen, me, team.size))
-    search.frontier = search.system.owned(search.frontier, me, team.size)
-    return team
+    communicator = PipeCommunicator(worker, ends[worker], search.system)
+    search.seen = set(search.system.owned(search.seen, worker, communicator.size))
+    search.frontier = search.system.owned(search.frontier, worker, communicator.size)
+    return communicator
 
 
-def _work(parent_id: int, me: int, ends: Sequence[Sequence[Connection | None]], search: BreadthFirst) -> NoReturn:
-    """The main function of every worker but the first. It ends with ``os._exit``, so that it cleans up nothing of the
-    parent's."""
-    end_with_parent(parent_id)  # a level may take minutes, and only its end shows that the pipes are closed
+def _work(parent_id: int, worker: int, ends: Sequence[Sequence[Connection | None]], search: BreadthFirst) -> NoReturn:
+    """Run a forked worker. Exits with ``os._exit`` so that none of the parent's cleanup runs."""
+    end_with_parent(parent_id)  # a level may take minutes, and closed pipes are only noticed at its end
     status = 1
     with contextlib.suppress(ExplorerError, KeyboardInterrupt, MemoryError):
         before = search.system.tally()
-        search.levels = [[] for _ in search.levels]  # the first keeps what was found before
-        team = _joined(me, ends, search)
-        search.told = silent
-        search.crew = team
+        search.levels = [[] for _ in search.levels]  # worker 0 keeps the earlier levels
+        communicator = _join(worker, ends, search)
+        search.on_progress = ignore_progress
+        search.communicator = communicator
         search.run()
-        _hand_over(team, search, before)
+        _send_results(communicator, search, before)
         status = 0
     os._exit(status)
 
 
-def _hand_over(team: Team, search: BreadthFirst, before: Tally) -> None:
-    pipe = team._pipes[0]
+def _send_results(communicator: PipeCommunicator, search: BreadthFirst, before: Tally) -> None:
+    pipe = communicator._pipes[0]
     assert pipe is not None
     try:
         with_levels = pickle.loads(pipe.recv_bytes())

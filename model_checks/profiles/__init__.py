@@ -1,12 +1,4 @@
-"""Named models: a specification, its sizes, and the bounds that may be set.
-
-Theory of operation
--------------------
-A profile is data. ``ci`` is a size that is fully explored in seconds, ``deep`` a larger one, and ``deep_takes`` says
-how long that takes. ``adjustable`` are the fields of the constants that the command line may set, by the name of the
-option. Two-phase commit has a profile for each number of resource managers, named ``two-phase-3`` and so on; all others
-are in ``PROFILES``.
-"""
+"""Profiles: named models, each a specification with two sizes and the bounds that the command line may set."""
 
 from __future__ import annotations
 
@@ -23,42 +15,42 @@ from spec.raft.constants import Constants, Features
 
 Size = Literal["ci", "deep"]
 
-MOST_MANAGERS = 10
-"""The most resource managers of two-phase commit: with ten there are 10! renamings and some 10^9 states."""
+MAX_MANAGERS = 10
+"""With ten resource managers, two-phase commit has 10! permutations and about 10^9 states."""
 
 
 @dataclass(frozen=True)
 class Profile:
+    """A named model. The ``ci`` size is explored in seconds; ``deep_takes`` describes the cost of ``deep``."""
+
     name: str
     about: str  # one line
     specification: ModuleType
     ci: Any  # constants
     deep: Any
     deep_takes: str
-    adjustable: tuple[str, ...] = ()
+    adjustable: tuple[str, ...] = ()  # fields of the constants that have a command-line option
 
     def constants(self, size: Size, given: Mapping[str, Any]) -> Any:
-        """The constants of a size, with the ``given`` ones replaced. Raises ``ExplorerError`` if one cannot be set."""
+        """Return the constants of a size with ``given`` overrides. Raises ``ExplorerError`` for an invalid override."""
         for name in given:
             if name not in self.adjustable:
                 known = ", ".join(option(each) for each in self.adjustable) or "none"
-                raise ExplorerError(f"the profile {self.name} has no {option(name)}; what can be set: {known}")
+                raise ExplorerError(f"profile {self.name} has no option {option(name)}; available options: {known}")
         chosen = self.ci if size == "ci" else self.deep
         chosen = chosen._replace(**given) if hasattr(chosen, "_replace") else replace(chosen, **given)
-        if isinstance(chosen, Constants) and chosen.servers < last_named(chosen):
-            raise ExplorerError(
-                f"the profile {self.name} is about server {last_named(chosen)}, too: choose more servers"
-            )
+        if isinstance(chosen, Constants) and chosen.servers < highest_server(chosen):
+            raise ExplorerError(f"profile {self.name} refers to server {highest_server(chosen)}; use more servers")
         return chosen
 
 
-def last_named(constants: Constants) -> int:
-    """The highest number of a server that the constants name."""
+def highest_server(constants: Constants) -> int:
+    """Return the highest server number that the constants refer to."""
     return max((i for named in (constants.voters, constants.standing, *constants.groups) for i in named), default=1)
 
 
 def option(name: str) -> str:
-    """The name of a bound on the command line."""
+    """Return the command-line option for a bound."""
     return "--" + name.replace("_", "-")
 
 
@@ -69,7 +61,7 @@ def two_phase_commit(managers: int) -> Profile:
         two_phase,
         two_phase.Constants(managers),
         two_phase.Constants(managers),
-        "as the ci size",
+        "same as the ci size",
     )
 
 
@@ -89,8 +81,8 @@ BOUNDS = (
 """The constants that may be set for a model of ``spec.raft``."""
 
 
-def of_raft(name: str, about: str, ci: Constants, deep: Constants, deep_takes: str) -> Profile:
-    """A model of ``spec.raft``. Every step is also checked against the one log (``spec.atomic_log``)."""
+def raft_profile(name: str, about: str, ci: Constants, deep: Constants, deep_takes: str) -> Profile:
+    """Return a profile of ``spec.raft`` that also checks refinement of ``spec.atomic_log``."""
     return Profile(name, about, raft, ci._replace(refinement=True), deep._replace(refinement=True), deep_takes, BOUNDS)
 
 
@@ -181,121 +173,121 @@ PROFILES: dict[str, Profile] = {
             "1,931,973 states in about 10 s",
             ("servers", "values", "max_term", "max_log", "max_messages"),
         ),
-        of_raft(
+        raft_profile(
             "election",
-            "three servers elect leaders in two terms; messages overtake each other",
+            "three servers elect leaders in two terms; messages are reordered",
             ELECTION,
             ELECTION._replace(max_messages=4),
             "202,461 states in about 50 s",
         ),
-        of_raft(
+        raft_profile(
             "replication",
-            "two of three servers stand for election, logs grow, conflict and are mended",
+            "two of three servers stand for election, logs grow, conflict and are repaired",
             REPLICATION,
             REPLICATION._replace(max_term=4),
             "204,113 states in about 20 s",
         ),
-        of_raft(
+        raft_profile(
             "prevote",
-            "pre-votes, leaders that are stuck to, and leaders that step down",
+            "PreVote, leader stickiness and CheckQuorum",
             PREVOTE,
             PREVOTE._replace(standing=(), features=PREVOTE.features._replace(reordering=True)),
             "123,949 states in about 15 s",
         ),
-        of_raft(
+        raft_profile(
             "crash-fsync",
             "servers crash between a write and its fsync",
             CRASH._replace(max_writes=2, features=CRASH.features._replace(pipelining=True)),
             CRASH._replace(max_term=3),
             "294,418 states in about 30 s",
         ),
-        of_raft(
+        raft_profile(
             "snapshot",
             "logs are compacted, and followers that are behind get a snapshot",
             SNAPSHOT._replace(max_entries=2),
             SNAPSHOT._replace(standing=(1, 2), max_term=3, features=Features(snapshots=True)),
             "940,843 states in about 75 s",
         ),
-        of_raft(
+        raft_profile(
             "membership",
             "three voters become one through a joint configuration, while leaders change",
             MEMBERSHIP,
             MEMBERSHIP._replace(max_term=4),
             "104,851 states in about 10 s",
         ),
-        of_raft(
+        raft_profile(
             "reads",
             "ReadIndex, with a leader that is deposed and does not know it",
             READS,
             READS._replace(max_requests=2),
             "355,231 states in about 40 s",
         ),
-        of_raft(
+        raft_profile(
             "leases",
-            "no leader beside one that has a lease, with clocks that drift apart by no more than the bound",
+            "no second leader while a lease is held, with bounded clock drift",
             LEASES,
             LEASES._replace(in_turn=False),
             "1,402,868 states in about 90 s",
         ),
-        of_raft(
+        raft_profile(
             "lease-reads",
-            "a leader answers reads by its lease",
+            "a leader serves reads under its lease",
             LEASE_READS,
             LEASE_READS._replace(servers=3, max_rounds=1),
             "506,917 states in about 35 s",
         ),
-        of_raft(
+        raft_profile(
             "network",
-            "messages are lost, come twice and overtake each other",
+            "messages are lost, duplicated and reordered",
             NETWORK,
             NETWORK._replace(max_losses=2),
             "71,455 states in about 10 s",
         ),
-        of_raft(
+        raft_profile(
             "transfer",
-            "a leader transfers its leadership while everybody hears from it",
+            "a leader transfers its leadership while all followers still hear from it",
             TRANSFER,
             TRANSFER._replace(max_log=1),
             "121,347 states in about 20 s",
         ),
-        of_raft(
+        raft_profile(
             "snapshot-chunks",
-            "a snapshot comes in pieces, and a server may crash when it is complete",
+            "a snapshot arrives in chunks, and a server may crash when it is complete",
             SNAPSHOT._replace(features=SNAPSHOT.features._replace(chunks=True)),
             SNAPSHOT._replace(features=SNAPSHOT.features._replace(chunks=True, restarts=True)),
             "338,593 states in about 30 s",
         ),
-        of_raft(
+        raft_profile(
             "sessions",
-            "a client repeats its command, and snapshots carry the sessions",
+            "a client retries its command, and snapshots carry the sessions",
             SESSIONS,
             SESSIONS._replace(max_log=3),
             "177,227 states in about 15 s",
         ),
-        of_raft(
+        raft_profile(
             "liveness",
             "a leader emerges, and what it accepts commits, under weak fairness",
             LIVENESS,
             LIVENESS._replace(max_log=3),
             "23,182 states in about 5 s",
         ),
-        of_raft(
+        raft_profile(
             "liveness-elections",
-            "a leader emerges at last, however often elections fail, under weak fairness",
+            "a leader is eventually elected, however often elections fail, under weak fairness",
             ELECTIONS,
             ELECTIONS._replace(max_messages=6),
             "7,046 states in about a second",
         ),
-        of_raft(
+        raft_profile(
             "liveness-repair",
-            "a log that lacks entries of an earlier term is mended, under weak fairness",
+            "a log that lacks entries of an earlier term is repaired, under weak fairness",
             REPAIR,
             REPAIR._replace(servers=3, max_messages=6),
             "20,593 states in about 3 s",
         ),
-        of_raft(
+        raft_profile(
             "liveness-membership",
-            "a change of the group ends, under weak fairness",
+            "a membership change completes, under weak fairness",
             CHANGE,
             CHANGE._replace(max_messages=6),
             "1,477 states in less than a second",
@@ -305,12 +297,12 @@ PROFILES: dict[str, Profile] = {
 
 
 def find(name: str) -> Profile:
-    """The profile of this name. Raises ``ExplorerError`` for an unknown one."""
+    """Return the profile with this name, including ``two-phase-N``. Raises ``ExplorerError`` if there is none."""
     counted = re.fullmatch(r"two-phase-([1-9][0-9]?)", name)
-    if counted and int(counted[1]) <= MOST_MANAGERS:
+    if counted and int(counted[1]) <= MAX_MANAGERS:
         return two_phase_commit(int(counted[1]))
     if name in PROFILES:
         return PROFILES[name]
     raise ExplorerError(
-        f"no profile is called {name!r}; there are: two-phase-N (N from 1 to {MOST_MANAGERS}), {', '.join(PROFILES)}"
+        f"unknown profile {name!r}; expected one of two-phase-N (N from 1 to {MAX_MANAGERS}), {', '.join(PROFILES)}"
     )

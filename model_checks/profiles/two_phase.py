@@ -1,13 +1,8 @@
-"""Two-phase commit: resource managers agree to commit a transaction, or to abort it.
+"""Specification of two-phase commit, used to test the model checker against known state counts.
 
-Theory of operation
--------------------
-Every resource manager prepares and says so, or aborts by itself. The transaction manager commits once all have told it
-that they are prepared, or aborts at any time before, and tells all of them. Messages are never lost and never removed
-from the network.
-
-The model has nothing to do with Raft. The numbers of its states are known from other checkers (288, 8,832 and 296,448
-with 3, 5 and 7 managers), so it tests ours.
+Each resource manager either prepares or aborts. The transaction manager commits once all have prepared, or aborts at
+any earlier time. Messages are never lost or removed from the network. Other checkers find 288, 8,832 and 296,448 states
+for 3, 5 and 7 managers.
 
 Source: J. Gray, L. Lamport, Consensus on Transaction Commit, ACM TODS 31(1), 2006; names as in its TwoPhase module.
 """
@@ -52,9 +47,9 @@ class Action(NamedTuple):
     manager: int = 0
 
 
-OF_THE_TRANSACTION_MANAGER = ("TMCommit", "TMAbort")
-OF_A_RESOURCE_MANAGER = ("RMPrepare", "RMChooseToAbort")
-BETWEEN_THEM = ("TMRcvPrepared", "RMRcvCommitMsg", "RMRcvAbortMsg")
+TM_ACTIONS = ("TMCommit", "TMAbort")
+RM_ACTIONS = ("RMPrepare", "RMChooseToAbort")
+RECEIVE_ACTIONS = ("TMRcvPrepared", "RMRcvCommitMsg", "RMRcvAbortMsg")
 
 
 def initial(c: Constants) -> Iterator[State]:
@@ -71,17 +66,17 @@ def actions(c: Constants, state: State) -> Iterator[Action]:
 
 
 def possible(c: Constants) -> Iterator[Action]:
-    for name in OF_THE_TRANSACTION_MANAGER:
+    for name in TM_ACTIONS:
         yield Action(name)
     for manager in range(1, c.managers + 1):
-        for name in (*OF_A_RESOURCE_MANAGER, *BETWEEN_THEM):
+        for name in (*RM_ACTIONS, *RECEIVE_ACTIONS):
             yield Action(name, manager)
 
 
 def step(c: Constants, state: State, action: Action) -> State:
-    if action.name in OF_THE_TRANSACTION_MANAGER:
+    if action.name in TM_ACTIONS:
         return decide(c, state, action)
-    return attend(state, action)
+    return manager_step(state, action)
 
 
 def decide(c: Constants, state: State, action: Action) -> State:
@@ -94,15 +89,15 @@ def decide(c: Constants, state: State, action: Action) -> State:
     return state._replace(tm_state=COMMITTED, messages=state.messages | {COMMIT})
 
 
-def attend(state: State, action: Action) -> State:
+def manager_step(state: State, action: Action) -> State:
     manager = action.manager
     prepared = Message("Prepared", manager)
-    if action.name in OF_A_RESOURCE_MANAGER and state.rm_state[manager - 1] != WORKING:
+    if action.name in RM_ACTIONS and state.rm_state[manager - 1] != WORKING:
         raise Disabled("a resource manager decides only while it is working")
     if action.name == "RMPrepare":
-        return becomes(state, manager, PREPARED)._replace(messages=state.messages | {prepared})
+        return with_rm_state(state, manager, PREPARED)._replace(messages=state.messages | {prepared})
     if action.name == "RMChooseToAbort":
-        return becomes(state, manager, ABORTED)
+        return with_rm_state(state, manager, ABORTED)
     if action.name == "TMRcvPrepared":
         if state.tm_state != INIT:
             raise Disabled("the transaction manager listens only until it has decided")
@@ -112,10 +107,10 @@ def attend(state: State, action: Action) -> State:
     order, end = (COMMIT, COMMITTED) if action.name == "RMRcvCommitMsg" else (ABORT, ABORTED)
     if order not in state.messages:
         raise Disabled("only a message that was sent arrives")
-    return becomes(state, manager, end)
+    return with_rm_state(state, manager, end)
 
 
-def becomes(state: State, manager: int, what: str) -> State:
+def with_rm_state(state: State, manager: int, what: str) -> State:
     return state._replace(rm_state=(*state.rm_state[: manager - 1], what, *state.rm_state[manager:]))
 
 
@@ -144,21 +139,21 @@ def within(c: Constants, state: State) -> str | None:
 
 
 def action_names(c: Constants) -> Sequence[str]:
-    return (*OF_THE_TRANSACTION_MANAGER, *OF_A_RESOURCE_MANAGER, *BETWEEN_THEM)
+    return (*TM_ACTIONS, *RM_ACTIONS, *RECEIVE_ACTIONS)
 
 
-# In parts: each resource manager with what it said, then the transaction manager with what it heard and said
+# Grouped: one part per resource manager and one for the transaction manager, each with the messages it sent
 
 
 class Manager(NamedTuple):
     state: str
-    said_prepared: bool
+    sent_prepared: bool
 
 
 class Coordinator(NamedTuple):
     state: str
     prepared: frozenset[int]
-    said: frozenset[Message]
+    sent: frozenset[Message]
 
 
 def split(c: Constants, state: State) -> tuple[Any, ...]:
@@ -170,9 +165,9 @@ def split(c: Constants, state: State) -> tuple[Any, ...]:
 
 def join(c: Constants, parts: tuple[Any, ...]) -> State:
     *managers, coordinator = parts
-    said = {Message("Prepared", manager) for manager, part in enumerate(managers, 1) if part.said_prepared}
+    sent = {Message("Prepared", manager) for manager, part in enumerate(managers, 1) if part.sent_prepared}
     return State(
-        tuple(part.state for part in managers), coordinator.state, coordinator.prepared, coordinator.said | said
+        tuple(part.state for part in managers), coordinator.state, coordinator.prepared, coordinator.sent | sent
     )
 
 
@@ -183,20 +178,20 @@ def groups(c: Constants) -> Sequence[Group]:
 
 
 def group_steps(c: Constants, group: Group, parts: tuple[Any, ...]) -> Iterator[tuple[Action, tuple[Any, ...]]]:
-    """The parts are put into an otherwise initial state, and the five functions do the rest."""
+    """Yield the group's steps by placing its parts in an otherwise initial state and calling ``step``."""
     state = split(c, next(initial(c)))
     here = dict(zip(group.parts, parts, strict=True))
-    whole = join(c, tuple(here.get(k, part) for k, part in enumerate(state)))
+    full_state = join(c, tuple(here.get(k, part) for k, part in enumerate(state)))
     names = {
-        "resource manager": OF_A_RESOURCE_MANAGER,
-        "transaction manager": OF_THE_TRANSACTION_MANAGER,
-        "both": BETWEEN_THEM,
+        "resource manager": RM_ACTIONS,
+        "transaction manager": TM_ACTIONS,
+        "both": RECEIVE_ACTIONS,
     }[group.name]
     manager = 0 if group.name == "transaction manager" else group.parts[0] + 1
     for name in names:
         action = Action(name, manager)
         try:
-            after = split(c, step(c, whole, action))
+            after = split(c, step(c, full_state, action))
         except Disabled:
             continue
         yield action, tuple(after[k] for k in group.parts)
@@ -206,11 +201,11 @@ def part_within(c: Constants, position: int, part: Any) -> str | None:
     return None
 
 
-# Resource managers are alike
+# Symmetric: resource managers are interchangeable
 
 
 def permutations(c: Constants) -> Iterator[tuple[int, ...]]:
-    """The new number of each resource manager; the identity is the first."""
+    """Yield each permutation as the new numbers of the resource managers, starting with the identity."""
     return orders(range(1, c.managers + 1))
 
 

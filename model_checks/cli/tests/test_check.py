@@ -16,7 +16,7 @@ from model_checks import profiles
 from model_checks.cli import model_app
 from model_checks.cli.check import Telling, free_cores
 from model_checks.explorer import bounded_memory
-from model_checks.explorer.progress import Progress
+from model_checks.explorer.limits import Progress
 from model_checks.explorer.tests.toys import NO_LEADER
 from model_checks.explorer.transition_system import ExplorerError, WorkerLost
 from spec import raft_tla
@@ -153,10 +153,10 @@ def test_usage_is_two(arguments: tuple[str, ...], words: str) -> None:
 
 
 def test_more_memory_than_there_is_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(bounded_memory, "memory_of_machine", lambda: 1 << 30)
+    monkeypatch.setattr(bounded_memory, "physical_memory_bytes", lambda: 1 << 30)
     result = run("--profile", "two-phase-3", "--memory", "2G")
     assert result.exit_code == 2
-    assert "2,147,483,648 bytes of memory: this machine has 1,073,741,824; choose fewer" in result.stderr
+    assert "2,147,483,648 bytes of memory requested, but this machine has 1,073,741,824" in result.stderr
 
 
 def test_memory_that_the_system_does_not_give_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -166,7 +166,7 @@ def test_memory_that_the_system_does_not_give_is_refused(monkeypatch: pytest.Mon
     monkeypatch.setattr(bounded_memory, "array", refusing)
     result = run("--profile", "two-phase-3", "--memory", "1M")
     assert result.exit_code == 2
-    assert "1,048,576 bytes of memory: the system does not give them to this process; choose fewer" in result.stderr
+    assert "cannot allocate 1,048,576 bytes of memory; use a lower limit" in result.stderr
 
 
 def test_a_search_that_runs_out_of_memory_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -268,7 +268,7 @@ def test_too_many_renamings_are_refused_at_once() -> None:
     for arguments in (("two-phase-8",), ("election", "--servers", "40"), ("raft-tla", "--servers", "40")):
         result = run("--profile", *arguments, "--symmetry")
         assert result.exit_code == 2
-        assert "leave symmetry out" in result.stderr
+        assert "run without symmetry" in result.stderr
 
 
 def test_only_what_is_not_the_default_is_told() -> None:

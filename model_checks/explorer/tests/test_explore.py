@@ -105,10 +105,10 @@ def test_workers_agree():
     for symmetry in (False, True):
         alone = explore(raft_tla, constants, symmetry=symmetry)
         for workers in (2, 3):
-            crew = explore(raft_tla, constants, symmetry=symmetry, workers=workers, crew_from=50)
+            crew = explore(raft_tla, constants, symmetry=symmetry, workers=workers, fork_threshold=50)
             assert crew.workers == workers
             assert _all_counted(crew) == _all_counted(alone)
-    direct = explore(two_phase, two_phase.Constants(4), grouped=False, workers=2, crew_from=20)
+    direct = explore(two_phase, two_phase.Constants(4), grouped=False, workers=2, fork_threshold=20)
     assert direct.workers == 2
     assert _all_counted(direct) == _all_counted(explore(two_phase, two_phase.Constants(4)))
 
@@ -121,7 +121,7 @@ def test_a_counterexample_is_shortest_and_real():
         for how in (
             {},
             {"grouped": False},
-            {"workers": 2, "crew_from": 50},
+            {"workers": 2, "fork_threshold": 50},
             {"symmetry": True},
             {"limits": Limits(memory_bytes=1 << 20)},
             {"search": "depth-first"},
@@ -170,7 +170,12 @@ def test_every_kind_of_property_is_judged():
     }
     steps = {"state": 5, "server": 3, "pair": 5, "step": 4, "server step": 4}
     for kind, each in wrong.items():
-        for how in ({}, {"grouped": False}, {"workers": 2, "crew_from": 3}, {"limits": Limits(memory_bytes=1 << 16)}):
+        for how in (
+            {},
+            {"grouped": False},
+            {"workers": 2, "fork_threshold": 3},
+            {"limits": Limits(memory_bytes=1 << 16)},
+        ):
             result = explore(Counting(2, 3), None, properties=(each,), **how)
             assert (result.verdict, result.violated) == (Verdict.INVALID, kind)
             assert result.path is not None
@@ -212,7 +217,7 @@ def test_steps_to_be_taken_are_found():
     for how in (
         {},
         {"grouped": False},
-        {"workers": 2, "crew_from": 3},
+        {"workers": 2, "fork_threshold": 3},
         {"limits": Limits(memory_bytes=1 << 16)},
         {"search": "depth-first"},
         {"search": "simulation", "seed": 1, "runs": 100},

@@ -1,4 +1,4 @@
-"""What cannot be done is refused, with words; and the same run gives the same bytes in any process."""
+"""Invalid options are rejected, and a run gives the same bytes in any process."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 
 from model_checks.explorer.explore import explore
-from model_checks.explorer.fingerprint import content, fingerprint
+from model_checks.explorer.fingerprint import canonical_bytes, fingerprint
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.result import Path
 from model_checks.explorer.tests.single_threaded import single_threaded
@@ -62,7 +62,7 @@ def test_refused(how: dict[str, Any]) -> None:
 
 def test_a_weight_of_an_action_that_there_is_none_of_is_refused() -> None:
     weights = {"Timeout": 2.0, "Timeouts": 1.0}
-    with pytest.raises(ExplorerError, match="there is no action Timeouts; there are: Restart, Timeout, "):
+    with pytest.raises(ExplorerError, match="unknown action Timeouts; expected one of Restart, Timeout, "):
         explore(raft_tla, SMALL, search="simulation", runs=1, weights=weights)
     explore(Walk(STEPS), None, search="simulation", runs=1, weights={"unheard": 1.0})  # its names are not told
 
@@ -76,7 +76,7 @@ def test_a_dead_worker_ends_the_search() -> None:
             return super().group_steps(constants, group, parts)
 
     with pytest.raises(ExplorerError, match="worker"):
-        explore(Dying(2, 30), None, workers=2, crew_from=50)
+        explore(Dying(2, 30), None, workers=2, fork_threshold=50)
 
 
 BEGAN_IN = os.getpid()
@@ -85,24 +85,24 @@ BEGAN_IN = os.getpid()
 @single_threaded
 def test_an_interrupt_that_one_worker_notices_ends_the_search_of_all() -> None:
     limits = Limits(interrupted=lambda: os.getpid() != BEGAN_IN)
-    result = explore(Counting(2, 30), None, workers=2, crew_from=50, limits=limits)
+    result = explore(Counting(2, 30), None, workers=2, fork_threshold=50, limits=limits)
     assert result.verdict == "unknown"
     assert result.stopped == "an interrupt"
 
 
 @single_threaded
 def test_memory_is_told_of_several_workers() -> None:
-    with mock.patch("model_checks.explorer.explore.ENOUGH_TO_TELL", 100):
-        result = explore(Counting(2, 30), None, workers=2, crew_from=50)
+    with mock.patch("model_checks.explorer.explore.MIN_STATES_FOR_MEMORY", 100):
+        result = explore(Counting(2, 30), None, workers=2, fork_threshold=50)
     assert result.workers == 2
     assert result.bytes_per_state is not None
 
 
 @single_threaded
 def test_a_process_with_another_thread_searches_without_forking() -> None:
-    forked = explore(Counting(2, 30), None, workers=2, crew_from=50)
+    forked = explore(Counting(2, 30), None, workers=2, fork_threshold=50)
     with ThreadPoolExecutor(1) as pool:
-        alone = pool.submit(explore, Counting(2, 30), None, workers=2, crew_from=50).result()
+        alone = pool.submit(explore, Counting(2, 30), None, workers=2, fork_threshold=50).result()
     assert (forked.workers, alone.workers) == (2, 1)
     assert (alone.distinct, alone.verdict) == (forked.distinct, forked.verdict)
 
@@ -131,6 +131,13 @@ def test_liveness_is_judged_of_no_more_than_was_visited() -> None:
     assert (result.distinct, result.stopped, result.violated) == (5, "depth 5", None)
 
 
+@single_threaded
+def test_the_argument_names_of_earlier_releases_still_work() -> None:
+    reports: list[Any] = []
+    assert explore(Counting(2, 30), None, workers=2, crew_from=50, told=reports.append).workers == 2
+    assert reports
+
+
 def test_paths_fit() -> None:
     Path((0, 1), ("go",))
     Path((0, 1), ("go", "back"), 0)
@@ -142,11 +149,11 @@ def test_paths_fit() -> None:
 def test_content_tells_values_apart() -> None:
     values: list[Any] = [0, 1, True, False, None, "", "1", b"1", (), (1,), ((1,),), (1, 1), frozenset(), frozenset({1})]
     values += [frozenset({(1, "a"), (2, "b")}), "i1;", ("a", "b"), ("ab",)]
-    assert len({content(value) for value in values}) == len(values)
-    assert content(frozenset({0, 8})) == content(frozenset({8, 0}))
+    assert len({canonical_bytes(value) for value in values}) == len(values)
+    assert canonical_bytes(frozenset({0, 8})) == canonical_bytes(frozenset({8, 0}))
     assert fingerprint((1, "a")) == fingerprint((1, "a"))
     with pytest.raises(TypeError, match="list"):
-        content([])
+        canonical_bytes([])
 
 
 def test_an_action_can_be_refused_by_name_of_its_guard() -> None:
@@ -157,7 +164,7 @@ def test_an_action_can_be_refused_by_name_of_its_guard() -> None:
 @single_threaded
 def test_a_witness_has_a_path() -> None:
     wanted = Sometimes("five", "", lambda c, state: sum(server.number for server in state.servers) == 5)
-    for how in ({}, {"grouped": False}, {"workers": 2, "crew_from": 3}, {"limits": Limits(memory_bytes=1 << 16)}):
+    for how in ({}, {"grouped": False}, {"workers": 2, "fork_threshold": 3}, {"limits": Limits(memory_bytes=1 << 16)}):
         result = explore(Counting(2, 3), None, properties=(wanted,), witnesses=True, **how)
         path = result.sometimes[0].path
         assert path is not None
@@ -170,10 +177,10 @@ from dataclasses import replace
 from model_checks.explorer.explore import explore
 from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.toys import NO_LEADER, SMALL
-from model_checks.models import two_phase
+from model_checks.profiles import two_phase
 from spec import raft_tla
 for how in ({}, {"grouped": False}, {"symmetry": True}, {"search": "simulation", "seed": 5}, {"search": "depth-first"},
-            {"workers": 2, "crew_from": 50}):
+            {"workers": 2, "fork_threshold": 50}):
     print(replace(explore(raft_tla, SMALL, properties=(NO_LEADER,), **how), seconds=0.0))
 for how in ({}, {"grouped": False}, {"symmetry": True}, {"search": "depth-first"}):
     print(replace(explore(two_phase, two_phase.Constants(3), **how), seconds=0.0))
