@@ -7,7 +7,7 @@ from pathlib import Path
 
 from harness.run.summary import headline_text
 from harness.verify.runner import Check, Record, Summary
-from model_checks.contracts.table import numbers
+from model_checks.contracts.contract import format_arguments
 from model_checks.profiles import PROFILES
 
 ALL_PROFILES = (*PROFILES, "two-phase-5")
@@ -87,7 +87,7 @@ def _summarize_contracts(record: Record) -> Summary:
     if record["verdict"] == "unknown":
         return Summary(f"undecided contracts: {', '.join(names)}", command=command)
     reason = " ".join(f"contract {each['name']} is violated: {each['claim']}" for each in found)
-    examples = (f"{each['name']}{numbers(each['counterexample'])} {each['answer']}" for each in found)
+    examples = (f"{each['name']}{format_arguments(each['counterexample'])} {each['answer']}" for each in found)
     return Summary(reason, "\n".join(["Counterexamples:", *examples]), command)
 
 

@@ -15,9 +15,9 @@ import typer
 from impl.cli.options import JsonOption
 from linearizability.verdict import EXIT_CODES, ExitCode
 from model_checks.cli.exit_codes import NoAnswer
-from model_checks.contracts.registry import NoSuchContract, all_contracts, named
-from model_checks.contracts.run import BUDGET_S, judge, overall
-from model_checks.contracts.table import heading, lines, record, summary
+from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
+from model_checks.contracts.run import BUDGET_S, check_contracts, overall_verdict
+from model_checks.contracts.table import summary, table_header, table_rows, to_json
 
 
 def contracts(
@@ -37,17 +37,17 @@ def contracts(
             "`dev`, as `make setup` does"
         )
     try:
-        chosen = [named(name) for name in target] if target else list(all_contracts())
+        chosen = [find_contract(name) for name in target] if target else list(all_contracts())
     except NoSuchContract as error:
         raise NoAnswer(f"--target: {error}") from None
 
     width = max(len("contract"), *(len(contract.name) for contract in chosen))
-    typer.echo(heading(width), err=as_json)
+    typer.echo(table_header(width), err=as_json)
     findings = []
-    for finding in judge(chosen, budget_s=budget, jobs=jobs):
+    for finding in check_contracts(chosen, budget_s=budget, jobs=jobs):
         findings.append(finding)
-        typer.echo("\n".join(lines(finding, width)), err=as_json)
+        typer.echo("\n".join(table_rows(finding, width)), err=as_json)
     typer.echo(f"\n{summary(findings)}", err=as_json)
     if as_json:
-        typer.echo(json.dumps(record(findings), ensure_ascii=False))
-    raise typer.Exit(EXIT_CODES.get(overall(findings), ExitCode.UNKNOWN))
+        typer.echo(json.dumps(to_json(findings), ensure_ascii=False))
+    raise typer.Exit(EXIT_CODES.get(overall_verdict(findings), ExitCode.UNKNOWN))

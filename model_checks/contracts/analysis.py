@@ -1,18 +1,11 @@
-"""One exploration: all paths of a contract, with CrossHair.
+"""Explores all paths of one contract with CrossHair. No other module imports CrossHair.
 
-Theory of operation
--------------------
-A contract is explored path by path: each starts with symbols for all parameters, forks wherever a branch depends on
-them, and remembers what has been tried. Values outside of the ``pre:`` bounds end a path at once. A path that returns
-False, or raises, ends the exploration: the solver is asked for numbers that lead there, and then the contract is called
-with those numbers in plain Python. They are a counterexample only if it fails there, too: CrossHair has been wrong, for
-example with slices of empty lists.
+A path that returns False or raises ends the exploration. Its inputs count as a counterexample only if they also fail in
+plain Python, because CrossHair has been wrong, for example on slices of empty lists.
 
-CrossHair's own command cannot be used: it constructs objects in a way that msgspec's structs do not allow, and it
-reports counterexamples as text. So this module uses CrossHair's internal functions, in the exact release that
-``constraints.txt`` pins.
-
-The budget counts processor time, so a busy machine changes no verdict.
+CrossHair's command line cannot construct msgspec structs and reports counterexamples only as text, so this module uses
+the internals of the release that ``constraints.txt`` pins. Budgets are in CPU time, so machine load does not change
+verdicts.
 """
 
 from __future__ import annotations
@@ -23,11 +16,20 @@ from collections import Counter
 from collections.abc import Callable
 from inspect import BoundArguments
 
-from model_checks.contracts.contract import CONFIRMED, NO_COUNTEREXAMPLE, REFUTED, UNKNOWN, Contract, Explored, Numbers
+from model_checks.contracts.contract import (
+    CONFIRMED,
+    NO_COUNTEREXAMPLE,
+    REFUTED,
+    UNKNOWN,
+    Arguments,
+    Contract,
+    Exploration,
+    format_arguments,
+)
 from model_checks.mutants import planted
 
 try:
-    import crosshair.core_and_libs as crosshair  # with it, CrossHair learns of the standard library
+    import crosshair.core_and_libs as crosshair  # registers CrossHair's models of the standard library
     from crosshair.condition_parser import Conditions, condition_parser
     from crosshair.core import deep_realize, explore_paths
     from crosshair.fnutil import FunctionInfo
@@ -44,51 +46,50 @@ except ModuleNotFoundError as error:
 assert crosshair is not None
 
 PATH_BUDGET_S = 10.0
-"""Processor seconds for one path, including the solver. Paths of the contracts take milliseconds; a path on which the
-solver takes longer than this is unknown."""
+"""CPU time for one path, including the solver. Paths normally take milliseconds; a slower one is unknown."""
 
 
-KINDS = (int, bool, list[int])
-"""The types that a parameter may have. Lists are expensive: no contract of the catalogue has one."""
+PARAMETER_TYPES = (int, bool, list[int])
+"""Allowed parameter types. Lists are expensive, and no built-in contract uses one."""
 
 
-def explore(contract: Contract, budget_s: float, bug: str = "") -> Explored:
-    """Explore a contract; with the name of a planted ``bug``, with that in place."""
+def explore(contract: Contract, budget_s: float, bug: str = "") -> Exploration:
+    """Explore a contract, with the named bug injected if one is given."""
     if not bug:
         return _explore(contract.predicate, budget_s)
-    (wrong,) = (one for one in contract.planted if one.name == bug)
+    (wrong,) = (one for one in contract.bugs if one.name == bug)
     with planted(wrong):
         exploration = _explore(contract.predicate, budget_s)
-    return exploration if exploration.counterexample is None else _told_apart(contract, exploration)
+    return exploration if exploration.counterexample is None else _confirm_without_bug(contract, exploration)
 
 
-def _told_apart(contract: Contract, exploration: Explored) -> Explored:
-    """A counterexample to a planted bug proves nothing if it also refutes the code without the bug."""
+def _confirm_without_bug(contract: Contract, exploration: Exploration) -> Exploration:
+    """Downgrade a bug's counterexample to unknown if it also fails without the bug."""
     assert exploration.counterexample is not None
-    holds, answer = _called(contract.predicate, exploration.counterexample)
+    holds, answer = _call_concretely(contract.predicate, exploration.counterexample)
     if holds:
         return exploration
     return exploration._replace(outcome=UNKNOWN, reason=f"without the bug, too, the contract {answer}")
 
 
-def _explore(predicate: Callable[..., bool], budget_s: float) -> Explored:
+def _explore(predicate: Callable[..., bool], budget_s: float) -> Exploration:
     conditions, reason = _conditions(predicate)
     if conditions is None:
-        return Explored(UNKNOWN, 0, reason=reason)
+        return Exploration(UNKNOWN, 0, reason=reason)
     followed = 0
-    failing: Numbers | None = None
+    failing: Arguments | None = None
 
     def path(arguments: BoundArguments) -> bool | None:
-        """None outside of the bounds. Symbolic values are decided here, while the exploration can still fork."""
+        """Evaluate the contract, or return None out of bounds. Symbols are decided here, while forking is possible."""
         for condition in conditions.pre:
             assert condition.evaluate is not None
             if not condition.evaluate(arguments.arguments):
                 return None
-        if predicate(*arguments.args, **arguments.kwargs):  # noqa: SIM103 (the answer may be a symbol, and is decided by this)
+        if predicate(*arguments.args, **arguments.kwargs):  # noqa: SIM103 (forces a symbolic result to a concrete one)
             return True
         return False
 
-    def ended(
+    def on_path_end(
         space: StateSpace,
         before: BoundArguments,
         after: BoundArguments,
@@ -96,7 +97,7 @@ def _explore(predicate: Callable[..., bool], budget_s: float) -> Explored:
         error: BaseException | None,
         stack: object,
     ) -> bool:
-        """Whether to stop: with the first path that fails."""
+        """Record a finished path, and return True to stop at the first failure."""
         nonlocal followed, failing
         if error is None and answer is not False:
             followed += answer is True
@@ -117,41 +118,45 @@ def _explore(predicate: Callable[..., bool], budget_s: float) -> Explored:
         )
     )
     root = RootNode()
-    explore_paths(path, conditions.sig, options, root, ended)
+    explore_paths(path, conditions.sig, options, root, on_path_end)
 
     if failing is not None:
-        holds, answer = _called(predicate, failing)
+        holds, answer = _call_concretely(predicate, failing)
         outside = [condition for condition in conditions.pre if not condition.evaluate(failing)]  # type: ignore[misc]
         if outside:
-            reason = f"CrossHair's counterexample {_numbers(failing)} is out of bounds: {outside[0].expr_source}"
-            return Explored(UNKNOWN, followed, reason=reason)
+            reason = (
+                f"CrossHair's counterexample {format_arguments(failing)} is out of bounds: {outside[0].expr_source}"
+            )
+            return Exploration(UNKNOWN, followed, reason=reason)
         if holds:
-            reason = f"CrossHair's counterexample {_numbers(failing)} is none: in plain Python the contract {answer}"
-            return Explored(UNKNOWN, followed, reason=reason)
-        return Explored(REFUTED, followed, counterexample=failing, answer=answer)
+            reason = f"CrossHair's counterexample {format_arguments(failing)} is spurious: in plain Python the contract {answer}"
+            return Exploration(UNKNOWN, followed, reason=reason)
+        return Exploration(REFUTED, followed, counterexample=failing, answer=answer)
     if followed == 0:
-        reason = "no path within the bounds was followed to its end: they may exclude everything, or the budget is less"
-        return Explored(UNKNOWN, 0, reason=f"{reason} than one path needs")
+        reason = (
+            "no path within the bounds was completed: the bounds may exclude everything, or the budget is too small"
+        )
+        return Exploration(UNKNOWN, 0, reason=reason)
     complete = bool(statistics["exhaustion"]) and _status(root) is VerificationStatus.CONFIRMED
-    return Explored(CONFIRMED if complete else NO_COUNTEREXAMPLE, followed)
+    return Exploration(CONFIRMED if complete else NO_COUNTEREXAMPLE, followed)
 
 
 def _conditions(predicate: Callable[..., bool]) -> tuple[Conditions | None, str]:
-    """The parsed contract, or why there is none."""
-    if any(kind not in KINDS for kind in _kinds(predicate)):
+    """Return the parsed contract, or None and the reason."""
+    if any(kind not in PARAMETER_TYPES for kind in _parameter_types(predicate)):
         return None, "its parameters are not all ints, bools or lists of ints"
     with condition_parser([AnalysisKind.PEP316]) as parser:
         conditions = parser.get_fn_conditions(FunctionInfo.from_fn(predicate))
     if conditions is None or not conditions.has_any():
         return None, "no contract found: its docstring has no line `post: _`"
     for message in conditions.syntax_messages():
-        return None, f"its contract cannot be read: {message.message}"
+        return None, f"its contract cannot be parsed: {message.message}"
     if [condition.expr_source for condition in conditions.post] != ["_"]:
         return None, "no contract found: its docstring must have the line `post: _`, and no other `post:`"
     return conditions, ""
 
 
-def _kinds(predicate: Callable[..., bool]) -> list[object]:
+def _parameter_types(predicate: Callable[..., bool]) -> list[object]:
     return [parameter.annotation for parameter in inspect.signature(predicate, eval_str=True).parameters.values()]
 
 
@@ -160,15 +165,11 @@ def _status(root: RootNode) -> VerificationStatus | None:
     return status
 
 
-def _called(predicate: Callable[..., bool], numbers: Numbers) -> tuple[bool, str]:
-    """Call the contract with these numbers in plain Python. Returns whether it holds, and its answer in words."""
+def _call_concretely(predicate: Callable[..., bool], arguments: Arguments) -> tuple[bool, str]:
+    """Call the predicate in plain Python. Return whether it holds, and a description of its result."""
     assert sys.gettrace() is None
     try:
-        answer = predicate(**numbers)
+        answer = predicate(**arguments)
     except Exception as error:
         return False, f"raises {type(error).__name__}: {error}".removesuffix(": ")
     return bool(answer), f"says {answer}"
-
-
-def _numbers(numbers: Numbers) -> str:
-    return ", ".join(f"{name}={value}" for name, value in numbers.items())

@@ -1,4 +1,4 @@
-"""Which entries a leader considers committed."""
+"""Contract for the leader's commit rule."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from spec.raft import rules
 from spec.raft.state import Configuration
 
 
-def counts_what_is_in_memory(right: Any) -> Any:
+def counts_what_is_in_memory(original: Any) -> Any:
     def maybe_commit(leader: Leader) -> None:
         leader._log.stable = leader._log.last_index
-        right(leader)
+        original(leader)
 
     return maybe_commit
 
@@ -24,7 +24,7 @@ def counts_what_is_in_memory(right: Any) -> Any:
     bug("counts-its-own-log-before-it-is-durable", Leader, "maybe_commit", counts_what_is_in_memory),
 )
 def leader_commit(t1: int, t2: int, t3: int, term: int, commit: int, stable: int, match2: int, match3: int) -> bool:
-    """A leader of three commits what a quorum has made durable, if it is of its own term; never backwards.
+    """A leader of three commits an entry of its own term once it is durable on a quorum; the index never falls.
 
     pre: 1 <= t1 <= t2 <= t3 <= term and 0 <= commit <= 3 and 0 <= stable <= 3 and 0 <= match2 <= 3 and 0 <= match3 <= 3
     post: _

@@ -1,41 +1,37 @@
-"""Contracts: functions that return True, each with planted bugs that must make it return False.
+"""The ``@contract`` decorator, the result of exploring a contract, and lookup of contracts by name.
 
-Theory of operation
--------------------
-``@contract(...)`` attaches a ``Contract`` to the function and does not change the function, so that it can be called
-with numbers like any other. The function stands at the top level of a module, its parameters are ints and bools, and
-its docstring holds the bounds. Keep to what symbolic execution is good at: integers, truth values, tuples of fixed
-length; no dictionaries with symbolic keys, no sets of symbols, no strings, no bit operations between symbols.
+A contract is a top-level function that stays callable with ordinary values. Keep to what symbolic execution handles
+well: integers, booleans and fixed-length tuples. Avoid symbolic dict keys, sets of symbols, strings, and bit operations
+between symbols.
 """
 
 from __future__ import annotations
 
 import inspect
-import sys
 from collections.abc import Callable
+from importlib import import_module
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from model_checks.mutants import Bug, Replacement
 
 Predicate = TypeVar("Predicate", bound=Callable[..., bool])
 
-Numbers: TypeAlias = dict[str, int | list[int]]
-"""Arguments of a predicate by name."""
+Arguments: TypeAlias = dict[str, int | list[int]]
 
 ATTRIBUTE = "__telegraft_contract__"
 
 
 def bug(name: str, owner: object, attribute: str, wrong: Callable[[Any], Any]) -> Bug:
-    """A bug for a contract: ``wrong`` makes the wrong function from that of ``owner``, a class or module."""
+    """Return a bug that replaces an attribute of ``owner``, a class or module, with ``wrong(original)``."""
     return Bug(name, f"{attribute} is wrong: {name}", (Replacement(owner, attribute, wrong),))
 
 
 class Contract(NamedTuple):
-    """One function to be explored."""
+    """A predicate to verify, with the injected bugs that it must refute."""
 
     predicate: Callable[..., bool]
     source: str  # where the rule is from
-    planted: tuple[Bug, ...]  # the contract must refute each of them
+    bugs: tuple[Bug, ...]
 
     @property
     def name(self) -> str:
@@ -43,38 +39,78 @@ class Contract(NamedTuple):
 
     @property
     def claim(self) -> str:
-        """The first sentence of the docstring."""
+        """Return the first paragraph of the predicate's docstring."""
         return " ".join((inspect.getdoc(self.predicate) or "").partition("\n\n")[0].split())
 
 
-CONFIRMED = "confirmed"  # over all paths
-NO_COUNTEREXAMPLE = "no counterexample"  # on the paths that the budget sufficed for
-REFUTED = "refuted"  # by numbers that refute it in plain Python, too
-UNKNOWN = "unknown"  # nothing was shown
+CONFIRMED = "confirmed"  # holds on all paths
+NO_COUNTEREXAMPLE = "no counterexample"  # on the paths explored within the budget
+REFUTED = "refuted"  # the counterexample also fails in plain Python
+UNKNOWN = "unknown"
 
 
-class Explored(NamedTuple):
+class Exploration(NamedTuple):
     """The result of one exploration."""
 
     outcome: str
-    paths: int = 0  # within the bounds, followed to their end
-    seconds: float = 0.0  # of processor time, of the whole process
-    counterexample: Numbers | None = None
-    answer: str = ""  # of the contract to the counterexample, in plain Python
+    paths: int = 0  # completed paths within the bounds
+    seconds: float = 0.0  # CPU time of the worker process
+    counterexample: Arguments | None = None
+    answer: str = ""  # what the predicate returns or raises for the counterexample in plain Python
     reason: str = ""  # why it is unknown
 
 
-def contract(source: str, *planted: Bug) -> Callable[[Predicate], Predicate]:
-    """Make a contract of a predicate. ``source``: the section that the rule is from."""
+def format_arguments(arguments: Arguments) -> str:
+    return f"({', '.join(f'{name}={value}' for name, value in arguments.items())})"
+
+
+def contract(source: str, *bugs: Bug) -> Callable[[Predicate], Predicate]:
+    """Return a decorator that marks a predicate as a contract. ``source`` cites the rule's origin."""
 
     def make(predicate: Predicate) -> Predicate:
-        setattr(predicate, ATTRIBUTE, Contract(predicate, source, planted))
+        setattr(predicate, ATTRIBUTE, Contract(predicate, source, bugs))
         return predicate
 
     return make
 
 
 def contracts_of(module: str) -> tuple[Contract, ...]:
-    """The contracts of an imported module, in the order in which they stand there."""
-    made = [getattr(value, ATTRIBUTE) for value in vars(sys.modules[module]).values() if hasattr(value, ATTRIBUTE)]
+    """Import a module and return its contracts in source order."""
+    made = [getattr(value, ATTRIBUTE) for value in vars(import_module(module)).values() if hasattr(value, ATTRIBUTE)]
     return tuple(one for one in made if one.predicate.__module__ == module)
+
+
+MODULES = tuple(
+    f"model_checks.contracts.{name}"
+    for name in (
+        "quorums",
+        "elections",
+        "logs",
+        "replication",
+        "durability",
+        "commitment",
+        "membership",
+        "snapshots",
+        "reads",
+        "ids",
+        "sessions",
+        "pages",
+        "frames",
+    )
+)
+
+
+class NoSuchContract(LookupError):
+    """No contract has the requested name."""
+
+
+def all_contracts(modules: tuple[str, ...] = MODULES) -> tuple[Contract, ...]:
+    return tuple(contract for module in modules for contract in contracts_of(module))
+
+
+def find_contract(name: str, modules: tuple[str, ...] = MODULES) -> Contract:
+    """Return the contract with this name, or raise ``NoSuchContract``."""
+    contracts = {contract.name: contract for contract in all_contracts(modules)}
+    if name not in contracts:
+        raise NoSuchContract(f"unknown contract {name!r}; expected one of {', '.join(contracts)}")
+    return contracts[name]

@@ -1,4 +1,4 @@
-"""Cores and logs for contracts, made directly from a few numbers, without the messages that a group would need."""
+"""Builds Raft cores and logs for contracts directly from a few numbers, without exchanging messages."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ THEIRS = b"theirs"
 
 
 def entries(terms: Sequence[int], first: int = 1, payload: bytes = OWN) -> tuple[Entry, ...]:
-    """Entries of these terms, the first at index ``first``."""
+    """Return entries with these terms, starting at index ``first``."""
     return tuple(Entry(first + offset, term, payload) for offset, term in enumerate(terms))
 
 
 def spec_log(terms: Sequence[int], payload: bytes = OWN) -> state.Log:
-    """The same entries as the specification has them."""
+    """Return a specification log with these terms."""
     return tuple(state.Entry(term, payload) for term in terms)
 
 
 def contents(log: RaftLog) -> state.Log:
-    """The entries after the base of the log, as the specification has them."""
+    """Return the entries after the log's base as a specification log."""
     return tuple(state.Entry(entry.term, entry.payload) for entry in log.slice(log.base.index + 1, log.last_index))
 
 
@@ -47,7 +47,7 @@ def follower(
     commit_index: int = 0,
     beginning: Base | None = None,
 ) -> Core:
-    """Server 1 of three, just started: entries of these ``terms`` behind ``beginning``."""
+    """Return server 1 of three, just started, with entries of these terms after the base ``beginning``."""
     beginning = beginning or base(0, 0)
     return Core(
         Settings(node_id=1, voters=VOTERS, election_ticks=3, heartbeat_ticks=1),
@@ -60,7 +60,7 @@ def follower(
 
 
 def leader(term: int, terms: Sequence[int], match: Sequence[int], *, commit_index: int = 0) -> tuple[Core, Leader]:
-    """Server 1 of three as leader of ``term``, before it sends anything; ``match`` is that of servers 2 and 3."""
+    """Return server 1 of three as a new leader. ``match`` holds the match indexes of servers 2 and 3."""
     core = follower(term, 1, terms, commit_index=commit_index)
     leader = Leader(core)
     core.role, core.leader_id, core.leader = "leader", 1, leader
@@ -71,7 +71,7 @@ def leader(term: int, terms: Sequence[int], match: Sequence[int], *, commit_inde
 
 
 def step(core: Core, event: Event) -> list[Message]:
-    """The messages that the core sends on an event, including those that wait for its disk."""
+    """Return the messages that the core sends for an event, including those that wait for an fsync."""
     effects = core.step(event)
     said = list(effects.send)
     if effects.persist is not None:

@@ -1,4 +1,4 @@
-"""How much of the log is durable, after any overwriting writes and any reports of the disk."""
+"""Contract for the durable prefix of the log under overwrites and delayed fsyncs."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ from spec.raft import rules, state
 
 @contract(
     "paper 5.1, persistent state; dissertation 10.2.1",
-    bug("one-report-too-many", RaftLog, "persisted", lambda right: lambda log, sequence: right(log, sequence + 1)),
+    bug(
+        "one-report-too-many", RaftLog, "persisted", lambda original: lambda log, sequence: original(log, sequence + 1)
+    ),
 )
 def stable(first1: int, first2: int, first3: int, comes_back: bool, reported: int) -> bool:
-    """After three writes, each over the end of what was there, the core takes for durable what no crash can take.
+    """After three overlapping writes, the core treats as durable exactly the entries that survive any crash.
 
-    Each write appends one entry, at the end or in the place of another one. The third may bring back the very entry
-    that the first wrote and the second replaced. ``reported``: how many of the writes the disk has reported.
+    Each write appends or replaces one entry. The third may restore the entry that the first wrote and the second
+    replaced. ``reported`` is the number of writes that the disk has acknowledged.
 
     pre: 1 <= first1 <= 3 and 1 <= first2 <= first1 + 1 and 1 <= first3 <= first2 + 1 and 0 <= reported <= 3
     pre: not comes_back or first2 <= first1 == first3

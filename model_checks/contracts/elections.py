@@ -1,4 +1,4 @@
-"""Elections: which votes are granted, and which are counted."""
+"""Contracts for granting and counting votes, and for the election timeout."""
 
 from __future__ import annotations
 
@@ -19,27 +19,32 @@ def answers_to(core: Core, message: RequestVote) -> list[bool]:
     return [one.granted for one in step(core, Receive(message)) if isinstance(one, RequestVoteResponse)]
 
 
-def forgets_its_vote(right: Any) -> Any:
+def forgets_its_vote(original: Any) -> Any:
     def receive(core: Core, message: RequestVote) -> None:
         core.voted_for = NOBODY
-        right(core, message)
+        original(core, message)
 
     return receive
 
 
-def counts_refusals(right: Any) -> Any:
+def counts_refusals(original: Any) -> Any:
     def receive(core: Core, message: RequestVoteResponse) -> None:
-        right(core, RequestVoteResponse(GROUP, 2, 1, message.term, message.round, True, message.pre_vote))
+        original(core, RequestVoteResponse(GROUP, 2, 1, message.term, message.round, True, message.pre_vote))
 
     return receive
 
 
 @contract(
     "paper 5.4.1",
-    bug("longer-only", RaftLog, "is_up_to_date", lambda right: lambda log, index, term: right(log, index - 1, term)),
+    bug(
+        "longer-only",
+        RaftLog,
+        "is_up_to_date",
+        lambda original: lambda log, index, term: original(log, index - 1, term),
+    ),
 )
 def up_to_date(term: int, index: int, own_term: int, own_index: int) -> bool:
-    """Comparing pairs says what the paper's sentence on up-to-date logs says.
+    """The core's pair comparison matches the paper's definition of an up-to-date log.
 
     pre: 0 <= term and 0 <= index and 0 <= own_term and 0 <= own_index
     post: _
@@ -50,7 +55,7 @@ def up_to_date(term: int, index: int, own_term: int, own_index: int) -> bool:
 
 @contract("paper figure 2, RequestVote", bug("votes-twice", Core, "_receive_request_vote", forgets_its_vote))
 def vote(term: int, voted_for: int, asked: int, last_term: int, last_index: int, own_term: int, own_index: int) -> bool:
-    """The core grants a vote exactly when the two rules of figure 2 say so, remembers it, and its term never falls.
+    """The core grants a vote exactly when figure 2 allows it, records the vote, and never lowers its term.
 
     pre: 1 <= term and 0 <= voted_for <= 3 and 0 <= asked and 0 <= last_term and 0 <= last_index
     pre: 0 <= own_term <= term and 0 <= own_index
@@ -68,7 +73,7 @@ def vote(term: int, voted_for: int, asked: int, last_term: int, last_index: int,
 
 @contract(
     "dissertation 9.6",
-    bug("promises-without-looking-at-the-log", RaftLog, "is_up_to_date", lambda right: lambda *log: True),
+    bug("promises-without-looking-at-the-log", RaftLog, "is_up_to_date", lambda original: lambda *log: True),
 )
 def pre_vote(
     term: int, voted_for: int, asked: int, last_term: int, last_index: int, own_term: int, own_index: int
@@ -91,7 +96,7 @@ def pre_vote(
     bug("counts-refusals", Core, "_receive_vote", counts_refusals),
 )
 def vote_counted(term: int, round: int, granted: bool, pre_vote: bool) -> bool:
-    """A candidate that needs one more vote wins by a granted one of its own term, and by nothing else.
+    """A candidate that is one vote short wins only through a granted vote of its own term.
 
     pre: 0 <= term <= 9 and 0 <= round <= 9
     post: _
@@ -104,7 +109,7 @@ def vote_counted(term: int, round: int, granted: bool, pre_vote: bool) -> bool:
 
 
 def candidate() -> Core:
-    """Server 1 of three as candidate of term 2, its own vote durable."""
+    """Return server 1 of three as a candidate of term 2 whose own vote is durable."""
     core = follower(1)
     while core.role == "follower":
         core.step(Tick(0, 0))
@@ -117,10 +122,10 @@ def candidate() -> Core:
 
 @contract(
     "paper 5.2, 9.3",
-    bug("never-random", Core, "_tick", lambda right: lambda core, _, *rest: right(core, 0, *rest)),
+    bug("never-random", Core, "_tick", lambda original: lambda core, _, *rest: original(core, 0, *rest)),
 )
 def election_timeout(entropy: int) -> bool:
-    """Whatever is drawn, a follower that hears nothing stands after T to 2T - 1 ticks, T being election_ticks.
+    """For any random value, an isolated follower starts an election after T to 2T - 1 ticks (T = election_ticks).
 
     pre: 0 <= entropy
     post: _

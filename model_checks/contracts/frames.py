@@ -1,4 +1,4 @@
-"""Frames of the write-ahead log: how long one is. (The bytes themselves are beyond symbolic execution.)"""
+"""Contracts for the length of write-ahead log frames. Their bytes are beyond symbolic execution."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from impl.storage.codec import ALIGNMENT_BYTES, FRAME_HEADER_BYTES, MAX_FRAME_BY
 from model_checks.contracts.contract import bug, contract
 
 HEADER_LEFT_OUT = bug(
-    "header-left-out", codec, "frame_bytes", lambda right: lambda size: right(size) - FRAME_HEADER_BYTES
+    "header-left-out", codec, "frame_bytes", lambda original: lambda size: original(size) - FRAME_HEADER_BYTES
 )
 
 
 @contract("impl.storage.codec, theory of operation", HEADER_LEFT_OUT)
 def frame_length(body_bytes: int) -> bool:
-    """A frame is the least multiple of the alignment that holds header and body; no body is too long for the bound.
+    """A frame's length is the smallest aligned size that holds header and body, and never exceeds the maximum.
 
     pre: 0 <= body_bytes <= codec.MAX_BODY_BYTES
     post: _
@@ -25,7 +25,7 @@ def frame_length(body_bytes: int) -> bool:
 
 @contract("impl.storage.codec, theory of operation", HEADER_LEFT_OUT)
 def frames_stay_aligned(first: int, second: int, third: int) -> bool:
-    """Frames that follow each other begin at multiples of the alignment, and none reaches into the next.
+    """Consecutive frames start at aligned offsets and do not overlap.
 
     pre: 0 <= first <= codec.MAX_BODY_BYTES and 0 <= second <= codec.MAX_BODY_BYTES
     pre: 0 <= third <= codec.MAX_BODY_BYTES

@@ -1,8 +1,8 @@
-"""The log: positions of entries, appends, and how far two logs agree.
+"""Contracts for log indexing, appends and conflict detection.
 
-The specification keeps a log whole and looks at one entry at a time; the core keeps what follows a base, cuts and
-appends in bulk, and looks for conflicts term by term. Logs here have up to four entries; terms are any that do not
-fall along the log, as in every log that Raft writes.
+The specification keeps the full log and handles one entry at a time. The core keeps the entries after a base, truncates
+and appends in bulk, and searches for conflicts term by term. Logs here have up to four entries with non-decreasing
+terms, as in every Raft log.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ FOUNDING = state.Configuration((1, 2, 3))
 
 
 def compacted(terms: tuple[int, ...], begin: int) -> RaftLog:
-    """A log of entries of these terms that has dropped those up to ``begin``."""
+    """Return a log with these terms, compacted up to index ``begin``."""
     log = RaftLog(entries(terms), base(0, 0))
     if begin > 0:
         log.compact(begin)
@@ -28,15 +28,16 @@ def compacted(terms: tuple[int, ...], begin: int) -> RaftLog:
 
 
 INDEX_ONLY = bug(
-    "index-only", RaftLog, "matches", lambda right: lambda log, index, term: log.term_at(index) is not None
+    "index-only", RaftLog, "matches", lambda original: lambda log, index, term: log.term_at(index) is not None
 )
 
 
 @contract(
-    "paper section 7", bug("off-by-one", RaftLog, "term_at", lambda right: lambda log, index: right(log, index + 1))
+    "paper section 7",
+    bug("off-by-one", RaftLog, "term_at", lambda original: lambda log, index: original(log, index + 1)),
 )
 def index_to_offset(t1: int, t2: int, t3: int, t4: int, begin: int, index: int) -> bool:
-    """Once a prefix is forgotten, every index from the base on still finds the term it had, and the others none.
+    """After compaction, every index from the base on keeps its term, and all other indexes have none.
 
     pre: 1 <= t1 <= t2 <= t3 <= t4 and 0 <= begin <= 4 and 0 <= index <= 6
     post: _
@@ -50,10 +51,10 @@ def index_to_offset(t1: int, t2: int, t3: int, t4: int, begin: int, index: int) 
 
 @contract(
     "paper section 7",
-    bug("last-excluded", RaftLog, "slice", lambda right: lambda log, first, last: right(log, first, last - 1)),
+    bug("last-excluded", RaftLog, "slice", lambda original: lambda log, first, last: original(log, first, last - 1)),
 )
 def slices(begin: int, first: int, last: int) -> bool:
-    """Once a prefix is forgotten, a slice is what is left of the same slice of the whole log.
+    """After compaction, a slice equals the remaining part of the same slice of the full log.
 
     pre: 0 <= begin <= 4 and 1 <= first <= 5 and 0 <= last <= 5
     post: _
@@ -65,7 +66,7 @@ def slices(begin: int, first: int, last: int) -> bool:
 
 @contract("paper figure 2, AppendEntries rule 2", INDEX_ONLY)
 def consistency_check(t1: int, t2: int, t3: int, t4: int, begin: int, prev_index: int, prev_term: int) -> bool:
-    """From the base on, the log has the entry before the new ones exactly when the whole log has it.
+    """From the base on, the AppendEntries consistency check gives the same result as on the full log.
 
     pre: 1 <= t1 <= t2 <= t3 <= t4 and 0 <= begin <= 4 and begin <= prev_index <= 6 and 0 <= prev_term
     post: _
@@ -78,7 +79,7 @@ def consistency_check(t1: int, t2: int, t3: int, t4: int, begin: int, prev_index
 
 @contract("paper figure 2, AppendEntries rules 2 to 4", INDEX_ONLY)
 def append(t1: int, t2: int, t3: int, prev_index: int, prev_term: int, u1: int, u2: int, count: int) -> bool:
-    """The core takes in up to two entries in bulk, and ends with the log that the paper's rules make one at a time.
+    """Appending up to two entries in bulk gives the same log as applying the paper's rules one entry at a time.
 
     pre: 1 <= t1 <= t2 <= t3 and 0 <= prev_index <= 4 and 0 <= count <= 2
     pre: 0 <= prev_term <= u1 <= u2 and 1 <= u1 and (prev_index > 0 or prev_term == 0)
@@ -98,10 +99,10 @@ def append(t1: int, t2: int, t3: int, prev_index: int, prev_term: int, u1: int, 
 
 @contract(
     "paper figure 2, AppendEntries rule 5",
-    bug("one-too-many", Core, "advance_commit", lambda right: lambda core, index: right(core, index + 1)),
+    bug("one-too-many", Core, "advance_commit", lambda original: lambda core, index: original(core, index + 1)),
 )
 def follower_commit(commit: int, leader_commit: int, prev_index: int, count: int) -> bool:
-    """A follower's commit index goes up to the leader's, not beyond the last new entry, and never back.
+    """A follower's commit index advances to the leader's, at most to the last new entry, and never falls.
 
     pre: 0 <= commit <= prev_index <= 3 and 0 <= leader_commit and 0 <= count <= 2
     post: _
@@ -119,13 +120,13 @@ def follower_commit(commit: int, leader_commit: int, prev_index: int, count: int
         "stops-too-early",
         RaftLog,
         "agreement_before",
-        lambda right: lambda log, index, term: right(log, index, term + 1),
+        lambda original: lambda log, index, term: original(log, index, term + 1),
     ),
 )
 def conflict_hint(t1: int, t2: int, t3: int, t4: int, begin: int, index: int, term: int) -> bool:
-    """Term by term, the log finds the greatest index up to ``index`` with a term up to ``term``, as counting would.
+    """The term-by-term search finds the greatest index up to ``index`` whose term is at most ``term``.
 
-    Before the base it knows only that a snapshot has to help.
+    Before the base, it only reports that a snapshot is needed.
 
     pre: 1 <= t1 <= t2 <= t3 <= t4 and 0 <= begin <= 4 and 0 <= index <= 6 and 0 <= term
     post: _
@@ -139,10 +140,10 @@ def conflict_hint(t1: int, t2: int, t3: int, t4: int, begin: int, index: int, te
 
 @contract(
     "paper section 6",
-    bug("the-founding-one-stays", RaftLog, "configuration_index", lambda right: property(lambda log: 0)),
+    bug("the-founding-one-stays", RaftLog, "configuration_index", lambda original: property(lambda log: 0)),
 )
 def configuration_in_force(c1: bool, c2: bool, c3: bool, first: int, new: bool) -> bool:
-    """The latest configuration in the log is in force, and after a cut the latest of what is left.
+    """The latest configuration in the log is in effect, also after truncation.
 
     pre: 1 <= first <= 4
     post: _

@@ -1,4 +1,4 @@
-"""Changes of the group: the first configuration of each, and the last."""
+"""Contract for joint-consensus membership changes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from spec.raft import rules, state
 SERVERS = (1, 2, 3, 4)
 ABSENT, LEARNER, VOTER = range(3)
 
-OWN = Configuration(tuple(Member(server) for server in SERVERS), (1, 2, 3))  # server 4 learns
+OWN = Configuration(tuple(Member(server) for server in SERVERS), (1, 2, 3))  # server 4 is a learner
 SPEC = state.Configuration((1, 2, 3), (), (4,))
 
 
@@ -20,14 +20,14 @@ SPEC = state.Configuration((1, 2, 3), (), (4,))
         "straight-to-the-new-group",
         implementation,
         "changed",
-        lambda right: lambda *change: implementation.final(right(*change)),
+        lambda original: lambda *change: implementation.final(original(*change)),
     ),
 )
 def change(s1: int, s2: int, s3: int, s4: int) -> bool:
-    """Every change of the parts of four servers begins joint and ends final, as in the specification.
+    """Any change to the roles of four servers gives the specification's joint and final configurations.
 
-    0: no member any more, 1: a learner, 2: a voter. One difference is allowed for: a learner that goes together with a
-    change of voters stays a member until the joint configuration is left; the specification lets it go at once.
+    Roles: 0 removed, 1 learner, 2 voter. One difference is allowed: a learner removed together with a change of voters
+    stays a member until the joint configuration ends, whereas the specification removes it at once.
 
     pre: 0 <= s1 <= 2 and 0 <= s2 <= 2 and 0 <= s3 <= 2 and 0 <= s4 <= 2
     pre: s1 == 2 or s2 == 2 or s3 == 2 or s4 == 2

@@ -1,4 +1,4 @@
-"""Quorums: the specification counts, the core sorts."""
+"""Contracts for quorums, which the specification computes by counting and the core by sorting."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ JOINT_OF_FIVE = Configuration((), (3, 4, 5), (1, 2, 3))
 
 
 def who(*answers: bool) -> list[int]:
-    """The servers, numbered from 1, that say yes."""
+    """Return the servers, numbered from 1, whose answer is True."""
     return [server for server, yes in enumerate(answers, 1) if yes]
 
 
 def same(configuration: Configuration) -> SpecConfiguration:
-    """The configuration as the specification has it."""
+    """Convert a configuration to the specification's type."""
     return SpecConfiguration(configuration.voters, configuration.outgoing)
 
 
-def by_the_new_voters(right: Any) -> Any:
-    return lambda configuration, answers: right(Configuration((), configuration.voters), answers)
+def by_the_new_voters(original: Any) -> Any:
+    return lambda configuration, answers: original(Configuration((), configuration.voters), answers)
 
 
 NEW_VOTERS_DECIDE = bug("the-new-voters-decide", quorum, "has_quorum", by_the_new_voters)
-ONE_TOO_FEW = bug("one-too-few", quorum, "majority", lambda right: lambda voters: right(voters) - 1)
+ONE_TOO_FEW = bug("one-too-few", quorum, "majority", lambda original: lambda voters: original(voters) - 1)
 
 
-@contract("paper 5.2", bug("one-too-few", quorum, "majority", lambda right: lambda voters: right(voters) - 1))
+@contract("paper 5.2", bug("one-too-few", quorum, "majority", lambda original: lambda voters: original(voters) - 1))
 def majority(voters: int, a: bool, b: bool, c: bool, d: bool, e: bool) -> bool:
-    """Of 0 to 5 voters, and some who agree without a vote, both find the same majorities.
+    """Core and specification find the same majorities of 0 to 5 voters, ignoring non-voters.
 
     pre: 0 <= voters <= 5
     post: _
@@ -49,7 +49,7 @@ def majority(voters: int, a: bool, b: bool, c: bool, d: bool, e: bool) -> bool:
 
 @contract("paper section 6", NEW_VOTERS_DECIDE)
 def joint_quorum(a: bool, b: bool, c: bool, d: bool, e: bool) -> bool:
-    """In a joint configuration both take separate majorities of the old and of the new voters.
+    """In a joint configuration, both require separate majorities of the old and the new voters.
 
     post: _
     """
@@ -59,7 +59,7 @@ def joint_quorum(a: bool, b: bool, c: bool, d: bool, e: bool) -> bool:
 
 @contract("paper section 6", NEW_VOTERS_DECIDE)
 def quorums_meet(a: bool, b: bool, c: bool, d: bool, e: bool, a2: bool, b2: bool, c2: bool, d2: bool, e2: bool) -> bool:
-    """Every quorum of the old voters, and every one of the new, has a server in common with every joint quorum.
+    """Every quorum of the old or the new voters intersects every joint quorum.
 
     post: _
     """
@@ -74,7 +74,7 @@ def quorums_meet(a: bool, b: bool, c: bool, d: bool, e: bool, a2: bool, b2: bool
 
 @contract("paper 5.3", ONE_TOO_FEW)
 def quorum_index_of_three(a: int, b: int, c: int) -> bool:
-    """Sorting finds the greatest index that counting finds on two of three servers.
+    """With three servers, sorting and counting find the same greatest index held by a majority.
 
     pre: 0 <= a and 0 <= b and 0 <= c
     post: _
@@ -85,7 +85,7 @@ def quorum_index_of_three(a: int, b: int, c: int) -> bool:
 
 @contract("paper 5.3", ONE_TOO_FEW)
 def quorum_index_of_four(a: int, b: int, c: int, d: int) -> bool:
-    """Of four servers, where half is no majority, sorting finds what counting finds.
+    """With four servers, where half is not a majority, sorting and counting find the same index.
 
     pre: 0 <= a and 0 <= b and 0 <= c and 0 <= d
     post: _
@@ -96,7 +96,7 @@ def quorum_index_of_four(a: int, b: int, c: int, d: int) -> bool:
 
 @contract("paper 5.3", ONE_TOO_FEW)
 def quorum_index_of_five(a: int, b: int, c: int, d: int, e: int) -> bool:
-    """Of five servers a quorum has reached the index that the core finds, and none has reached the next.
+    """With five servers, a quorum has reached the index that the core finds, and no quorum has reached the next.
 
     pre: 0 <= a and 0 <= b and 0 <= c and 0 <= d and 0 <= e
     post: _
@@ -111,7 +111,7 @@ def quorum_index_of_five(a: int, b: int, c: int, d: int, e: int) -> bool:
 
 @contract("paper section 6", bug("the-new-voters-decide", quorum, "quorum_index", by_the_new_voters))
 def joint_quorum_index(a: int, b: int, c: int, d: int) -> bool:
-    """In a joint configuration the lesser of both majorities' indexes is what counting finds.
+    """In a joint configuration, the lower of the two majority indexes equals the index found by counting.
 
     pre: 0 <= a and 0 <= b and 0 <= c and 0 <= d
     post: _

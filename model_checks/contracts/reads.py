@@ -1,4 +1,4 @@
-"""Linearizable reads: which are answered, and at which index."""
+"""Contracts for linearizable reads: ReadIndex rounds, leases and follower reads."""
 
 from __future__ import annotations
 
@@ -17,10 +17,15 @@ TOKEN = 7
 
 @contract(
     "dissertation 6.4",
-    bug("by-an-older-round", PendingReads, "confirmed", lambda right: lambda reads, number: right(reads, number + 1)),
+    bug(
+        "by-an-older-round",
+        PendingReads,
+        "confirmed",
+        lambda original: lambda reads, number: original(reads, number + 1),
+    ),
 )
 def reads_of_a_round(early: bool, late: bool, commit1: int, commit2: int, confirmed: int) -> bool:
-    """Confirming a round answers the reads that came before it began, at the commit index of its beginning.
+    """Confirming a round serves the reads that arrived before it started, at the commit index of its start.
 
     pre: 0 <= commit1 <= commit2 and 0 <= confirmed <= 4
     post: _
@@ -39,10 +44,10 @@ def reads_of_a_round(early: bool, late: bool, commit1: int, commit2: int, confir
 
 @contract(
     "dissertation 6.4",
-    bug("before-its-term-has-committed", Leader, "_has_committed", lambda right: lambda leader: True),
+    bug("before-its-term-has-committed", Leader, "_has_committed", lambda original: lambda leader: True),
 )
 def read_index(commit: int, answers: bool, round: int) -> bool:
-    """A leader answers a read once it has committed in its term and a quorum has answered a round begun since.
+    """A leader serves a read once it has committed in its term and a quorum has acknowledged a later round.
 
     pre: 1 <= commit <= 2 and 0 <= round <= 3
     post: _
@@ -64,11 +69,11 @@ def read_index(commit: int, answers: bool, round: int) -> bool:
         "one-longer",
         PendingReads,
         "has_lease",
-        lambda right: lambda reads, now_ms, lease_ms: right(reads, now_ms, lease_ms + 1),
+        lambda original: lambda reads, now_ms, lease_ms: original(reads, now_ms, lease_ms + 1),
     ),
 )
 def lease(start1: int, start2: int, confirmed: int, now: int, lease_ms: int, hands_over: bool) -> bool:
-    """A lease lasts ``lease_ms`` from the beginning of the newest confirmed round, and ends with handing over.
+    """A lease lasts ``lease_ms`` from the start of the latest confirmed round, and ends on leadership transfer.
 
     pre: 0 <= start1 <= start2 and 0 <= confirmed <= 2 and 0 <= now and 0 <= lease_ms
     post: _
@@ -90,11 +95,11 @@ def lease(start1: int, start2: int, confirmed: int, now: int, lease_ms: int, han
         "any-late-answer",
         Questions,
         "answered",
-        lambda right: lambda questions, context: right(questions, questions._context),
+        lambda original: lambda questions, context: original(questions, questions._context),
     ),
 )
 def question(context1: int, context2: int) -> bool:
-    """An answer is for the reads that came before its own question was asked, once, and for no others.
+    """A read-index response serves, once, exactly the reads that arrived before its request was sent.
 
     pre: 0 <= context1 <= 3 and 0 <= context2 <= 3
     post: _

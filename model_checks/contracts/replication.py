@@ -1,4 +1,4 @@
-"""The progress that a leader records for a follower, after any answer of that follower."""
+"""Contracts for a leader's ``next`` and ``match`` indexes of a follower."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from spec.raft import rules
 SUCCESS, REJECTION, LOSS, SNAPSHOT, SENT = range(5)
 
 
-def forgets_the_match(right: Any) -> Any:
+def forgets_the_match(original: Any) -> Any:
     def succeeded(progress: Progress, index: int) -> Any:
         progress.match = 0
-        return right(progress, index)
+        return original(progress, index)
 
     return succeeded
 
 
 @contract("paper figure 2, nextIndex and matchIndex", bug("match-goes-back", Progress, "succeeded", forgets_the_match))
 def next_above_match(match: int, ahead: int, kind: int, index: int, hint: int, kind2: int, index2: int) -> bool:
-    """After any two replies, losses or sends, ``next`` is greater than ``match``, and ``match`` has not gone back.
+    """After any two responses, losses or sends, ``next`` is greater than ``match``, and ``match`` has not fallen.
 
     pre: 0 <= match and 1 <= ahead and 0 <= kind < 5 and 0 <= index and 0 <= hint and 0 <= kind2 < 5 and 0 <= index2
     post: _
@@ -59,11 +59,11 @@ def happened(progress: Progress, kind: int, index: int, hint: int) -> None:
         "never-moves",
         Progress,
         "rejected",
-        lambda right: lambda progress, index, retry: right(progress, index + 1, index + 1),
+        lambda original: lambda progress, index, retry: original(progress, index + 1, index + 1),
     ),
 )
 def back_off(l1: int, l2: int, l3: int, f1: int, f2: int, f3: int, next_index: int) -> bool:
-    """A rejected probe moves ``next`` back, and never past the place up to which both logs agree.
+    """A rejected probe lowers ``next``, but never into the common prefix of the two logs.
 
     pre: 1 <= l1 <= l2 <= l3 and 1 <= f1 <= f2 <= f3 and 2 <= next_index <= 4
     post: _

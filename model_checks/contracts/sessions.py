@@ -1,7 +1,7 @@
-"""Client sessions: a command is applied once, however often it is in the log.
+"""Contract for client sessions: a command is applied once, however often it appears in the log.
 
-The core has no sessions. The chat has transactions instead, and its state machine is compared with the specification of
-the chat command by command. Here the rule is compared with its own definition.
+The core has no sessions, so the specification's rule is compared with its definition. The chat uses transaction ids
+instead, which ``conformance.chat`` checks.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from spec.raft.state import Command, Entry, Machine
         "applies-a-repetition",
         rules,
         "is_news",
-        lambda right: lambda last_number, number: right(last_number, number + 1),
+        lambda original: lambda last_number, number: original(last_number, number + 1),
     ),
 )
 def session(last: int, a: int, b: int, c: int, mine_a: bool, mine_b: bool, mine_c: bool) -> bool:
-    """Of three commands of two clients, those are applied whose number is above all before of the same client.
+    """Of three commands from two clients, exactly those are applied whose number exceeds the client's earlier ones.
 
     pre: 0 <= last and 1 <= a and 1 <= b and 1 <= c
     post: _

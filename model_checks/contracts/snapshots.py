@@ -1,4 +1,4 @@
-"""Snapshots: when one is installed, and what is left of the log."""
+"""Contracts for installing snapshots and for appends that overlap one."""
 
 from __future__ import annotations
 
@@ -13,20 +13,22 @@ from model_checks.contracts.core_builders import GROUP, THEIRS, base, contents, 
 from spec.raft import rules
 
 
-def forgets_what_is_committed(right: Any) -> Any:
+def forgets_what_is_committed(original: Any) -> Any:
     def install_snapshot(follower: Follower, message: InstallSnapshot) -> None:
         follower._core.commit_index = 0
-        right(follower, message)
+        original(follower, message)
 
     return install_snapshot
 
 
 @contract(
     "paper section 7, figure 13 rules 6 to 8",
-    bug("keeps-what-does-not-fit", RaftLog, "matches", lambda right: lambda log, index, term: index <= log.last_index),
+    bug(
+        "keeps-what-does-not-fit", RaftLog, "matches", lambda original: lambda log, index, term: index <= log.last_index
+    ),
 )
 def snapshot_installed(t1: int, t2: int, t3: int, commit: int, index: int, term: int) -> bool:
-    """A snapshot beyond the commit index takes the place of the log; what follows it stays if it fits, else nothing.
+    """A snapshot beyond the commit index replaces the log; later entries are kept only if the log matches it.
 
     pre: 1 <= t1 <= t2 <= t3 and 0 <= commit <= 3 and 1 <= index <= 5 and 1 <= term
     pre: index > commit or term == (t1 if index == 1 else t2 if index == 2 else t3)
@@ -47,7 +49,7 @@ def snapshot_installed(t1: int, t2: int, t3: int, commit: int, index: int, term:
     bug("stores-what-it-has", Follower, "install_snapshot", forgets_what_is_committed),
 )
 def snapshot_wanted(term: int, commit: int, asked: int, index: int) -> bool:
-    """A piece is stored exactly if its sender's term is not over and its snapshot is beyond the commit index.
+    """A chunk is stored exactly if its term is not stale and its snapshot is beyond the commit index.
 
     pre: 1 <= term and 0 <= commit <= 2 and 1 <= asked and 1 <= index <= 4
     post: _
@@ -60,11 +62,14 @@ def snapshot_wanted(term: int, commit: int, asked: int, index: int) -> bool:
 @contract(
     "paper section 7",
     bug(
-        "begins-one-too-late", Follower, "_store", lambda right: lambda follower, entries: right(follower, entries[1:])
+        "begins-one-too-late",
+        Follower,
+        "_store",
+        lambda original: lambda follower, entries: original(follower, entries[1:]),
     ),
 )
 def append_before_the_base(t1: int, t2: int, t3: int, t4: int, u3: int, u4: int, prev_index: int, count: int) -> bool:
-    """Of an append that begins before the base, the core takes in what the specification does: what lies behind it.
+    """If an append starts before the base, the core stores the entries after the base, as the specification does.
 
     pre: 1 <= t1 <= t2 <= t3 <= t4 and t2 <= u3 <= u4 and 0 <= prev_index < 2 and 0 <= count <= 4 - prev_index
     post: _

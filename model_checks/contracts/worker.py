@@ -1,10 +1,7 @@
-"""The process of one exploration, which is named on the command line. The result goes to standard output as JSON.
+"""Worker process that explores one contract and prints the result as JSON.
 
-Theory of operation
--------------------
-A planted bug replaces functions in this process, and CrossHair changes much of the standard library; so each
-exploration has its own process. The operating system limits the processor time as well, which ends a solver that never
-returns.
+Each exploration needs its own process because injected bugs and CrossHair both patch modules. An operating-system CPU
+limit stops a solver that never returns.
 
     python -m model_checks.contracts.worker MODULE CONTRACT BUDGET_S [BUG]
 """
@@ -14,20 +11,18 @@ from __future__ import annotations
 import json
 import sys
 import time
-from importlib import import_module
 
 from impl.runtime.shutdown import end_with_parent
 from model_checks.contracts.contract import contracts_of
 
 SLACK_S = 15
-"""Processor seconds beyond the budget: to import everything, to end the path that is under way, to try the numbers."""
+"""CPU time allowed beyond the budget, for imports, the last path and confirming a counterexample."""
 
 
 def main(module: str, name: str, budget_s: str, bug: str = "") -> None:
     end_with_parent()
-    import_module(module)
     contract = next(one for one in contracts_of(module) if one.name == name)
-    if sys.platform != "win32":  # there only the caller's time limit applies
+    if sys.platform != "win32":  # on Windows only the caller's timeout applies
         import resource
 
         limit_s = int(float(budget_s)) + SLACK_S

@@ -15,7 +15,7 @@ def double(number: int) -> int:
 
 
 HERE = sys.modules[__name__]
-NOT_DOUBLED = bug("not-doubled", HERE, "double", lambda right: lambda number: number)
+NOT_DOUBLED = bug("not-doubled", HERE, "double", lambda original: lambda number: number)
 
 
 @contract("nowhere", NOT_DOUBLED)
@@ -143,7 +143,7 @@ def ends_its_process(number: int) -> bool:
     return double(number) == number * 2
 
 
-@contract("nowhere", bug("of-another-time", HERE, "twice", lambda right: right))
+@contract("nowhere", bug("of-another-time", HERE, "twice", lambda original: original))
 def outdated(number: int) -> bool:
     """Its bug fits the code no more.
 
@@ -152,7 +152,7 @@ def outdated(number: int) -> bool:
     return double(number) == number * 2
 
 
-@contract("nowhere", NOT_DOUBLED, bug("harmless", HERE, "double", lambda right: lambda number: 2 * number))
+@contract("nowhere", NOT_DOUBLED, bug("harmless", HERE, "double", lambda original: lambda number: 2 * number))
 def half_seen(number: int) -> bool:
     """It is false with and without the bug, at the same number.
 

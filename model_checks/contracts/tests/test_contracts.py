@@ -1,4 +1,4 @@
-"""What counts as valid, and what does not: contracts with something wrong in them, and a few that are quick."""
+"""Verdicts of contracts: faulty specimens, a few quick built-in contracts, and the command."""
 
 from __future__ import annotations
 
@@ -18,9 +18,8 @@ from typer.testing import CliRunner
 from impl.storage import codec
 from model_checks.cli import contracts as cli
 from model_checks.cli import model_app
-from model_checks.contracts.contract import Contract, contracts_of
-from model_checks.contracts.registry import all_contracts, named
-from model_checks.contracts.run import Explored, Finding, explored, judge, overall
+from model_checks.contracts.contract import Contract, all_contracts, contracts_of, find_contract
+from model_checks.contracts.run import Exploration, Finding, check_contracts, explore_in_worker, overall_verdict
 from model_checks.contracts.tests import specimens
 from model_checks.mutants import planted
 
@@ -34,21 +33,21 @@ def specimen(name: str) -> Contract:
 
 @pytest.fixture(scope="module", autouse=True)
 def explorations() -> Iterator[None]:
-    """What ``judge`` has explored once is not explored again: each exploration is a process."""
-    made: dict[tuple[Contract, str], Explored] = {}
+    """What ``check_contracts`` has explored once is not explored again: each exploration is a process."""
+    made: dict[tuple[Contract, str], Exploration] = {}
 
-    def once(contract: Contract, budget_s: float, bug: str = "") -> Explored:
+    def once(contract: Contract, budget_s: float, bug: str = "") -> Exploration:
         if (contract, bug) not in made:
-            made[contract, bug] = explored(contract, budget_s, bug)
+            made[contract, bug] = explore_in_worker(contract, budget_s, bug)
         return made[contract, bug]
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("model_checks.contracts.run.explored", once)
+        patch.setattr("model_checks.contracts.run.explore_in_worker", once)
         yield
 
 
 def found(name: str, budget_s: float = 20.0) -> Finding:
-    return next(judge([specimen(name)], budget_s=budget_s))
+    return next(check_contracts([specimen(name)], budget_s=budget_s))
 
 
 # --- one exploration -------------------------------------------------------------------------------------------------
@@ -94,22 +93,22 @@ def test_a_counterexample_that_is_none_in_plain_python_is_not_reported(name: str
     ("name", "reason"),
     [
         ("without_contract", "no contract found"),
-        ("unreadable", "cannot be read"),
+        ("unreadable", "cannot be parsed"),
         ("of_text", "not all ints"),
         ("excludes_everything", "no path within the bounds"),
         ("ends_its_process", "ended by signal 9"),
     ],
 )
 def test_what_could_not_be_explored_is_unknown(name: str, reason: str) -> None:
-    told = explored(specimen(name), 5.0)
+    told = explore_in_worker(specimen(name), 5.0)
     assert told.outcome == "unknown"
     assert reason in told.reason
-    assert Finding(specimen(name), told, (("bug", Explored("refuted")),)).verdict == "unknown"
+    assert Finding(specimen(name), told, (("bug", Exploration("refuted")),)).verdict == "unknown"
 
 
 @pytest.mark.long
 def test_a_budget_that_no_path_ends_within_leaves_it_unknown() -> None:
-    told = explored(specimen("endless"), 1.0)
+    told = explore_in_worker(specimen("endless"), 1.0)
     assert (told.outcome, told.paths) == ("unknown", 0)
     assert "budget" in told.reason
 
@@ -119,7 +118,7 @@ def test_a_module_that_cannot_be_imported_leaves_it_unknown() -> None:
         return True
 
     nowhere.__module__ = "model_checks.contracts.nowhere"
-    told = explored(Contract(nowhere, "", ()), 5.0)
+    told = explore_in_worker(Contract(nowhere, "", ()), 5.0)
     assert told.outcome == "unknown"
     assert "No module named" in told.reason
 
@@ -132,31 +131,31 @@ def test_a_bug_that_goes_by_makes_the_contract_unknown() -> None:
     assert finding.verdict == "unknown"
 
 
-def test_a_planted_bug_that_no_longer_fits_the_code_is_not_refuted():
-    broken = Explored("refuted", answer="raises TypeError: <lambda>() takes 3 positional arguments but 4 were given")
-    finding = Finding(specimen("sound"), Explored("confirmed", 7), (("bug", broken),))
+def test_a_injected_bug_that_no_longer_fits_the_code_is_not_refuted():
+    broken = Exploration("refuted", answer="raises TypeError: <lambda>() takes 3 positional arguments but 4 were given")
+    finding = Finding(specimen("sound"), Exploration("confirmed", 7), (("bug", broken),))
     assert (finding.survivors, finding.verdict) == (("bug",), "unknown")
 
 
 @pytest.mark.long
 def test_a_budget_that_ends_first_proves_nothing() -> None:
     """No counterexample on the paths that it sufficed for, and the bug refuted: still not valid."""
-    unfinished = Finding(specimen("sound"), Explored("no counterexample", 7), (("bug", Explored("refuted")),))
+    unfinished = Finding(specimen("sound"), Exploration("no counterexample", 7), (("bug", Exploration("refuted")),))
     assert unfinished.verdict == "unknown"
-    assert overall([unfinished]) == "unknown"
+    assert overall_verdict([unfinished]) == "unknown"
 
 
 @pytest.mark.long
 def test_the_command_does_not_take_an_unfinished_exploration_for_a_proof(monkeypatch: pytest.MonkeyPatch) -> None:
-    def unfinished(contract: Contract, budget_s: float, bug: str = "") -> Explored:
-        return Explored("refuted", 1) if bug else Explored("no counterexample", 7)
+    def unfinished(contract: Contract, budget_s: float, bug: str = "") -> Exploration:
+        return Exploration("refuted", 1) if bug else Exploration("no counterexample", 7)
 
-    monkeypatch.setattr("model_checks.contracts.run.explored", unfinished)
+    monkeypatch.setattr("model_checks.contracts.run.explore_in_worker", unfinished)
     result = invoke("--target", "up_to_date", "--json")
     assert result.exit_code == 3
     told = json.loads(result.stdout)
     assert (told["verdict"], told["contracts"][0]["verdict"]) == ("unknown", "unknown")
-    assert "the budget ended first: explore it with a larger --budget" in result.stderr
+    assert "the budget ran out; retry with a larger --budget" in result.stderr
 
 
 @pytest.mark.long
@@ -181,9 +180,9 @@ def test_a_bug_is_not_refuted_by_what_refutes_the_code_without_it() -> None:
 
 @pytest.mark.long
 def test_the_same_exploration_finds_the_same_numbers() -> None:
-    contract = named("up_to_date")
-    bug = contract.planted[0].name
-    one, two = (explored(contract, 20.0, bug)._replace(seconds=0) for _ in range(2))
+    contract = find_contract("up_to_date")
+    bug = contract.bugs[0].name
+    one, two = (explore_in_worker(contract, 20.0, bug)._replace(seconds=0) for _ in range(2))
     assert one == two
 
 
@@ -193,14 +192,14 @@ def test_the_same_exploration_finds_the_same_numbers() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["up_to_date", "id_taken_apart", "frame_length"])
 def test_a_quick_contract_is_valid(name: str) -> None:
-    finding = next(judge([named(name)]))
+    finding = next(check_contracts([find_contract(name)]))
     assert finding.explored.outcome == "confirmed"
     assert finding.verdict == "valid", finding.survivors
 
 
 @pytest.mark.slow
-def test_all_contracts_are_confirmed_and_all_planted_bugs_refuted() -> None:
-    findings = list(judge(CONTRACTS, jobs=os.cpu_count() or 1))
+def test_all_contracts_are_confirmed_and_all_injected_bugs_refuted() -> None:
+    findings = list(check_contracts(CONTRACTS, jobs=os.cpu_count() or 1))
     assert {finding.contract.name: finding.verdict for finding in findings} == {one.name: "valid" for one in CONTRACTS}
     assert {finding.explored.outcome for finding in findings} == {"confirmed"}
 
@@ -208,18 +207,18 @@ def test_all_contracts_are_confirmed_and_all_planted_bugs_refuted() -> None:
 def test_there_are_contracts_with_names_of_their_own_and_bugs() -> None:
     assert len(CONTRACTS) == len({one.name for one in CONTRACTS}) >= 15
     for contract in CONTRACTS:
-        assert contract.planted, contract.name
-        assert len({bug.name for bug in contract.planted}) == len(contract.planted)
+        assert contract.bugs, contract.name
+        assert len({bug.name for bug in contract.bugs}) == len(contract.bugs)
         assert "post: _" in (contract.predicate.__doc__ or "")
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("contract", CONTRACTS, ids=lambda contract: contract.name)
-def test_random_numbers_refute_the_planted_bug_and_nothing_else(contract):
+def test_random_numbers_refute_the_injected_bug_and_nothing_else(contract):
     """Symbolic execution could be wrong in both directions."""
     for numbers in islice(drawn(contract), 100):
         assert contract.predicate(**numbers), numbers
-    for bug in contract.planted:
+    for bug in contract.bugs:
         with planted(bug):
             assert any(refutes(contract, numbers) for numbers in islice(drawn(contract), 2000)), bug.name
 
@@ -264,7 +263,7 @@ def test_the_page_names_every_contract() -> None:
         row = f"| `{contract.name}` | {contract.claim} | {contract.source} |".replace("``", "`")
         assert row in page, f"docs/contracts.md has no row for {contract.name}, or another one than: {row}"
     assert page.count("\n| `") == len(CONTRACTS)
-    assert f"All {len(CONTRACTS)} contracts and their planted bugs" in page
+    assert f"All {len(CONTRACTS)} contracts and their injected bugs" in page
 
 
 # --- the command -----------------------------------------------------------------------------------------------------
@@ -298,7 +297,7 @@ def test_the_command_prints_a_table() -> None:
 
 @pytest.mark.parametrize(("name", "code"), [("sound", 0), ("wrong", 1), ("blind", 3), ("without_contract", 3)])
 def test_the_exit_code_is_the_verdict(name: str, code: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cli, "named", specimen)
+    monkeypatch.setattr(cli, "find_contract", specimen)
     assert invoke("--target", name).exit_code == code
 
 
@@ -318,20 +317,20 @@ def test_without_crosshair_the_command_says_what_to_install(monkeypatch: pytest.
 
 def test_the_worst_verdict_is_the_verdict() -> None:
     contract = specimen("sound")
-    valid = Finding(contract, Explored("confirmed", 1), (("bug", Explored("refuted")),))
-    unknown = Finding(contract, Explored("unknown"), ())
-    invalid = Finding(contract, Explored("refuted", 1), ())
-    assert overall([]) == "unknown"
-    assert overall([valid]) == "valid"
-    assert overall([valid, unknown]) == "unknown"
-    assert overall([unknown, invalid, valid]) == "invalid"
+    valid = Finding(contract, Exploration("confirmed", 1), (("bug", Exploration("refuted")),))
+    unknown = Finding(contract, Exploration("unknown"), ())
+    invalid = Finding(contract, Exploration("refuted", 1), ())
+    assert overall_verdict([]) == "unknown"
+    assert overall_verdict([valid]) == "valid"
+    assert overall_verdict([valid, unknown]) == "unknown"
+    assert overall_verdict([unknown, invalid, valid]) == "invalid"
 
 
 @pytest.mark.long
 def test_without_crosshair_everything_but_the_exploration_can_be_imported() -> None:
     program = (
         "import sys; sys.modules['crosshair'] = None\n"
-        "import model_checks.cli, model_checks.contracts.registry as c; c.all_contracts()\n"
+        "import model_checks.cli, model_checks.contracts.contract as c; c.all_contracts()\n"
         "import model_checks.contracts.analysis"
     )
     done = subprocess.run([sys.executable, "-P", "-c", program], capture_output=True, text=True, check=False)
