@@ -8,7 +8,7 @@ import typer
 
 from impl.cli.plain_help import PlainGroup
 from model_checks.cli.check import check_command
-from model_checks.cli.contracts import contracts
+from model_checks.cli.contracts import contracts_command
 from model_checks.cli.cover import cover_command
 from model_checks.cli.exit_codes import judging
 from model_checks.cli.explore import explore
@@ -30,7 +30,7 @@ COMMANDS: dict[str, Callable[..., None]] = {
     "why": why_command,
     "explore": explore,
     "trace": trace,
-    "contracts": contracts,
+    "contracts": contracts_command,
     "cover": cover_command,
 }
 for name, command in COMMANDS.items():

@@ -20,7 +20,7 @@ from model_checks.contracts.run import BUDGET_S, check_contracts, overall_verdic
 from model_checks.contracts.table import summary, table_header, table_rows, to_json
 
 
-def contracts(
+def contracts_command(
     target: Annotated[
         list[str] | None, typer.Option("--target", help="This contract only; may be repeated.", show_default="all")
     ] = None,

@@ -129,7 +129,8 @@ def _explore(predicate: Callable[..., bool], budget_s: float) -> Exploration:
             )
             return Exploration(UNKNOWN, followed, reason=reason)
         if holds:
-            reason = f"CrossHair's counterexample {format_arguments(failing)} is spurious: in plain Python the contract {answer}"
+            arguments = format_arguments(failing)
+            reason = f"CrossHair's counterexample {arguments} is spurious: in plain Python the contract {answer}"
             return Exploration(UNKNOWN, followed, reason=reason)
         return Exploration(REFUTED, followed, counterexample=failing, answer=answer)
     if followed == 0:
