@@ -11,11 +11,13 @@ import sys
 import time
 from contextlib import suppress
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Annotated, Any
 
 import msgspec
 import typer
 
+from harness.faults.registry import FAMILIES
 from harness.options import RUNS, Junit, Markdown, Out
 from harness.run.params import (
     ALL_FAULTS,
@@ -138,9 +140,9 @@ def run_command(
         str,
         typer.Option(
             "--faults",
-            help=f"Families, separated by commas: {', '.join(FAMILY_NAMES)}; or none. `all` are those that the tested "
-            f"system can have: with --system none of disks. Only with --system: {', '.join(ON_REQUEST)}, which `all` "
-            "leaves out. If a family that you name does not fire, the verdict is unknown.",
+            help=f"Comma-separated fault families, or none. `all` is {', '.join(FAMILY_NAMES)}; with --system, "
+            f"without disk faults. On request: {', '.join(ON_REQUEST)}. If a family that you name does not fire, the "
+            "verdict is unknown.",
         ),
     ] = ALL_FAULTS,
     state_machine: Annotated[
@@ -158,7 +160,7 @@ def run_command(
     ] = None,
     lose_unsynced: Annotated[
         bool,
-        typer.Option("--lose-unsynced", help="With --system: a killed node also loses what it wrote and did not sync."),
+        typer.Option("--lose-unsynced", help="A killed node also loses its unsynced writes."),
     ] = False,
     list_systems: Annotated[
         bool, typer.Option("--list-systems", help="Say which systems can be tested, and what is missing for them.")
@@ -189,12 +191,11 @@ def run_command(
         check_secured(alone=not system and state_machine is None)
     if not system and option:
         raise typer.BadParameter("only systems named with --system have options", param_hint="--option")
-    if not system and lose_unsynced:
-        raise typer.BadParameter("only systems named with --system can lose them", param_hint="--lose-unsynced")
     wanted = families(faults)
-    if not system and (only := [family for family in wanted if family in ON_REQUEST]):
+    if lose_unsynced and wanted and "kill" not in wanted:
         raise typer.BadParameter(
-            f"only systems named with --system have {only[0]}: Telegraft, too, as --system chat", param_hint="--faults"
+            f"unsynced writes are lost at a kill, and there is none: --faults has {', '.join(wanted)}",
+            param_hint="--lose-unsynced",
         )
     try:
         params = RunParams(
@@ -208,6 +209,7 @@ def run_command(
             rate_per_client=rate,
             faults=wanted,
             named_faults=tuple(name for name in wanted if name in map(str.strip, faults.split(","))),
+            lose_unsynced=lose_unsynced,
             trace=trace,
             sessions=sessions or secured or bug in IN_SESSIONS,
             secured=secured,
@@ -221,20 +223,14 @@ def run_command(
     if system:
         from harness.systems.selection import SystemUnusable, params_for
 
-        if state_machine is not None or sessions or trace or bug:
+        if state_machine is not None or sessions or bug:
             raise typer.BadParameter(
-                "another system has no state machine, sessions, traces or planted bugs of Telegraft",
+                "--system cannot be combined with --state-machine, --sessions or --bug",
                 param_hint="--system",
             )
         try:
-            params = params_for(
-                params,
-                system,
-                model,
-                option or [],
-                chose_faults=not set(wanted).issuperset(FAMILY_NAMES),
-                lose_unsynced=lose_unsynced,
-            )
+            chose_faults = not set(wanted).issuperset(FAMILY_NAMES)
+            params = params_for(params, system, model, option or [], chose_faults=chose_faults)
         except SystemUnusable as error:
             raise typer.BadParameter(str(error), param_hint=error.option) from None
     raise typer.Exit(carry_out(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
@@ -309,22 +305,12 @@ def day_command(
 
 
 def kind_of(params: RunParams) -> type[Run[Any]]:
-    """The class of a run with these parameters."""
-    if params.kind == "day":
-        from harness.chat.day.run import DayRun
+    """Return the class that executes this run: the system's own, or the generic one."""
+    from harness.systems import registry
 
-        return DayRun
-    if params.kind == "system":
-        from harness.systems.run import SystemRun
-
-        return SystemRun
-    if params.kind == "state-machine":
-        from harness.chat.plugin_run import CustomRun
-
-        return CustomRun
-    from harness.chat.run import ChatRun
-
-    return ChatRun
+    runs = registry.load(params.system_name).capabilities.runs
+    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.run:SystemRun"))
+    return run
 
 
 def carry_out(
@@ -344,6 +330,7 @@ def carry_out(
     from harness.run.display import LivePicture, PlainLines
     from harness.run.runner import run
     from harness.run.summary import headline_text, show
+    from harness.systems.registry import SystemUnknown
     from linearizability.output import OutputLost, writing_to
 
     started = time.monotonic()
@@ -354,6 +341,8 @@ def carry_out(
     except KeyboardInterrupt:
         typer.echo("telegraft: interrupted before the run's verdict was written", err=True)
         return EXIT_INTERRUPTED
+    except SystemUnknown as error:  # a replay whose adapter is gone
+        raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
     except OSError as error:
         typer.echo(f"telegraft: the run cannot be recorded: {error}. Name another folder with --out", err=True)
         return EXIT_USAGE
@@ -406,9 +395,9 @@ def check_secured(*, alone: bool) -> None:
         raise typer.BadParameter(words, param_hint="--secured")
 
 
-def families(text: str) -> tuple[Any, ...]:
+def families(text: str) -> tuple[str, ...]:
     """The fault families named in a list with commas. Raises ``BadParameter`` naming those that exist."""
-    known = (*FAMILY_NAMES, *ON_REQUEST)
+    known = tuple(FAMILIES)
     names = [name.strip() for name in text.split(",") if name.strip() not in {"", "none"}]
     if ALL_FAULTS in names:
         names = [*FAMILY_NAMES, *(name for name in names if name != ALL_FAULTS)]

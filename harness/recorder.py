@@ -38,6 +38,9 @@ Process: TypeAlias = int | str
 NEMESIS = "nemesis"
 CLUSTER = "cluster"
 
+RESERVED_INDICES = 100
+"""A run leaves these first indices free, so that a workload can prepend operations that it learns of afterwards."""
+
 
 class Misrecorded(RuntimeError):
     """The harness broke a rule of histories: a bug in the harness, never in the system under test."""

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from harness.chat.cluster import Cluster, Node, prepare_node, text
-from harness.cluster.links import Links
 from harness.cluster.node import HOST
 from harness.cluster.ports import free_ports
 from harness.cluster.proxy import Address
@@ -18,9 +17,6 @@ from harness.cluster.proxy import Address
 
 class DirectCluster(Cluster):
     """Nodes that are reached where they listen."""
-
-    def __init__(self, nodes: dict[int, Node]) -> None:
-        super().__init__(nodes, Links({}, {}))
 
     def client_urls(self) -> dict[int, str]:
         return {node_id: f"http://{text(node.http)}" for node_id, node in self.nodes.items()}

@@ -19,12 +19,11 @@ from harness.chat.plugin_digests import Digests
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
 from harness.chat.workloads.key_value import KeyValueWorkload
-from harness.cluster.child_processes import children_of
 from harness.randomness import substream
 from harness.run.checker_process import Judgement
 from harness.run.node_status import Watch
 from harness.run.params import CustomParams, RunParams
-from harness.run.verdict import Findings
+from harness.run.verdict import NOT_DETERMINISTIC, Findings
 from impl.cli.doctor.cluster_comparison import ask, difference
 from impl.client.connections import open_http
 from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
@@ -52,13 +51,13 @@ class CustomRun(ChatRun):
     def node_options(self) -> dict[str, Any]:
         return {**super().node_options, "state_machine": self.params.state_machine}
 
-    async def while_chatting(self, cluster: Cluster, observer: Watch) -> None:
+    async def inject_faults(self, cluster: Cluster, observer: Watch) -> None:
         self.digests = Digests(cluster.node_ids)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._compare_nodes, cluster)
             if "kill" in self.params.faults:
                 nursery.start_soon(self._kill_programs, cluster)
-            await super().while_chatting(cluster, observer)
+            await super().inject_faults(cluster, observer)
             nursery.cancel_scope.cancel()
 
     async def _kill_programs(self, cluster: Cluster) -> None:
@@ -67,13 +66,11 @@ class CustomRun(ChatRun):
         while True:
             await trio.sleep(rng.uniform(0.5, 1.5) * BETWEEN_KILLS_S * self.time_scale)
             node_id = rng.choice(cluster.node_ids)
-            node = cluster.nodes[node_id]
-            if node.state == "up" and node.process is not None:
-                for program in children_of(node.process.pid):
-                    with suppress(ProcessLookupError):
-                        os.kill(program, signal.SIGKILL)
-                        self.programs_killed += 1
-                        self.told_faults.note_beside(f"kill -9 of the program of node {node_id}")
+            for program in cluster.nodes[node_id].killable_children():
+                with suppress(ProcessLookupError):
+                    os.kill(program, signal.SIGKILL)
+                    self.programs_killed += 1
+                    self.told_faults.note_beside(f"kill -9 of the program of node {node_id}")
 
     async def _compare_nodes(self, cluster: Cluster) -> None:
         """Compare what the nodes do, until cancelled. One that does not answer has its turn again the next time."""
@@ -87,13 +84,13 @@ class CustomRun(ChatRun):
 
     def findings(self, judgement: Judgement) -> Findings:
         found = super().findings(judgement)
-        found.differing = difference(self.digests.first)
+        found.workload_violations[NOT_DETERMINISTIC] = difference(self.digests.first)
         return found
 
-    def more_to_tell(self) -> dict[str, Any]:
-        return {"programs_killed": self.programs_killed}
+    def verdict_extras(self) -> dict[str, Any]:
+        return super().verdict_extras() | {"programs_killed": self.programs_killed}
 
-    async def with_clients(self, cluster: Cluster, params: RunParams) -> None:
+    async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
         urls, timeout_s = cluster.client_urls(), params.operation_timeout_s
         attempt_timeout_s = ATTEMPT_TIMEOUT_S * self.time_scale
         async with (

@@ -12,26 +12,27 @@ a token.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 import trio
 
-from harness.chat.cluster import Cluster, prepare
+from harness.chat.cluster import Cluster
 from harness.chat.demo.fault_feed import ToldFaults
 from harness.chat.demo.guests import HOST_CREATION, TooManyAccounts, add_accounts, open_chat
 from harness.chat.demo.redirect_server import Entrance
 from harness.chat.status_observer import Observer
+from harness.chat.system import prepare
 from harness.chat.workloads.accounts import Accounts, ask_for_sessions
-from harness.chat.workloads.chat import SET_UP_TIMEOUT_S, ChatWorkload, Person
+from harness.chat.workloads.chat import KINDS, SET_UP_TIMEOUT_S, ChatWorkload, Person
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
 from harness.chat.workloads.deletions import REFUSED, DeletionLog, Deletions
 from harness.chat.workloads.read_markers import MarkerLog, Readers
 from harness.chat.workloads.revoked_subscribers import listeners_of
 from harness.chat.workloads.sessions import InSessions, SessionLog
 from harness.chat.workloads.subscribers import Listeners
-from harness.faults.plan import FaultPlan
+from harness.faults.family import FaultPlan
 from harness.faults.schedule import Schedule
 from harness.randomness import substream
 from harness.recorder import Recorder, Tally
@@ -41,7 +42,7 @@ from harness.run.folder import RunFolder
 from harness.run.params import RunParams
 from harness.run.recorded_calls import Caller, SetUpFailed
 from harness.run.runner import Run
-from harness.run.verdict import Findings
+from harness.run.verdict import Findings, SanityRow
 from impl.cli.connection_hints import view_of_nodes, ways_in
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
@@ -60,6 +61,19 @@ CLOSED_ACCOUNTS = 3
 """Accounts that are closed at the end: enough for different followers to be paused meanwhile."""
 
 
+MIN_DELIVERED = 50
+"""Messages delivered to subscribers: enough for each to have received some and to have changed nodes."""
+
+
+def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[SanityRow]:
+    """Return the events that every chat run must see. ``delivered`` counts messages by subscription endpoint."""
+    return [
+        SanityRow("moves of read markers", 1, markers_moved),
+        SanityRow("messages that listeners were told of", MIN_DELIVERED, sum(delivered.values())),
+        *(SanityRow(f"messages that came by /v1/{endpoint}", 1, count) for endpoint, count in delivered.items()),
+    ]
+
+
 class ChatRun(Run[Cluster]):
     """One run."""
 
@@ -76,17 +90,17 @@ class ChatRun(Run[Cluster]):
         self.listeners = Listeners(())
         self.told_faults = ToldFaults()
 
-    async def prepared(self) -> Cluster:
-        params, traces = self.params, self.folder.traces if self.params.trace else None
+    async def prepare_cluster(self) -> Cluster:
+        params = self.params
         return await prepare(
             self.folder.path,
             nodes=params.nodes,
             name=params.name,
             bug=params.bug,
-            traces=traces,
             options=self.node_options,
             secured=params.secured,
             apart=params.nodes if self._has_one_apart else 0,
+            **self.instruments,
         )
 
     @property
@@ -98,7 +112,7 @@ class ChatRun(Run[Cluster]):
         """
         return not self.params.bug and self.params.checked_by == "chat" and "kill" in self.params.faults
 
-    def watched(self, cluster: Cluster) -> Observer:
+    def create_observer(self, cluster: Cluster) -> Observer:
         return Observer(cluster, self.recorder, self.time_scale)
 
     @property
@@ -106,7 +120,7 @@ class ChatRun(Run[Cluster]):
         """The keys that the config files of all nodes have in common."""
         return {"tick_ms": round(TICK_MS * self.time_scale)}
 
-    async def with_clients(self, cluster: Cluster, params: RunParams) -> None:
+    async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
         async with self._service(cluster, params) as service:
             workload = ChatWorkload(params, self.recorder, self._callers(service), self.machine.move_on_after)
             self.enter("setting up users and chats")
@@ -124,7 +138,7 @@ class ChatRun(Run[Cluster]):
             if self.params.sessions:
                 self.enter("closing accounts")
                 await self._close_accounts(service, cluster, int(workload.people[0].user_id))
-            await self.after_chatting()
+            await self.after_workload()
 
     def _service(self, cluster: Cluster, params: RunParams) -> Service:
         credentials = user_header if self.accounts is None else self.accounts.headers
@@ -175,7 +189,7 @@ class ChatRun(Run[Cluster]):
         self.told_faults.note(plan.index, description, started=started)
         super()._announce(plan, description, started)
 
-    async def after_chatting(self) -> None:
+    async def after_workload(self) -> None:
         """Further checks, once everything is healed and every chat is read to its end."""
 
     async def judged(self) -> Judgement:
@@ -193,12 +207,24 @@ class ChatRun(Run[Cluster]):
 
     def findings(self, judgement: Judgement) -> Findings:
         found = super().findings(judgement)
-        found.misused_session, found.session_probes = self.sessions.violation(), self.sessions.probes
-        found.without_token = self.sessions.without_token
-        found.heard_sessions_end = self.listeners.sessions_ended
-        found.shown_deleted, found.looks_for_deleted = self.deletions.violation, self.deletions.looks
-        found.lost_marker, found.markers_moved = self.markers.violation, self.markers.moves
-        found.wrongly_told, found.told = self.listeners.violation, self.listeners.told
+        found.workload_violations = {
+            "authentication-bypass": self.sessions.violation(),
+            "read-after-deletion": self.deletions.violation,
+            "read-marker-regression": self.markers.violation,
+            "wrong-delivery": self.listeners.violation,
+        }
+        if not self.params.kinds:
+            found.kinds, found.workload_rows = KINDS, chat_sanity_rows(self.markers.moves, self.listeners.told)
+        if self.params.sessions:
+            found.workload_rows += [
+                SanityRow("attempts to use a session that had ended", 1, self.sessions.probes),
+                SanityRow("sessions that ended while somebody listened in them", 1, self.listeners.sessions_ended),
+                SanityRow("looks for something that was deleted", 1, self.deletions.looks),
+            ]
+        if self.params.secured:
+            found.workload_rows.append(
+                SanityRow("attempts to make a request without a token", 1, self.sessions.without_token)
+            )
         return found
 
     @asynccontextmanager

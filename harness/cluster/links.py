@@ -1,78 +1,97 @@
-"""The network between nodes and clients: one proxy per directed peer link, one in front of each node for its clients.
+"""The network of a cluster under test: one proxied link for each route from a node, or the clients, to a node's port.
 
-Theory of operation
--------------------
-Only node i dials node j through the link (i, j). The implementation may use one connection for both directions or one
-per direction: messages from node i to node j travel either forward on (i, j) or backward on (j, i). Cutting "from i to
-j" therefore closes those two valves, and a one-way cut is just one ordered pair. Clients reach node j through its
-client link, which faults between nodes leave alone.
+Only node i connects to node j through the link (i, j). A system may use one connection for both directions or one per
+direction, so messages from i to j travel either forward on (i, j) or backward on (j, i). A cut from i to j closes both
+of these valves, and a one-way partition is a single ordered pair. Faults between nodes leave client links alone.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Iterable
+from collections.abc import Collection, Hashable, Iterable, Mapping
+from typing import TypeAlias
 
 import trio
 
-from harness.cluster.intercepted_requests import AnswerTo
-from harness.cluster.proxy import BOTH, Address, Direction, Link
+from harness.cluster.proxy import BOTH, Address, AnswerTo, Direction, Link
+
+CLIENTS = 0
+"""The source of a route that clients use; other sources are node ids."""
+
+Route: TypeAlias = tuple[int, int, str]
+"""Source, target node and the name of the target's port."""
+
+
+def dedicated_routes(peers: Mapping[int, Address], clients: Mapping[int, Address]) -> dict[Route, Address]:
+    """Return the routes between nodes that listen on one address for peers and on one for clients."""
+    between = {(i, j, "peer"): address for i in peers for j, address in peers.items() if i != j}
+    return between | {(CLIENTS, j, "client"): address for j, address in clients.items()}
 
 
 class Links:
-    """All links of a cluster. ``peer_addresses`` and ``http_addresses`` say where each node really listens."""
+    """All links of a cluster. ``routes`` maps each route to the address at which its target really listens."""
 
-    def __init__(self, peer_addresses: dict[int, Address], http_addresses: dict[int, Address]) -> None:
-        self.nodes = tuple(sorted(peer_addresses))
-        self.peer = {(i, j): Link(f"{i}->{j}", peer_addresses[j]) for i in self.nodes for j in self.nodes if i != j}
-        self.client = {j: Link(f"clients->{j}", http_addresses[j]) for j in self.nodes}
-        self.peer_address: dict[tuple[int, int], Address] = {}
-        self.client_address: dict[int, Address] = {}
-
-    async def open(self) -> None:
-        """Bind every proxy; their addresses are known afterwards."""
-        for pair, link in self.peer.items():
-            self.peer_address[pair] = await link.open()
-        for node, link in self.client.items():
-            self.client_address[node] = await link.open()
+    def __init__(self, routes: Mapping[Route, Address]) -> None:
+        self.routes = {route: Link(f"{route[0] or 'clients'}->{route[1]}", real) for route, real in routes.items()}
+        self.addresses: dict[Route, Address] = {}
+        """The listening address of each link that has one of its own, after ``open``."""
+        self.client: dict[int, Link] = {}
+        """The link from clients to the first port of each node."""
+        for (source, target, _), link in self.routes.items():
+            if source == CLIENTS:
+                self.client.setdefault(target, link)
 
     @property
     def every(self) -> tuple[Link, ...]:
-        return (*self.peer.values(), *self.client.values())
+        return tuple(self.routes.values())
+
+    @property
+    def client_address(self) -> dict[int, Address]:
+        """The address at which clients reach each node."""
+        return {target: address for (source, target, _), address in self.addresses.items() if source == CLIENTS}
+
+    def between_nodes(self) -> list[tuple[tuple[int, int], Link]]:
+        """Return the links from one node to another, each with its source and target."""
+        return [((i, j), link) for (i, j, _), link in self.routes.items() if i not in (CLIENTS, j)]
+
+    async def open(self) -> None:
+        """Bind each link to a free port."""
+        for route, link in self.routes.items():
+            self.addresses[route] = await link.open()
+
+    async def serve(self) -> None:
+        """Forward traffic until cancelled, then close every listener."""
+        async with trio.open_nursery() as nursery:
+            for route in self.addresses:
+                nursery.start_soon(self.routes[route].serve)
 
     def answer_clients(self, answer_to: AnswerTo) -> None:
-        """Answer some requests of clients in place of every node, on connections that begin from here on."""
+        """Answer some client requests in place of the nodes, on new connections."""
         for link in self.client.values():
             link.answer_to = answer_to
 
-    async def serve(self) -> None:
-        """Carry traffic until cancelled, then close every proxy."""
-        async with trio.open_nursery() as nursery:
-            for link in self.every:
-                nursery.start_soon(link.serve)
-
     def cut(self, holder: Hashable, pairs: Iterable[tuple[int, int]]) -> None:
-        """Let nothing through from i to j, for each ordered pair (i, j), until ``holder`` heals."""
-        for i, j in pairs:
-            self.peer[i, j].close(holder, (Direction.FORWARD,))
-            self.peer[j, i].close(holder, (Direction.BACKWARD,))
+        """Block traffic from i to j, for each ordered pair (i, j), until ``holder`` heals."""
+        blocked = set(pairs)
+        for (i, j), link in self.between_nodes():
+            if (i, j) in blocked:
+                link.close(holder, (Direction.FORWARD,))
+            if (j, i) in blocked:
+                link.close(holder, (Direction.BACKWARD,))
 
-    def cut_clients(self, holder: Hashable, nodes: Iterable[int], directions: tuple[Direction, ...] = BOTH) -> None:
-        """Let nothing through between clients and these nodes in these directions, until ``holder`` heals."""
-        for node in nodes:
-            self.client[node].close(holder, directions)
+    def cut_clients(self, holder: Hashable, nodes: Collection[int], directions: tuple[Direction, ...] = BOTH) -> None:
+        """Block traffic between clients and these nodes in the given directions, until ``holder`` heals."""
+        for (source, target, _), link in self.routes.items():
+            if source == CLIENTS and target in nodes:
+                link.close(holder, directions)
 
     def delay(self, nodes: Collection[int], delay_s: float) -> None:
-        """Let all that goes between one of these nodes and another node take this long; 0: no time."""
-        for pair, link in self.between_nodes():
-            if pair[0] in nodes or pair[1] in nodes:
+        """Delay all traffic between these nodes and any other node; 0 removes the delay."""
+        for (i, j), link in self.between_nodes():
+            if i in nodes or j in nodes:
                 link.delay_s = delay_s
 
-    def between_nodes(self) -> Iterable[tuple[tuple[int, int], Link]]:
-        """The links from node to node, each with the one that dials and the one that is dialled."""
-        return self.peer.items()
-
     def heal(self, holder: Hashable, *, reset: bool) -> None:
-        """Undo the cuts of ``holder``; connections on the links it had cut resume, or are reset."""
+        """Undo the cuts of ``holder``. Connections on those links resume, or are reset."""
         for link in self.every:
             if link.is_held_by(holder):
                 link.release(holder, reset=reset)

@@ -1,30 +1,41 @@
-"""A node of a cluster under test, whatever system it belongs to: processes that the harness starts, breaks and ends.
+"""Supervises the nodes of a cluster under test: starts, pauses, kills and stops their processes.
 
-Theory of operation
--------------------
-A node is ``down``, ``up`` or ``paused``. If it ends by itself, or not in order after SIGTERM, that is a *disorder*: the
-run's verdict will not be ``valid``, whatever the history says. Several places may notice it first: the watch, a fault
-that hits the node, or the end of the run. Each disorder is therefore kept with its node until ``take_disorders``
-collects it. An end by SIGKILL alone is none.
+A node is ``down``, ``up`` or ``paused``. If it exits by itself, or fails to shut down cleanly after SIGTERM, that is a
+*disorder*, and the verdict cannot be ``valid``. The crash watcher, a fault or the end of the run may notice it first,
+so the node keeps each disorder until ``take_disorders`` collects it.
 
-Some systems need several processes for a node. All of them are killed together. Only the first, the server itself, is
-paused.
+A node may consist of several processes. All are killed together, but only the first, the server, is paused. Their
+output goes to one log file: unlike a pipe, a file never blocks the writer.
 """
 
 from __future__ import annotations
 
 import contextlib
+import os
 import signal
 import subprocess
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Generic, Literal, TypeAlias, TypeVar
 
 import trio
 
+from harness.cluster.disk_control import DiskControl
 from harness.cluster.links import Links
-from harness.run.machine_load import TimeLimit
+from harness.cluster.preload import NotPossible, SteppedClock, joined
+from harness.cluster.unsynced import Journal
+from impl.runtime.supervisor import (
+    POLL_S,
+    REAP_TIMEOUT_S,
+    Process,
+    TimeLimit,
+    exit_words,
+    family_of,
+    send_signal,
+    spawn,
+    terminate,
+    wait_for_exit,
+)
 
 HOST = "127.0.0.1"
 
@@ -32,10 +43,9 @@ STOP_TIMEOUT_S = 15.0
 """For an orderly end after SIGTERM; then SIGKILL, and the run is not valid. A node that is idle ends within a second;
 on a busy machine it may wait long for a processor."""
 
-REAP_TIMEOUT_S = 5.0
-"""For the kernel to take down a process after SIGKILL."""
+READY_TIMEOUT_S = 60.0
+"""From exec to the ready line: a second on an idle machine, half a minute on two busy cores."""
 
-POLL_S = 0.01
 
 CRASH_POLL_S = 0.1
 
@@ -49,53 +59,136 @@ class NodeFailed(RuntimeError):
     """A node did not start, or ended by itself. The message quotes the end of its log."""
 
 
-class AnyNode(ABC):
-    """One node. Subclasses say what is started, and when it is ready."""
+class SupervisedNode:
+    """The processes of one node, and the handles with which faults break its disk and its clock.
 
-    node_id: int
-    log_path: Path
-    state: NodeState
-    crashed: str  # why it ended by itself since the last start, or did not start; or empty
-    disorders: list[str]  # in words, of all its processes; see ``take_disorders``
-    move_on_after: TimeLimit  # applies the time limits of this module
-    _log_offset: int  # where the log of the last start begins
+    ``commands`` returns the command lines, the server first; it is called at every start. With ``is_ready_line``, a
+    start waits until the log has such a line. A ``graceful`` server manages its own children, exits with its parent,
+    and must exit with code 0 after SIGTERM. Other nodes are signaled with all their descendants and stopped by SIGKILL.
+    """
 
-    @property
-    @abstractmethod
-    def processes(self) -> Sequence[subprocess.Popen[bytes]]:
-        """The processes of the last start, the server first; empty before the first."""
+    def __init__(
+        self,
+        node_id: int,
+        log_path: Path,
+        commands: Callable[[], Sequence[Sequence[str]]],
+        *,
+        directory: Path | None = None,
+        is_ready_line: Callable[[bytes], bool] | None = None,
+        graceful: bool = False,
+    ) -> None:
+        self.node_id = node_id
+        self.log_path = log_path
+        self.commands = commands
+        self.state: NodeState = "down"
+        self.processes: list[Process] = []  # of the last start
+        self.starts = 0
+        self.crashed = ""  # why it exited by itself since the last start, or failed to start
+        self.disorders: list[str] = []
+        self.move_on_after: TimeLimit = trio.move_on_after
+        self.disk = DiskControl(log_path.with_suffix(".disk"))
+        self.clock: SteppedClock | None = None  # set if faults step the clock
+        self.journal: Journal | None = None  # set if a kill discards unsynced writes
+        self.writes_lost = 0
+        self._directory = directory
+        self._is_ready_line = is_ready_line
+        self._graceful = graceful
+        self._files = trio.Lock()  # keeps a start from overlapping the rollback of unsynced writes
+        self._groups: list[int] = []  # process groups that may contain orphans
+        self._log_offset = 0  # where the log of the last start begins
 
-    @abstractmethod
-    async def start(self) -> None:
-        """Start the processes, if the node is down, and wait until it is ready. Raises ``NodeFailed``."""
+    async def before_start(self) -> None:
+        """Prepare the node's files; a hook for subclasses. Raises ``NodeFailed``."""
 
     def state_machines(self) -> list[int]:
-        """The ids of the processes that the running node has for its state machine, and starts again when they end."""
+        """Return the ids of child processes that the node restarts by itself, so that a fault may kill them."""
         return []
 
+    async def start(self) -> None:
+        """Start the processes if the node is down, and wait until it is ready. Raises ``NodeFailed``."""
+        async with self._files:
+            if self.state != "down":
+                return
+            await self._reap()
+            await self.before_start()
+            await self._spawn()
+        with self.move_on_after(READY_TIMEOUT_S):
+            while self.state != "down" and not self._is_ready():  # down: a kill overtook the start
+                self.note_crash()
+                await trio.sleep(POLL_S)
+            if self.crashed:
+                raise NodeFailed(self.crashed)
+            return
+        await self.kill()
+        raise NodeFailed(
+            f"node {self.node_id} was not ready after {READY_TIMEOUT_S:g} s; its log ends:\n{self.log_tail()}"
+        )
+
+    async def _spawn(self) -> None:
+        self.log_path.touch()
+        self._log_offset = self.log_path.stat().st_size
+        self.processes, self.crashed = [], ""
+        commands, environment = self.commands(), node_environment()
+        if self.journal is not None:
+            environment = joined(environment, await trio.to_thread.run_sync(self.journal.begin))
+        if self.clock is not None:
+            environment = joined(environment, self.clock.environment)
+        for command in commands:
+            try:
+                process = spawn(
+                    command,
+                    self.log_path,
+                    environment=environment,
+                    directory=self._directory,
+                    end_with_parent=not self._graceful,
+                )
+            except OSError as error:
+                self._signal(signal.SIGKILL)
+                raise NodeFailed(f"node {self.node_id}: {command[0]} cannot be started: {error}") from error
+            self.processes.append(process)
+            if not self._graceful:
+                self._groups.append(process.pid)
+        self.starts += 1
+        self.state = "up"
+
+    def _is_ready(self) -> bool:
+        if self._is_ready_line is None:
+            return True
+        return any(line.endswith(b"\n") and self._is_ready_line(line) for line in self._log().splitlines(keepends=True))
+
     async def kill(self) -> None:
-        """SIGKILL, and wait until the processes are gone. It also ends stopped ones."""
+        """Send SIGKILL and wait for the processes to exit. With a journal, also discard their unsynced writes."""
+        async with self._files:
+            was_up = self.state != "down"
+            await self._kill()
+            if was_up and self.journal is not None:
+                try:
+                    self.writes_lost += await trio.to_thread.run_sync(self.journal.undo)
+                except NotPossible as error:
+                    self.disorders.append(f"node {self.node_id} could not lose its unsynced writes: {error}")
+
+    async def _kill(self) -> None:
         self.note_crash()
         if self.state == "down":
             return
         self.state = "down"
         self._signal(signal.SIGKILL)
-        await self._reap(REAP_TIMEOUT_S)
-        if self._returncode not in (None, -signal.SIGKILL):  # it ended before the signal
+        await self._reap()
+        if self._returncode not in (None, -signal.SIGKILL):  # it exited before the signal
             self._note("ended by itself")
 
     async def stop(self) -> bool:
-        """SIGTERM, and SIGKILL if that does not end it in time; returns False if the node did not end in order."""
+        """Stop the node at the end of a run. Return False if it crashed or did not shut down cleanly."""
+        if not self._graceful:
+            await self._kill()
+            return not self.crashed
         if self.note_crash():
             return False
         if self.state == "down":
             return True
         self.resume()
         self.state = "down"
-        self._signal(signal.SIGTERM)
-        if not await self._reap(STOP_TIMEOUT_S):
-            self._signal(signal.SIGKILL)
-            await self._reap(REAP_TIMEOUT_S)
+        if not await terminate(self.processes, STOP_TIMEOUT_S, self.move_on_after):
             self._note(f"did not end within {STOP_TIMEOUT_S:g} s of SIGTERM")
             return False
         if self._returncode != 0:
@@ -146,35 +239,37 @@ class AnyNode(ABC):
         return words
 
     def log_tail(self) -> str:
-        """The last lines of the log since the last start, for an error message."""
-        with self.log_path.open("rb") as log:
-            log.seek(self._log_offset)
-            text = log.read().decode(errors="replace")
-        lines = text.splitlines()[-LOG_TAIL_LINES:]
+        """Return the last lines that were logged since the last start, for an error message."""
+        lines = self._log().decode(errors="replace").splitlines()[-LOG_TAIL_LINES:]
         return "\n".join(f"  {line}" for line in lines) or "  (empty)"
 
-    def _signal(self, number: signal.Signals, processes: Iterable[subprocess.Popen[bytes]] | None = None) -> None:
-        # Only ever processes that this object started and has not reaped: an id cannot have passed to another one.
-        for process in self.processes if processes is None else processes:
-            if process.poll() is None:
-                process.send_signal(number)
+    def _log(self) -> bytes:
+        with self.log_path.open("rb") as log:
+            log.seek(self._log_offset)
+            return log.read()
 
-    async def _reap(self, timeout_s: float) -> bool:
-        with self.move_on_after(timeout_s):
-            while any(process.poll() is None for process in self.processes):  # noqa: ASYNC110
-                await trio.sleep(POLL_S)
-        return all(process.returncode is not None for process in self.processes)
+    def _signal(self, number: signal.Signals, processes: Iterable[Process] | None = None) -> None:
+        # With a journal, no child may go on writing while the unsynced writes are rolled back.
+        descendants = not self._graceful or self.journal is not None
+        send_signal(self.processes if processes is None else processes, number, descendants=descendants)
+        while number == signal.SIGKILL and self._groups:
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(self._groups.pop(), number)
+
+    async def _reap(self) -> None:
+        with self.move_on_after(REAP_TIMEOUT_S):
+            await wait_for_exit(self.processes)
 
 
-N = TypeVar("N", bound=AnyNode)
+N = TypeVar("N", bound=SupervisedNode)
 
 
-class AnyCluster(Generic[N]):
+class SupervisedCluster(Generic[N]):
     """All nodes of a run, and the links between them."""
 
-    def __init__(self, nodes: dict[int, N], links: Links) -> None:
+    def __init__(self, nodes: dict[int, N], links: Links | None = None) -> None:
         self.nodes = nodes
-        self.links = links
+        self.links = links or Links({})
         self.members = set(nodes)
         """The nodes that are meant to be up."""
 
@@ -210,6 +305,18 @@ class AnyCluster(Generic[N]):
             async with trio.open_nursery() as nursery:
                 for node in self.nodes.values():
                     nursery.start_soon(node.stop)
+        for node in self.nodes.values():
+            for preload in (node.journal, node.clock):
+                if preload is not None:
+                    preload.remove()
+
+    async def check_preloads(self) -> None:
+        """Raise ``NotPossible`` if a process of a node bypasses a library that the faults depend on."""
+        for number, node in self.nodes.items():
+            for option, preload in (("--lose-unsynced", node.journal), ("--faults clock-step", node.clock)):
+                processes = family_of(process.pid for process in node.processes)
+                if preload is not None and (gap := await trio.to_thread.run_sync(preload.gap, processes)):
+                    raise NotPossible(f"{option} is not possible for this program: node {number}: {gap}")
 
     def kill_now(self) -> None:
         """SIGKILL to everything at once, without waiting: the last resort."""
@@ -233,11 +340,7 @@ class AnyCluster(Generic[N]):
         return taken
 
 
-def exit_words(returncode: int) -> str:
-    """``exit code 1``, or the name of the signal."""
-    if returncode >= 0:
-        return f"exit code {returncode}"
-    try:
-        return f"signal {signal.Signals(-returncode).name}"
-    except ValueError:
-        return f"signal {-returncode}"
+def node_environment() -> dict[str, str]:
+    """Return this process's environment without the variables that would override a node's config file."""
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("TELEGRAFT_")}
+    return {**kept, "PYTHONUNBUFFERED": "1"}

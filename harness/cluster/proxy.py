@@ -16,6 +16,10 @@ connection gave up meanwhile. Both happen on real networks and both find bugs; t
 
 Several faults may close the same valve; it opens when the last one releases it. When one side has sent everything, only
 its direction is closed (half-close); a broken connection on one side becomes a reset on the other.
+
+A link can answer some requests in place of its target (``answer_to``), even while the target is down or cut off. The
+callback sees each chunk that a client sends. Clients wait for a response before their next request on a connection, so
+every request begins a chunk.
 """
 
 from __future__ import annotations
@@ -24,13 +28,15 @@ import contextlib
 import enum
 import socket
 import struct
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import TypeAlias
 
 import trio
 
-from harness.cluster.intercepted_requests import AnswerTo, OtherRequests
+AnswerTo: TypeAlias = Callable[[bytes], bytes | None]
+"""Returns None for what the node has to answer."""
+
 
 CHUNK_BYTES = 64 * 1024
 """The most that one pump holds: a single read, so that a pump never needs a queue."""
@@ -44,6 +50,56 @@ DIAL_TIMEOUT_S = 5.0
 LISTEN_BACKLOG = 128
 
 Address: TypeAlias = tuple[str, int]
+
+
+class Begun(trio.abc.HalfCloseableStream):
+    """A stream whose first bytes were read already. They are received again."""
+
+    def __init__(self, inner: trio.abc.HalfCloseableStream, first: bytes) -> None:
+        self._inner = inner
+        self._first = first
+
+    async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        if self._first:
+            first, self._first = self._first, b""
+            await trio.lowlevel.checkpoint()
+            return first
+        return bytes(await self._inner.receive_some(max_bytes))
+
+    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
+        await self._inner.send_all(data)
+
+    async def wait_send_all_might_not_block(self) -> None:
+        await self._inner.wait_send_all_might_not_block()
+
+    async def send_eof(self) -> None:
+        await self._inner.send_eof()
+
+    async def aclose(self) -> None:
+        await self._inner.aclose()
+
+
+class OtherRequests(trio.abc.ReceiveStream):
+    """What a client sends, without the requests that are answered here."""
+
+    def __init__(self, client: trio.abc.HalfCloseableStream, answer_to: AnswerTo) -> None:
+        self._client = client
+        self._answer_to = answer_to
+
+    async def wait(self) -> None:
+        """Wait for something that the node has to get. Raises as ``receive_some``."""
+        self._client = Begun(self._client, await self.receive_some())
+
+    async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        while True:
+            chunk = bytes(await self._client.receive_some(max_bytes))
+            answer = self._answer_to(chunk)
+            if answer is None:
+                return chunk
+            await self._client.send_all(answer)
+
+    async def aclose(self) -> None:
+        await self._client.aclose()
 
 
 class Direction(enum.Enum):
@@ -120,7 +176,7 @@ class Link:
         self.name = name
         self.target = target
         self.delay_s = delay_s
-        self.answer_to: AnswerTo | None = None  # answers some requests in place of the target (``asides``)
+        self.answer_to: AnswerTo | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
         self._connections: set[Connection] = set()
         self._listeners: list[trio.SocketListener] = []

@@ -12,8 +12,7 @@ import random
 import trio
 
 from harness.cluster.proxy import BOTH, Direction
-from harness.faults.family import LinkFamily
-from harness.faults.plan import Draw, FaultPlan, Target, words
+from harness.faults.family import Draw, FaultPlan, LinkFamily, Target, Track, words
 
 KINDS = ("lose-replies", "silence", "reset")
 
@@ -25,7 +24,9 @@ RESET_INTERVAL_S = 0.07
 
 class ClientLink(LinkFamily):
     name = "client-link"
-    removes_nodes = False
+    by_default = True
+    # Shorter than a client's timeout: most retries succeed, and only some outcomes stay unknown.
+    track = Track("clients", window_s=6.0, fault_s=(0.2, 1.2))
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         kind = rng.choice(KINDS)

@@ -6,8 +6,7 @@ time: there a node whose clock is ahead overrules the others.
 
 from __future__ import annotations
 
-from harness.faults.family import NodeFamily
-from harness.faults.plan import FaultPlan, Target, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, Track, words
 
 STEPS_S = (60, -60, 2, -2, 3600, -3600)
 """More than most leases, less than most, and a wrong time zone. The plan's place in the schedule decides which."""
@@ -15,7 +14,8 @@ STEPS_S = (60, -60, 2, -2, 3600, -3600)
 
 class ClockStep(NodeFamily):
     name = "clock-step"
-    removes_nodes = False
+    requires = "clock"
+    track = Track("clocks", window_s=6.0, fault_s=(1.0, 4.0))  # long enough for leases to expire early
     kinds = ("one", "minority", "some", "all")
     leader_share = 0.6
 

@@ -7,11 +7,9 @@ which most disks hang makes no progress, and that is soon seen.
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Hashable
 
 from harness.cluster.disk_control import DiskState
-from harness.faults.family import NodeFamily
-from harness.faults.plan import FaultPlan, Target, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, Track, words
 
 SLOW_MS = (40, 150, 400)
 """Added to a sync: a busy disk, a bad one, and one that takes longer than the shortest election timeout. The plan's
@@ -21,14 +19,14 @@ place in the schedule decides which."""
 class DiskFamily(NodeFamily):
     """Breaks the disks of some nodes until the fault heals, in the name of this one fault."""
 
-    removes_nodes = False
+    by_default = True
+    requires = "disk"
+    # All three families get a turn in 30 s. A leader steps down after a hang of 1.5 s, so some faults are shorter.
+    track = Track("disks", window_s=8.0, fault_s=(1.0, 3.0))
 
     @abstractmethod
     def state(self, plan: FaultPlan) -> DiskState:
         """The faulty state of the disks that this plan hits."""
-
-    def holder(self, plan: FaultPlan) -> Hashable:
-        return self.name, plan.index
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         for node in hit:

@@ -1,34 +1,123 @@
-"""The base classes of fault families: of all, of those that hit nodes, and of those that cut links.
+"""Defines fault plans and the base classes of fault families.
 
-Theory of operation
--------------------
-A family draws plans before the run; when a plan's time has come, ``prepare`` finds the victims and binds the family's
-``start`` and ``heal`` to them.
+A family draws its plans before the run, so a plan holds every random choice: kind, start, duration, number of victims
+and their order. It cannot know which node will lead, so it aims at a role: ``leader`` moves the current leader to the
+front of the order, ``follower`` moves it to the end, and ``anyone`` keeps the order. When the plan is due,
+``Family.prepare`` takes the first ``count`` nodes and returns a ``Fault`` that can be started and healed.
 
-``NodeFamily`` hits some nodes, their processes or their disks: their number is drawn by the name of a size, and half or
-more of its faults aim at the leader. ``LinkFamily`` cuts links on behalf of one fault and heals them all at once: a
-link that two faults have cut stays cut until both have healed."""
+To add a family, subclass ``NodeFamily`` or ``LinkFamily`` in a new module and list it in ``harness.faults.registry``.
+"""
 
 from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Hashable
+from collections.abc import Awaitable, Callable, Hashable
+from dataclasses import dataclass
 from functools import partial
-from typing import ClassVar
+from typing import Any, ClassVar, Literal, TypeAlias
 
-from harness.faults.plan import Draw, Fault, FaultPlan, Target, victims
-from harness.run.params import FaultFamily
+import msgspec
+
+from harness.cluster.node import SupervisedCluster
+
+Aim: TypeAlias = Literal["leader", "follower", "anyone"]
+
+
+class FaultPlan(msgspec.Struct, frozen=True):
+    """One fault of a schedule. Times in milliseconds from the start of the workload."""
+
+    index: int
+    start_ms: int
+    duration_ms: int
+    family: str
+    kind: str  # one of the family's kinds
+    aim: Aim
+    count: int  # how many nodes it hits
+    order: tuple[int, ...]  # all node ids, the first victims first
+    reset: bool  # whether connections it held are reset when it heals, instead of resuming
+
+    @property
+    def end_ms(self) -> int:
+        return self.start_ms + self.duration_ms
+
+
+@dataclass(frozen=True)
+class Target:
+    """The cluster that faults hit. ``leader`` returns the node last seen to lead, or None."""
+
+    cluster: SupervisedCluster[Any]
+    leader: Callable[[], int | None]
+
+
+@dataclass(frozen=True)
+class Fault:
+    """A fault that is about to start."""
+
+    nodes: tuple[int, ...]
+    description: str  # what it does, in words
+    start: Callable[[], Awaitable[None]]
+    heal: Callable[[], Awaitable[None]]
+
+
+@dataclass(frozen=True)
+class Draw:
+    """The part of a plan that a family chooses."""
+
+    kind: str
+    aim: Aim
+    count: int
+    reset: bool = False
+
+
+def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
+    """The nodes to hit: the first ``count`` of the plan's order, with the leader where the plan's aim puts it."""
+    leader = None if plan.aim == "anyone" else target.leader()
+    if leader is None:
+        return plan.order[: plan.count]
+    others = tuple(node for node in plan.order if node != leader)
+    return ((leader, *others) if plan.aim == "leader" else (*others, leader))[: plan.count]
+
+
+def words(nodes: tuple[int, ...], target: Target) -> str:
+    """``node 2 (leader)``, ``nodes 1 and 3``."""
+    leader = target.leader()
+    names = [f"{node} (leader)" if node == leader else str(node) for node in nodes]
+    if len(names) == 1:
+        return f"node {names[0]}"
+    return f"nodes {', '.join(names[:-1])} and {names[-1]}"
+
+
+@dataclass(frozen=True)
+class Track:
+    """A timeline with one fault per window, which runs alongside all others. Families that share one take turns."""
+
+    name: str  # selects the random stream
+    window_s: float
+    fault_s: tuple[float, float]  # the shortest and the longest fault
 
 
 class Family(ABC):
     """One family of faults; ``FAMILIES`` lists them."""
 
-    name: ClassVar[FaultFamily]
-    removes_nodes: ClassVar[bool] = True
-    """Whether it takes nodes out of the quorum: at most two such faults overlap."""
+    name: ClassVar[str]
+    by_default: ClassVar[bool] = False
+    """Whether ``--faults all`` includes the family. Adding a default family changes the schedule of every seed."""
+    track: ClassVar[Track | None] = None
+    """When its faults occur. None: they take nodes out of the quorum, and share a track with all faults that do."""
+    requires: ClassVar[Literal["", "disk", "clock"]] = ""
+    """``disk``: a system with ``Capabilities.disk_faults``. ``clock``: nodes that are started with a stepped clock."""
     min_nodes: ClassVar[int] = 1
     """In a smaller cluster it has no effect: a single node has no peer links."""
+
+    @property
+    def removes_nodes(self) -> bool:
+        """Whether its faults take nodes out of the quorum. At most two such faults overlap."""
+        return self.track is None
+
+    def holder(self, plan: FaultPlan) -> Hashable:
+        """Return the key under which links and disks hold this fault, so that overlapping faults heal separately."""
+        return self.name, plan.index
 
     @abstractmethod
     def draw(self, rng: random.Random, nodes: int) -> Draw:
@@ -77,10 +166,6 @@ class NodeFamily(Family):
 
 class LinkFamily(Family):
     """Cuts links until the fault heals; connections that were held are then reset, or resume, as the plan says."""
-
-    def holder(self, plan: FaultPlan) -> Hashable:
-        """The name under which the links hold the cuts of this fault."""
-        return self.name, plan.index
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         target.cluster.links.heal(self.holder(plan), reset=plan.reset)

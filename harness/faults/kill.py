@@ -12,12 +12,12 @@ from contextlib import suppress
 
 import trio
 
-from harness.faults.family import NodeFamily
-from harness.faults.plan import FaultPlan, Target, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, words
 
 
 class Kill(NodeFamily):
     name = "kill"
+    by_default = True
     kinds = ("one", "minority", "majority", "some", "all")
     leader_share = 0.5  # without it two of three kills hit a follower
 

@@ -10,9 +10,8 @@ from __future__ import annotations
 import random
 from itertools import combinations, product
 
-from harness.faults.family import LinkFamily
+from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, words
 from harness.faults.partition import LEADER_SHARE, RESET_SHARE
-from harness.faults.plan import Aim, Draw, FaultPlan, Target, words
 
 RING_FROM = 5
 """With fewer nodes a ring leaves nobody out, or is a pair of single links."""

@@ -9,8 +9,7 @@ from __future__ import annotations
 
 import random
 
-from harness.faults.family import LinkFamily
-from harness.faults.plan import Aim, Draw, FaultPlan, Target, words
+from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, words
 
 KINDS = ("isolate-one", "halves", "one-way-out", "one-way-in")
 
@@ -23,6 +22,7 @@ RESET_SHARE = 0.5
 
 class Partition(LinkFamily):
     name = "partition"
+    by_default = True
     min_nodes = 2
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:

@@ -5,12 +5,12 @@ It finds leases that trust a clock: a leader that was stopped for seconds still 
 
 from __future__ import annotations
 
-from harness.faults.family import NodeFamily
-from harness.faults.plan import FaultPlan, Target, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, words
 
 
 class Pause(NodeFamily):
     name = "pause"
+    by_default = True
     kinds = ("one", "minority", "majority", "some")
     leader_share = 0.6  # a paused follower disturbs little
 

@@ -1,4 +1,4 @@
-"""All fault families by name."""
+"""Registers the fault families. The command line, the schedule and the report take them from here."""
 
 from __future__ import annotations
 
@@ -12,9 +12,8 @@ from harness.faults.partition import Partition
 from harness.faults.pause import Pause
 from harness.faults.rolling_restart import RollingRestart
 from harness.faults.slow_link import SlowLink
-from harness.run.params import FaultFamily
 
-FAMILIES: dict[FaultFamily, Family] = {
+FAMILIES: dict[str, Family] = {
     family.name: family
     for family in (
         Kill(),

@@ -10,8 +10,7 @@ import random
 
 import trio
 
-from harness.faults.family import Family
-from harness.faults.plan import Draw, FaultPlan, Target, words
+from harness.faults.family import Draw, Family, FaultPlan, Target, words
 
 DOWN_SHARE = 1 / 3
 
@@ -31,7 +30,7 @@ class RollingRestart(Family):
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         turn_s = plan.duration_ms / 1000 / len(hit)
         for number in hit:
-            node = target.cluster.nodes[number]
+            node, turn_ends_s = target.cluster.nodes[number], trio.current_time() + turn_s
             if node.state == "up":  # otherwise another fault has it
                 try:
                     await node.kill()
@@ -39,7 +38,7 @@ class RollingRestart(Family):
                 finally:
                     with trio.CancelScope(shield=True):
                         await node.start()
-            await trio.sleep(turn_s * (1 - DOWN_SHARE))
+            await trio.sleep_until(turn_ends_s)  # the start may have used up the turn
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         """Each node is back at the end of its turn."""

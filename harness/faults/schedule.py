@@ -2,11 +2,9 @@
 
 Theory of operation
 -------------------
-There are five tracks. The first holds the faults that take nodes out of the quorum (kills, pauses, partitions), in
-slots of some seconds with a pause between them: a cluster that is never whole teaches little, and one that
-can never finish an election teaches less. The second track holds short cuts of client links, one per window. The third
-holds faults of disks, one per window too, each family in its turn. Steps of clocks and slow links each have one that is
-like the second. These run beside the first.
+Faults that take nodes out of the quorum (kills, pauses, partitions) share one track. It has slots of a few seconds with
+gaps between them, so that the cluster can recover and finish elections. Every other family names its own ``Track``,
+which has one fault per window and its own random stream. All tracks run at the same time.
 
 Stratified drawing ensures that a kill, a partition and a pause hit the leader, in slots drawn by lot, before chance
 fills the rest. With 30 seconds there are always enough slots, so every family fires and leadership has to move. In some
@@ -23,13 +21,13 @@ import itertools
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Protocol
 
 import msgspec
 
-from harness.faults.plan import Draw, FaultPlan
+from harness.faults.family import Draw, FaultPlan, Track
 from harness.faults.registry import FAMILIES
 from harness.randomness import substream
-from harness.run.params import FAULT_S, FaultFamily, RunParams
 
 LEAD_IN_S = 2.0
 """Undisturbed at the start, so that a run shows what normal looks like; a tenth of short runs."""
@@ -39,31 +37,30 @@ LEAD_OUT_S = 1.0
 
 BREATH_S = (0.7, 1.8)
 
-CLIENT_WINDOW_S = 6.0
-CLIENT_FAULT_S = (0.2, 1.2)
-"""Shorter than a client's timeout for one operation: most retries succeed, and only some outcomes stay unknown."""
-
-DISK_WINDOW_S = 8.0
-"""With 30 seconds every family of disk faults has its turn."""
-
-DISK_FAULT_S = (1.0, 3.0)
-"""A leader steps down when its disk hangs for a second and a half: some faults are too short for that."""
-
-DISK_FAMILIES: tuple[FaultFamily, ...] = ("disk-full", "disk-slow", "disk-hung")
-
-CLOCK_WINDOW_S = 6.0
-CLOCK_FAULT_S = (1.0, 4.0)
-"""Long enough for leases to end too early, and for writes that carry a wrong time."""
-
-SLOW_WINDOW_S = 6.0
-SLOW_FAULT_S = (2.0, 4.0)
-"""Several times the longest delay."""
+FAULT_S = (2.0, 3.5)
+"""The shortest and the longest time in which nodes are out of the quorum. An election of Telegraft takes some tenths of
+a second, and one more if the vote splits: two seconds let leadership move."""
 
 DOUBLE_SHARE = 0.25
 """The share of randomly filled slots in which a second fault starts."""
 
-LEADER_FAMILIES: tuple[FaultFamily, ...] = ("kill", "partition", "pause")
+LEADER_FAMILIES: tuple[str, ...] = ("kill", "partition", "pause")
 """Families that must hit the leader once; if there are few slots, the kill takes precedence."""
+
+
+class ScheduleParams(Protocol):
+    """The parameters of a run that determine its schedule; see ``harness.run.params.RunParams``."""
+
+    seed: int
+    duration_s: float
+    nodes: int
+    faults: tuple[str, ...]
+
+    @property
+    def quorum_fault_s(self) -> tuple[float, float]: ...
+
+    @property
+    def cuts_off_a_follower(self) -> bool: ...
 
 
 class Schedule(msgspec.Struct, frozen=True):
@@ -89,14 +86,13 @@ class Placed:
     """A fault with its time, and with the choices of its family."""
 
     slot: Slot
-    family: FaultFamily
+    family: str
     draw: Draw
 
 
-def draw_schedule(params: RunParams) -> Schedule:
+def draw_schedule(params: ScheduleParams) -> Schedule:
     """The schedule of the run with these parameters: a function of them alone."""
     slot_rng = substream(params.seed, "schedule", "nodes")
-    client_rng = substream(params.seed, "schedule", "clients")
     order_rng = substream(params.seed, "schedule", "order")
     removing = [name for name in params.faults if FAMILIES[name].removes_nodes]
     placed: list[Placed] = []
@@ -107,15 +103,12 @@ def draw_schedule(params: RunParams) -> Schedule:
             # First, while every node has clients: after another fault some take long to get theirs back.
             placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
         placed += fill_slots(slot_rng, slots, removing, params.nodes, by_rank=params.cuts_off_a_follower)
-    if "client-link" in params.faults:
-        placed += faults_per_window("client-link", client_rng, params, CLIENT_WINDOW_S, CLIENT_FAULT_S)
-    placed += disk_faults(substream(params.seed, "schedule", "disks"), params)
-    if "clock-step" in params.faults:
-        clock_rng = substream(params.seed, "schedule", "clocks")
-        placed += faults_per_window("clock-step", clock_rng, params, CLOCK_WINDOW_S, CLOCK_FAULT_S)
-    if "slow-link" in params.faults:
-        slow_rng = substream(params.seed, "schedule", "slow links")
-        placed += faults_per_window("slow-link", slow_rng, params, SLOW_WINDOW_S, SLOW_FAULT_S)
+    tracks: dict[Track, list[str]] = {}
+    for name, family in FAMILIES.items():
+        if family.track is not None and name in params.faults:
+            tracks.setdefault(family.track, []).append(name)
+    for track, names in tracks.items():
+        placed += fill_track(track, names, params)
     placed.sort(key=lambda p: (p.slot.start_s, p.family))
     faults = tuple(
         FaultPlan(
@@ -170,7 +163,7 @@ def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], c
 
 
 def fill_slots(
-    rng: random.Random, slots: list[Slot], removing: list[FaultFamily], nodes: int, *, by_rank: bool = False
+    rng: random.Random, slots: list[Slot], removing: list[str], nodes: int, *, by_rank: bool = False
 ) -> list[Placed]:
     """One fault per slot: first those that must hit the leader, in slots drawn by lot, then one of each other
     family, then random ones. ``by_rank``: where slots are too few, a partition goes before a pause, since a leader that
@@ -203,22 +196,12 @@ def fill_slots(
     return placed
 
 
-def faults_per_window(
-    name: FaultFamily, rng: random.Random, params: RunParams, window_s: float, length_s: tuple[float, float]
-) -> list[Placed]:
-    """One fault of this family in each window."""
-    slots = one_per_window(rng, params.duration_s, window_s, length_s)
-    return [Placed(slot, name, FAMILIES[name].draw(rng, params.nodes)) for slot in slots]
-
-
-def disk_faults(rng: random.Random, params: RunParams) -> list[Placed]:
-    """One fault of disks in each window; the families that were asked for take turns, in an order drawn by lot."""
-    wanted = [name for name in DISK_FAMILIES if name in params.faults]
-    if not wanted:
-        return []
-    rng.shuffle(wanted)
-    slots = one_per_window(rng, params.duration_s, DISK_WINDOW_S, DISK_FAULT_S, len(wanted))
-    turns = zip(slots, itertools.cycle(wanted), strict=False)
+def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[Placed]:
+    """Place one fault in each window of the track. The families take turns in a random order."""
+    rng = substream(params.seed, "schedule", track.name)
+    rng.shuffle(names)
+    slots = one_per_window(rng, params.duration_s, track.window_s, track.fault_s, len(names))
+    turns = zip(slots, itertools.cycle(names), strict=False)
     return [Placed(slot, name, FAMILIES[name].draw(rng, params.nodes)) for slot, name in turns]
 
 

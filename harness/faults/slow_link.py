@@ -5,8 +5,7 @@ Replicas fall behind while nobody is down, and heartbeats come just before or af
 
 from __future__ import annotations
 
-from harness.faults.family import NodeFamily
-from harness.faults.plan import FaultPlan, Target, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, Track, words
 
 DELAYS_MS = (200, 40, 800)
 """Between continents, within one, and about an election timeout. The plan's place in the schedule decides which."""
@@ -15,7 +14,7 @@ DELAYS_MS = (200, 40, 800)
 class SlowLink(NodeFamily):
     name = "slow-link"
     min_nodes = 2
-    removes_nodes = False
+    track = Track("slow links", window_s=6.0, fault_s=(2.0, 4.0))  # several times the longest delay
     kinds = ("one", "minority", "all")
     leader_share = 0.6
 

@@ -3,8 +3,8 @@
 Theory of operation
 -------------------
 Shown is the time from just before the operations of the contradiction until just after them, together with the faults
-during which they ran: a write is often lost only when the fault heals. ``harness.run.log_timestamps`` says when a line
-was written, so lines of any system can be shown.
+during which they ran: a write is often lost only when the fault heals. ``harness.cluster.log_timestamps`` says when a
+line was written, so lines of any system can be shown.
 
 The lines stand in one column for each node, cut by rows that say what happened elsewhere: operations of the
 contradiction, faults, changes of leader. Within a column, and from one such row to the next, time runs downwards.
@@ -23,10 +23,10 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
 
+from harness.cluster import log_timestamps
+from harness.cluster.log_timestamps import Growth
 from harness.report.data import RecordedRun, ReportError
 from harness.report.tables import plain
-from harness.run import log_timestamps
-from harness.run.log_timestamps import Growth
 from linearizability.history import Operation
 from linearizability.report.formatting import count, escaped, plural, shortened
 from linearizability.report.html_document import section

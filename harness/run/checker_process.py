@@ -16,7 +16,7 @@ from typing import Any, Literal
 import msgspec
 import trio
 
-from harness.run.machine_load import TimeLimit
+from impl.runtime.supervisor import TimeLimit
 
 GRACE_S = 30.0
 """Time beyond the checker's own deadline: to start, to read the history and to look for the core of a violation."""

@@ -19,7 +19,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from harness.cluster.node import AnyCluster
+from harness.cluster.node import SupervisedCluster
 from harness.faults.nemesis import Nemesis
 from harness.recorder import Recorder
 from harness.run.node_status import Watch
@@ -46,7 +46,7 @@ class View:
     planned_s: float | None = None  # how long clients chat; None: until the script of a day ends
     phase: str = "starting"
     workload_began: float | None = None  # trio's clock
-    cluster: AnyCluster[Any] | None = None
+    cluster: SupervisedCluster[Any] | None = None
     observer: Watch | None = None
     nemesis: Nemesis | None = None
     recorder: Recorder | None = None

@@ -28,17 +28,21 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib import metadata
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import Any
 
 import msgspec
 
-from harness.chat.day.params import DayParams
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.run.params import CustomParams, RunParams, SystemParams
+from harness.run.params import RunParams
 
-KINDS: dict[str, type[RunParams]] = {
-    params.kind: params for params in (RunParams, DayParams, CustomParams, SystemParams)
+KINDS = {
+    "run": "harness.run.params:RunParams",
+    "day": "harness.chat.day.params:DayParams",
+    "state-machine": "harness.run.params:CustomParams",
+    "system": "harness.run.params:SystemParams",
 }
+"""The parameter class of each ``kind`` in params.json, imported on demand."""
 
 MAX_SAME_SECOND = 100
 """The most runs of one seed that may start within one second: more mean that something is wrong."""
@@ -147,9 +151,9 @@ def load_params(path: Path) -> RunParams:
         values = msgspec.json.decode(file.read_bytes(), type=dict[str, Any])
         # Older folders of days have a scale and no kind.
         name = values.get("kind", "day" if "duration_scale" in values else "run")
-        kind = KINDS.get(name)
-        if kind is None:
+        if name not in KINDS:
             raise ValueError(f"there is no run of kind {name!r}, known are {', '.join(KINDS)}")
+        kind: type[RunParams] = resolve_name(KINDS[name])
         return kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
     except (FileNotFoundError, NotADirectoryError):
         what = "has no params.json" if path.is_dir() else "is a file" if path.exists() else "does not exist"

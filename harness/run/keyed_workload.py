@@ -24,12 +24,18 @@ from typing import Any
 
 import trio
 
-from harness.chat.workloads.chat import FINAL_READ_TIMEOUT_S, PAUSE_CAP, PROGRESS_TIMEOUT_S, RETRY_PAUSE_S
 from harness.randomness import substream
 from harness.recorder import Recorder, Value
-from harness.run.machine_load import TimeLimit
 from harness.run.params import RunParams
-from harness.run.recorded_calls import Caller, RecordedCaller
+from harness.run.recorded_calls import (
+    FINAL_READ_TIMEOUT_S,
+    PAUSE_CAP,
+    PROGRESS_TIMEOUT_S,
+    RETRY_PAUSE_S,
+    Caller,
+    RecordedCaller,
+)
+from impl.runtime.supervisor import TimeLimit
 
 KEYS = 4
 """The number of keys in use at a time."""

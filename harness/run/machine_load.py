@@ -19,10 +19,10 @@ from __future__ import annotations
 import os
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import trio
 
@@ -38,9 +38,6 @@ MAX_SLOWDOWN = 10.0
 """No time limit is stretched further: a run ends, however busy the machine is."""
 
 PROC = Path("/proc")
-
-TimeLimit: TypeAlias = Callable[[float], AbstractContextManager[trio.CancelScope]]
-"""``trio.move_on_after``, or that of a ``Machine``."""
 
 
 @dataclass(frozen=True)

@@ -7,21 +7,21 @@ from __future__ import annotations
 
 import shlex
 from pathlib import Path
-from typing import ClassVar, Literal, TypeAlias, get_args
+from typing import ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
-FaultFamily: TypeAlias = Literal[
-    "kill", "pause", "partition", "client-link", "disk-full", "disk-slow", "disk-hung",
-    "clock-step", "partial-partition", "slow-link", "rolling-restart",
-]  # fmt: skip
+from harness.faults.registry import FAMILIES
+from harness.faults.schedule import FAULT_S
 
-ON_REQUEST: tuple[FaultFamily, ...] = ("clock-step", "partial-partition", "slow-link", "rolling-restart")
-"""Fault families for ``--system`` only, and only if ``--faults`` names them: some programs cannot take steps of their
-clocks, and a short run has room for few faults."""
+FAMILY_NAMES = tuple(name for name, family in FAMILIES.items() if family.by_default)
+"""The default fault families of a run with Telegraft's own workloads."""
 
-FAMILY_NAMES: tuple[FaultFamily, ...] = tuple(name for name in get_args(FaultFamily) if name not in ON_REQUEST)
-"""The fault families of Telegraft's own nodes; ``all`` means these."""
+SYSTEM_FAULTS = tuple(name for name in FAMILY_NAMES if not FAMILIES[name].requires)
+"""The default fault families with ``--system``: those that work with any program."""
+
+ON_REQUEST = tuple(name for name in FAMILIES if name not in FAMILY_NAMES)
+"""Families that run only when named: some programs cannot take clock steps, and a short run has room for few faults."""
 
 ALL_FAULTS = "all"
 """In ``--faults``: every family that the system under test has by default."""
@@ -38,10 +38,6 @@ MAX_NODES = 9
 MAX_CLIENTS = 64
 """Each client keeps a connection per node; more of them starve the nodes on one machine."""
 
-
-FAULT_S = (2.0, 3.5)
-"""The shortest and the longest time in which nodes are out of the quorum. An election of Telegraft takes some tenths of
-a second, and one more if the vote splits: two seconds let leadership move."""
 
 LEADER_CHANGE_FROM_S = 20.0
 """From this duration on the schedule has room to hit the leader of the chat often enough that leadership must have
@@ -63,8 +59,9 @@ class RunParams(BaseModel):
     clients: int = Field(default=8, ge=1, le=MAX_CLIENTS)
     chats: int = Field(default=4, ge=1, le=64)
     rate_per_client: float = Field(default=25.0, gt=0, le=1000)
-    faults: tuple[FaultFamily, ...] = FAMILY_NAMES
-    named_faults: tuple[FaultFamily, ...] = ()  # those that --faults spelled out; see ``required_faults``
+    faults: tuple[str, ...] = FAMILY_NAMES
+    named_faults: tuple[str, ...] = ()  # those that --faults spelled out; see ``required_faults``
+    lose_unsynced: bool = False  # a killed node loses the writes that it has not synced
     trace: bool = False  # nodes write down their steps, in traces/ of the run folder
     sessions: bool = False  # clients log in, and end sessions on the way
     secured: bool = False  # with ``sessions``: nodes speak TLS, and take no request without a token
@@ -74,9 +71,16 @@ class RunParams(BaseModel):
 
     @model_validator(mode="after")
     def _consistent(self) -> RunParams:
+        if unknown := [name for name in (*self.faults, *self.named_faults) if name not in FAMILIES]:
+            raise ValueError(f"unknown fault family {unknown[0]!r}; expected one of {', '.join(FAMILIES)}")
         if self.secured and not self.sessions:
             raise ValueError("nodes that take no request without a token need clients that log in: set sessions, too")
         return self
+
+    @property
+    def system_name(self) -> str:
+        """The system under test: a name in ``harness.systems.registry``, or the path of an adapter."""
+        return "chat"
 
     @property
     def is_demo(self) -> bool:
@@ -84,7 +88,7 @@ class RunParams(BaseModel):
         return self.name == "demo" and not self.secured
 
     @property
-    def required_faults(self) -> tuple[FaultFamily, ...]:
+    def required_faults(self) -> tuple[str, ...]:
         """The families that must fire for a valid verdict: those chosen by name, as opposed to implied by ``all``."""
         default = type(self).model_fields["faults"].default
         implied = default if set(self.faults).issuperset(default) else ()
@@ -133,7 +137,7 @@ class RunParams(BaseModel):
     def replay_command(self, out: Path) -> str:
         """The shell command that starts this run again; its first faults come at the same instants."""
         defaults = RunParams(seed=self.seed)
-        as_demo = self.is_demo and self.faults == defaults.faults and not self.required_faults
+        as_demo = self.is_demo and self.faults == defaults.faults and not (self.required_faults or self.lose_unsynced)
         faults = self.faults if self.required_faults == self.faults else (ALL_FAULTS, *self.required_faults)
         parts = ["telegraft", "demo"] if as_demo else ["telegraft", "harness", "run", "--name", self.name]
         parts += ["--seed", str(self.seed), "--duration", f"{self.duration_s:g}"]
@@ -143,6 +147,8 @@ class RunParams(BaseModel):
             parts += ["--clients", str(self.clients)]
             parts += [] if self.kinds else ["--chats", str(self.chats)]
             parts += ["--rate", f"{self.rate_per_client:g}", "--faults", ",".join(faults) or "none"]
+        if self.lose_unsynced:
+            parts += ["--lose-unsynced"]
         if self.trace:
             parts += ["--trace"]
         if self.secured:
@@ -176,10 +182,6 @@ class CustomParams(RunParams):
         return f"{super().replay_command(out)} {shlex.join(more)}"
 
 
-SYSTEM_FAULTS: tuple[FaultFamily, ...] = ("kill", "pause", "partition", "client-link")
-"""What can be done to any system. Faults of disks need a node that takes them; see also ``ON_REQUEST``."""
-
-
 class SystemParams(RunParams):
     """A run with somebody else's system."""
 
@@ -191,8 +193,11 @@ class SystemParams(RunParams):
     operations: tuple[str, ...]  # the kinds that clients use
     fault_s: tuple[float, float] = FAULT_S
     has_leader: bool = True
-    lose_unsynced: bool = False  # a killed node loses the writes that it has not synced
-    faults: tuple[FaultFamily, ...] = SYSTEM_FAULTS
+    faults: tuple[str, ...] = SYSTEM_FAULTS
+
+    @property
+    def system_name(self) -> str:
+        return self.adapter
 
     @property
     def kinds(self) -> tuple[str, ...]:
@@ -226,6 +231,4 @@ class SystemParams(RunParams):
         more = ["--system", self.adapter, "--model", self.model]
         for name, value in self.options.items():
             more += ["--option", f"{name}={value}"]
-        if self.lose_unsynced:
-            more += ["--lose-unsynced"]
         return f"{super().replay_command(out)} {shlex.join(more)}"

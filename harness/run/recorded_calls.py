@@ -10,11 +10,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from harness.chat.oracle.commands import QUERIES
 from harness.recorder import EndType, Recorder, Value
 
-READS = QUERIES
-"""Operations without effect: they end as ok or fail, never as info."""
+PAUSE_CAP = 4.0
+"""The longest pause between two operations, in units of the mean: a client that rests for seconds sees nothing."""
+
+RETRY_PAUSE_S = 0.1
+
+PROGRESS_TIMEOUT_S = 15.0
+"""After the last fault is healed: ten election timeouts, and time for a node to catch up."""
+
+FINAL_READ_TIMEOUT_S = 60.0
+"""For all final reads together: a thousand messages take well under a second on an idle cluster."""
 
 
 class SetUpFailed(RuntimeError):

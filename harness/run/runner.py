@@ -21,8 +21,8 @@ If anything goes wrong, the nodes are ended, the folder is kept, and the verdict
 SIGTERM ends the run the same way, with the history so far; a second one kills the nodes at once. While the report is
 written the verdict is already there: a Ctrl-C then costs the report alone.
 
-Here is what all runs have in common. What is started, what clients do and what is judged beside the history is up to
-the kind of run: ``harness.chat.run`` for Telegraft's chat, ``harness.systems.run`` for other systems.
+Subclasses supply the workload and any checks beyond the history. ``harness.systems.run`` has the generic ones, and a
+system may bring its own (``Capabilities.runs``).
 """
 
 from __future__ import annotations
@@ -38,13 +38,14 @@ from typing import Any, Generic, Protocol, TypeVar
 
 import trio
 
-from harness.chat.demo.guests import MAX_ACCOUNTS
-from harness.cluster.node import CRASH_POLL_S, AnyCluster, NodeFailed
+from harness.cluster import log_timestamps
+from harness.cluster.node import CRASH_POLL_S, NodeFailed, SupervisedCluster
+from harness.cluster.preload import NotPossible
+from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
-from harness.faults.plan import FaultPlan, Target
+from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.recorder import Recorder
-from harness.run import log_timestamps
+from harness.recorder import RESERVED_INDICES, Recorder
 from harness.run.checker_process import Judgement, judge
 from harness.run.display import CRASH_COLOUR, FAULT_COLOUR, HEALED_COLOUR, REFRESH_S, Display, View
 from harness.run.folder import RunFolder, create, replay_command
@@ -76,7 +77,7 @@ LAST_OPERATIONS_S = 1.0
 """Clients that stop have this time beyond an operation's own timeout to end; then they are cancelled."""
 
 
-C = TypeVar("C", bound=AnyCluster[Any])
+C = TypeVar("C", bound=SupervisedCluster[Any])
 
 
 @dataclass(frozen=True)
@@ -107,7 +108,7 @@ async def run(
     schedule = schedule or draw_schedule(params)
     folder = create(out, params, schedule)
     with folder.history.open("wb") as stream:
-        recorder = Recorder(stream, lanes=params.clients, first_index=MAX_ACCOUNTS)
+        recorder = Recorder(stream, lanes=params.clients, first_index=RESERVED_INDICES)
         running = kind(params, schedule, folder, recorder, display)
         async with trio.open_nursery() as beside:
             beside.start_soon(running.refresh_display)
@@ -125,7 +126,7 @@ async def run(
         replay=replay_command(folder, params, schedule),
         duration_s=running.duration_s,
     )
-    record |= running.more_to_tell()
+    record |= running.verdict_extras()
     record["headline"] = headline(record)
     folder.write_json(folder.verdict, record)
     interrupted = findings.interrupted
@@ -184,18 +185,18 @@ class Run(ABC, Generic[C]):
     # --- what kinds of runs differ in ------------------------------------------------------------------------------
 
     @abstractmethod
-    async def prepared(self) -> C:
+    async def prepare_cluster(self) -> C:
         """A cluster whose nodes are not started yet."""
 
     @abstractmethod
-    def watched(self, cluster: C) -> Watch:
+    def create_observer(self, cluster: C) -> Watch:
         """The observer of this cluster, which is not polling yet."""
 
     @abstractmethod
-    async def with_clients(self, cluster: C, params: RunParams) -> None:
+    async def run_clients(self, cluster: C, params: RunParams) -> None:
         """All work of the clients; the nodes are up. Times in ``params`` are scaled to the load of the machine."""
 
-    async def while_chatting(self, cluster: C, observer: Watch) -> None:
+    async def inject_faults(self, cluster: C, observer: Watch) -> None:
         """Apply the faults while clients work; they stop when this returns."""
         with self.machine.move_on_after(self.params.duration_s * (self.time_scale + MAX_WAITING)):
             target = Target(cluster, observer.leader)
@@ -203,9 +204,20 @@ class Run(ABC, Generic[C]):
             self.nemesis = self.view.nemesis = nemesis
             await nemesis.run()
 
-    def more_to_tell(self) -> dict[str, Any]:
+    def verdict_extras(self) -> dict[str, Any]:
         """Keys of verdict.json beside those of every run."""
-        return {}
+        if not self.params.lose_unsynced or self.cluster is None:
+            return {}
+        return {"unsynced_writes_lost": sum(node.writes_lost for node in self.cluster.nodes.values())}
+
+    @property
+    def instruments(self) -> dict[str, Any]:
+        """The arguments of ``harness.systems.node.prepare`` that this run's faults and options call for."""
+        return {
+            "lose_unsynced": self.params.lose_unsynced,
+            "step_clocks": any(FAMILIES[name].requires == "clock" for name in self.params.faults),
+            "traces": self.folder.traces if self.params.trace else None,
+        }
 
     # --- phases ------------------------------------------------------------------------------------------------
 
@@ -226,7 +238,7 @@ class Run(ABC, Generic[C]):
                     self._note_crash(disorder)
 
     def _note_failure(self, error: BaseException) -> None:
-        if isinstance(error, NodeFailed | SetUpFailed):
+        if isinstance(error, NodeFailed | NotPossible | SetUpFailed):
             self.problems.append(str(error))
             return
         # A bug in the harness or in the client: a doubt about the run, and no reason to lose its history.
@@ -254,7 +266,7 @@ class Run(ABC, Generic[C]):
             self._note(f"the machine is busy: the run and its faults take {self.time_scale:.1f} times as long", "")
         self.enter("starting the nodes")
         for attempt in range(1, START_ATTEMPTS + 1):
-            cluster = await self.prepared()
+            cluster = await self.prepare_cluster()
             self.cluster = self.view.cluster = cluster
             for node in cluster.nodes.values():
                 node.move_on_after = self.machine.move_on_after
@@ -275,7 +287,7 @@ class Run(ABC, Generic[C]):
                     links.cancel_scope.cancel()
 
     async def _with_nodes(self, cluster: C) -> None:
-        self.observer = self.view.observer = self.watched(cluster)
+        self.observer = self.view.observer = self.create_observer(cluster)
         async with trio.open_nursery() as watchers:
             watchers.start_soon(self.observer.run)
             watchers.start_soon(cluster.watch_for_crashes, self._note_crash)
@@ -283,7 +295,8 @@ class Run(ABC, Generic[C]):
             params = self.params.model_copy(
                 update={"operation_timeout_s": self.params.operation_timeout_s * self.time_scale}
             )
-            await self.with_clients(cluster, params)
+            await self.run_clients(cluster, params)
+            await cluster.check_preloads()  # again: some systems write nothing before clients do
             self.enter("stopping the nodes")
             watchers.cancel_scope.cancel()
 
@@ -301,13 +314,14 @@ class Run(ABC, Generic[C]):
     async def work(self, workload: Workload, cluster: C) -> None:
         """Run workload and nemesis together; afterwards all faults are healed."""
         assert self.observer is not None
+        await cluster.check_preloads()
         began = self.view.workload_began = trio.current_time()
         self.enter(f"{self.activity} under faults" if self.schedule.faults else self.activity)
         try:
             async with trio.open_nursery() as clients:
                 clients.start_soon(workload.run)
                 with trio.CancelScope() as self._faults_scope:
-                    await self.while_chatting(cluster, self.observer)
+                    await self.inject_faults(cluster, self.observer)
                 workload.stop()
                 # Operations under way may end; those that are still open then are cancelled and stay pending.
                 clients.cancel_scope.deadline = (
@@ -341,13 +355,25 @@ class Run(ABC, Generic[C]):
             split_terms=self.observer.split_terms if self.observer is not None else [],
             all_exited=self.all_exited,
             crashes=self.crashes,
-            problems=self.problems + (self.nemesis.problems if self.nemesis is not None else []),
+            problems=self.problems
+            + (self.nemesis.problems if self.nemesis is not None else [])
+            + self._unused_journals(),
             liveness=self.liveness,
             interrupted=self.interrupted,
             faults_struck=self.nemesis.struck if self.nemesis is not None else 0,
             succeeded_under_faults=self.succeeded_under_faults,
             machine=self.machine.record(),
         )
+
+    def _unused_journals(self) -> list[str]:
+        """Return a problem if ``--lose-unsynced`` has seen no write on any node."""
+        journals = [node.journal for node in self.cluster.nodes.values() if node.journal] if self.cluster else []
+        if not journals or not self.recorder.tallies or any(journal.has_seen_writes for journal in journals):
+            return []
+        return [
+            "--lose-unsynced had no effect: no write to a file in `site.directory` was seen on any node. "
+            "Keep the nodes' data there"
+        ]
 
     def processes(self) -> list[int]:
         """The processes of the run: the harness itself and the nodes that have been started."""

@@ -1,5 +1,5 @@
-"""Runs of the harness with other systems than Telegraft; ``System`` is what an adapter fills in."""
+"""Systems under test: the ``System`` interface, the built-in adapters, and runs with generic workloads."""
 
-from harness.systems.system import NotDone, Site, System
+from harness.systems.system import Capabilities, NotDone, Site, System
 
-__all__ = ["NotDone", "Site", "System"]
+__all__ = ["Capabilities", "NotDone", "Site", "System"]

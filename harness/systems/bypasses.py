@@ -25,10 +25,10 @@ from typing import Any, NamedTuple
 
 import trio
 
-from harness.cluster.child_processes import family_of
 from harness.cluster.proxy import Address
 from harness.systems import sockets
 from harness.systems.system import HOST, Site
+from impl.runtime.supervisor import family_of
 
 UNKNOWN = 0
 """In place of a node: the process is not known, or belongs to no node."""

@@ -12,12 +12,12 @@ from typing import Any
 
 import trio
 
-from harness.chat.workloads.chat import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S
 from harness.run.keyed_workload import MIXES
-from harness.run.machine_load import TimeLimit
+from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S
 from harness.systems.clients import SystemCaller
 from harness.systems.system import Site, System
 from harness.systems.threads import answer_of
+from impl.runtime.supervisor import TimeLimit
 
 OPERATION_TIMEOUT_S = 5.0
 

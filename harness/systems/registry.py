@@ -18,7 +18,7 @@ from harness.systems.system import System
 GROUP = "telegraft.systems"
 
 IN_THE_BOX = {
-    "chat": "harness.systems.adapters.chat:Chat",
+    "chat": "harness.chat.system:Chat",
     "etcd": "harness.systems.adapters.etcd:Etcd",
     "nats": "harness.systems.adapters.nats:Nats",
     "patroni": "harness.systems.adapters.patroni:Patroni",

@@ -17,13 +17,11 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 import trio
 
-from harness.cluster.child_processes import family_of
-from harness.faults.preload import NotPossible
 from harness.run.checker_process import Judgement
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.node_status import Watch
@@ -38,6 +36,7 @@ from harness.systems.bypasses import udp_socket
 from harness.systems.canary import set_up_keeps_data
 from harness.systems.clients import SystemCaller
 from harness.systems.node import SystemCluster, prepare
+from harness.systems.proxies import SharedProxies
 from harness.systems.system import Site, System
 from harness.systems.threads import answer_of
 from linearizability.explanation import DRAWN_MOST
@@ -114,27 +113,19 @@ class SystemRun(Run[SystemCluster]):
     def system(self) -> System:
         return registry.create(self.params.adapter, self.params.model, self.params.options)
 
-    async def prepared(self) -> SystemCluster:
-        params = self.params
+    async def prepare_cluster(self) -> SystemCluster:
         self._version = self.system.version()  # here, where an error in it still leads to a verdict
-        lose_unsynced, step_clocks = params.lose_unsynced, "clock-step" in params.faults
-        try:
-            return await prepare(
-                self.system, self.folder.path, params.nodes, lose_unsynced=lose_unsynced, step_clocks=step_clocks
-            )
-        except NotPossible as error:
-            raise SetUpFailed(str(error)) from error
+        return await prepare(self.system, self.folder.path, self.params.nodes, **self.instruments)
 
-    def watched(self, cluster: SystemCluster) -> Watch:
+    def create_observer(self, cluster: SystemCluster) -> Watch:
         return SystemWatch(cluster, self.system, self)
 
-    async def with_clients(self, cluster: SystemCluster, params: RunParams) -> None:
+    async def run_clients(self, cluster: SystemCluster, params: RunParams) -> None:
         self.enter("waiting until all nodes work together")
         if why := await self._missing(cluster, at_start=True):
             tails = "\n".join(f"node {number}:\n{node.log_tail()}" for number, node in cluster.nodes.items())
             raise SetUpFailed(f"the nodes did not work together{why}; the nodes' logs end:\n{tails}")
         await self._set_up(cluster)
-        await self._look_for_gaps(cluster)
         callers = [SystemCaller(self.system, cluster.sites, lane) for lane in range(params.clients)]
         mix = MIXES[self.params.model]
         workload = KeyedWorkload(params, self.recorder, callers.__getitem__, mix, self.machine.move_on_after)
@@ -143,7 +134,6 @@ class SystemRun(Run[SystemCluster]):
             if self.params.is_first_look and never_succeeded(self.recorder.tallies):
                 return  # it is known already that the adapter does not work yet
             await self._check_recovery(workload, cluster)
-            await self._look_for_gaps(cluster)  # some write nothing before clients do
         finally:
             with trio.CancelScope(shield=True):
                 for caller in callers:
@@ -193,16 +183,6 @@ class SystemRun(Run[SystemCluster]):
                 "; whether data was lost is not known: `set_up` may delete data, or did not restore service"
             )
 
-    async def _look_for_gaps(self, cluster: SystemCluster) -> None:
-        """Refuse to go on if a fault needs a library in the nodes' processes, and a node does without it."""
-        for number, node in cluster.nodes.items():
-            for option, faked in (("--lose-unsynced", node.journal), ("--faults clock-step", node.clock)):
-                if faked is None:
-                    continue
-                gap = await trio.to_thread.run_sync(faked.gap, family_of(one.pid for one in node.processes))
-                if gap:
-                    raise SetUpFailed(f"{option} is not possible for this program: node {number}: {gap}")
-
     async def _missing(self, cluster: SystemCluster, *, at_start: bool = False) -> str:
         """Wait until all nodes work together. Returns why they do not, in words, or an empty string.
 
@@ -234,12 +214,6 @@ class SystemRun(Run[SystemCluster]):
         found = super().findings(judgement)
         if self.cluster is not None:
             found.problems += self._leaks(self.cluster, found)
-            journals = [node.journal for node in self.cluster.nodes.values() if node.journal is not None]
-            if journals and found.operations and not any(journal.has_seen_writes for journal in journals):
-                found.problems.append(
-                    "--lose-unsynced had no effect: no write to a file in `site.directory` was seen on any node. "
-                    "Keep the nodes' data there"
-                )
         if in_vain := never_succeeded(found.operations):
             found.problems += failures(self.folder.history, in_vain)
         if self.params.is_first_look and not found.interrupted:
@@ -257,13 +231,13 @@ class SystemRun(Run[SystemCluster]):
 
     def _leaks(self, cluster: SystemCluster, found: Findings) -> Iterator[str]:
         """What has gone past the harness, in words."""
-        doors = cluster.links
+        links = cast("SharedProxies", cluster.links)
         advice = "Tell each node the addresses of others from `advertise`, and its own real ports to nobody"
         uncut = set(self.system.uncut)
         uncut |= {
             udp_socket(port) for site in cluster.sites.values() for name, port in site.bind.items() if name in uncut
         }
-        past = [bypass for bypass in doors.bypasses if bypass.socket not in uncut]
+        past = [bypass for bypass in links.bypasses if bypass.socket not in uncut]
         attributed = {(bypass.target, bypass.socket) for bypass in past if bypass.source}
         named = sorted(str(one) for one in past if one.source or (one.target, one.socket) not in attributed)
         if named:
@@ -273,15 +247,15 @@ class SystemRun(Run[SystemCluster]):
                 f"{', '.join(named[:BYPASSES_SHOWN])}{more}. Only TCP to the ports in `ports` can be cut. {advice}. "
                 "List a port that carries no data in `ports` and in `uncut`"
             )
-        elif found.faults.get("partition") and self.params.nodes > 1 and not doors.has_held_nodes:
+        elif found.faults.get("partition") and self.params.nodes > 1 and not links.has_held_nodes:
             yield f"no partition has held anything back, so the nodes do not talk through the harness. {advice}"
-        if any(tally.ok for tally in found.operations.values()) and not doors.has_carried_clients:
+        if any(tally.ok for tally in found.operations.values()) and not links.has_carried_clients:
             yield (
                 "clients did not go through the harness, so no fault of their links meets them. Let `connect` use the "
                 "ports in `advertise`"
             )
 
-    def more_to_tell(self) -> dict[str, Any]:
+    def verdict_extras(self) -> dict[str, Any]:
         system = self.system
         named = {"name": system.name or registry.shown(self.params.adapter), "version": self._version}
         more = {"model": self.params.model, "options": self.params.options, "uncut": list(system.uncut)}
@@ -289,6 +263,4 @@ class SystemRun(Run[SystemCluster]):
         told |= self._of_violation
         if self.first_look is not None:
             told["adapter"] = msgspec.to_builtins(self.first_look)
-        if self.params.lose_unsynced and self.cluster is not None:
-            told["unsynced_writes_lost"] = sum(node.writes_lost for node in self.cluster.nodes.values())
-        return told
+        return told | super().verdict_extras()

@@ -6,9 +6,10 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from harness.faults.registry import FAMILIES
 from harness.run.keyed_workload import MIXES
 from harness.run.params import ON_REQUEST, SYSTEM_FAULTS, RunParams, SystemParams
-from harness.systems.registry import SystemUnknown, create, load, names
+from harness.systems.registry import SystemUnknown, create, load, names, shown
 
 
 class SystemUnusable(ValueError):
@@ -26,7 +27,6 @@ def params_for(
     options: Sequence[str],
     *,
     chose_faults: bool = True,
-    lose_unsynced: bool = False,
 ) -> SystemParams:
     """The parameters of a run with this system. ``options`` are given as ``name`` or ``name=value``. Unless the faults
     were chosen, those that no other system can have are left out.
@@ -62,7 +62,11 @@ def params_for(
         create(system, model, chosen)
     except SystemUnknown as error:
         raise SystemUnusable(str(error), "--system") from error
-    possible = (*SYSTEM_FAULTS, *ON_REQUEST)
+    if params.trace and not adapter.capabilities.traces:
+        raise SystemUnusable(f"{shown(system)} does not record traces", "--trace")
+    possible = [
+        name for name, family in FAMILIES.items() if family.requires != "disk" or adapter.capabilities.disk_faults
+    ]
     foreign = [family for family in params.faults if family not in possible]
     if foreign and chose_faults:
         raise SystemUnusable(
@@ -70,11 +74,8 @@ def params_for(
             f"systems are {', '.join(possible)}",
             "--faults",
         )
-    kept = tuple(family for family in params.faults if family in possible)
-    if lose_unsynced and kept and "kill" not in kept:
-        raise SystemUnusable(
-            f"unsynced writes are lost at a kill, and there is none: --faults has {', '.join(kept)}", "--lose-unsynced"
-        )
+    optional = params.faults if chose_faults else (*ON_REQUEST, *params.named_faults)
+    kept = tuple(name for name in params.faults if name in possible and name in (*SYSTEM_FAULTS, *optional))
     return SystemParams(
         **{**params.model_dump(), "faults": kept},
         adapter=system,
@@ -83,7 +84,6 @@ def params_for(
         operations=tuple(MIXES[model].weights),
         fault_s=adapter.fault_s,
         has_leader=adapter.has_leader,
-        lose_unsynced=lose_unsynced,
     )
 
 

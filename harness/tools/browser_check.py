@@ -19,8 +19,8 @@ from typing import Any
 import httpx2
 import trio
 
-from harness.chat.cluster import prepare
 from harness.chat.demo.fault_feed import ToldFaults
+from harness.chat.system import prepare
 from impl.cli.dev_cluster import node_command
 
 Screenshot = Callable[[Any, str], None]

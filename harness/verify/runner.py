@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 
 import trio
 
-from harness.cluster.node import exit_words
+from impl.runtime.supervisor import exit_words
 from linearizability.ci_report import CheckResult
 from linearizability.verdict import Verdict
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Mapping
 from functools import partial
@@ -34,6 +33,7 @@ from impl.cli.dev_cluster_layout import (
 from impl.cli.options import URL_VARIABLE
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.output import OUT, explain
+from impl.runtime.supervisor import spawn, terminate, wait_for_exit
 from impl.storage.errors import StorageError
 
 DEFAULT_HTTP_PORT = 8101
@@ -78,18 +78,10 @@ async def _keep_running(
     while True:
         await _until_ports_are_free(configs[node_id], invitation)
         log_begins = _size(folder / "node.log")
-        with (folder / "node.log").open("ab") as stderr:
-            # Not trio's open_process: that forks in a worker thread, which ends after some idle seconds. The kernel
-            # takes the thread that forked for the parent, and --end-with-parent would end the node with it. The fork
-            # blocks for a millisecond here.
-            process = subprocess.Popen(  # noqa: ASYNC220
-                node_command(folder / "node.toml"),
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=stderr,
-                start_new_session=True,  # Ctrl-C reaches this process alone, which then ends the nodes in order
-                env={**os.environ, "TELEGRAFT_TRACE_FILE": str((folder / TRACE).resolve())} if trace else None,
-            )
+        environment = {**os.environ, "TELEGRAFT_TRACE_FILE": str((folder / TRACE).resolve())} if trace else None
+        process = spawn(
+            node_command(folder / "node.toml"), folder / "node.log", pipe_stdout=True, environment=environment
+        )
         try:
             assert process.stdout is not None
             async with trio.lowlevel.FdStream(os.dup(process.stdout.fileno())) as stdout:
@@ -101,9 +93,10 @@ async def _keep_running(
                 scheme = "http" if configs[node_id].http_certificate is None else "https"
                 OUT.say(f"node {node_id}  {scheme}://{ready['http']}  pid {ready['pid']}")
                 invitation.tried(node_id, is_up=True)
-            await _wait(process)
+            await wait_for_exit([process], POLL_S)
         except BaseException:
-            await _stop(process)
+            with trio.CancelScope(shield=True):
+                await terminate([process], STOP_TIMEOUT_S)
             raise
         status = process.returncode or 0
         how = f"killed by {signal.Signals(-status).name}" if status < 0 else f"ended with status {status}"
@@ -146,21 +139,6 @@ async def _first_line(stdout: trio.abc.ReceiveStream) -> bytes:
         if b"\n" in line:
             return line.partition(b"\n")[0]
     return b""
-
-
-async def _wait(process: subprocess.Popen[bytes]) -> None:
-    while process.poll() is None:  # noqa: ASYNC110 (the kernel has no event that every platform offers)
-        await trio.sleep(POLL_S)
-
-
-async def _stop(process: subprocess.Popen[bytes]) -> None:
-    with trio.CancelScope(shield=True):
-        process.terminate()
-        with trio.move_on_after(STOP_TIMEOUT_S):
-            await _wait(process)
-        if process.returncode is None:
-            process.kill()
-            await _wait(process)
 
 
 def _size(file: Path) -> int:

@@ -1,6 +1,7 @@
 """Bugs of the feed, which tell listeners something wrong. Each loses track of a client in a different way.
 
-``harness/tests/test_listening.py`` finds them at whole nodes, in virtual time, and so do runs of the harness.
+``harness/chat/workloads/tests/test_subscribers.py`` finds them at whole nodes, in virtual time, and so do runs of the
+harness.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from harness.run.recorded_calls import READS
+from harness.chat.oracle.commands import QUERIES
 from linearizability import Outcome
 from linearizability.formats import jsonl
 
@@ -25,7 +25,7 @@ def successful_writes(history: Path) -> list[float]:
         op.ret / NS_PER_S
         for op in jsonl.read(history).operations
         if op.outcome is Outcome.OK and op.ret is not None
-        if op.input[0] not in READS and op.output["type"] != "rejected"
+        if op.input[0] not in QUERIES and op.output["type"] != "rejected"
     )
 
 

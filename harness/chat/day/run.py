@@ -69,10 +69,10 @@ class DayRun(ChatRun):
 
     # --- as a run ----------------------------------------------------------------------------------------------------
 
-    async def prepared(self) -> Cluster:
+    async def prepare_cluster(self) -> Cluster:
         return prepare_day(self.folder.path, self.params.name, self.node_options)
 
-    async def while_chatting(self, cluster: Cluster, observer: Watch) -> None:
+    async def inject_faults(self, cluster: Cluster, observer: Watch) -> None:
         assert isinstance(cluster, DayCluster)
         async with Client(cluster.client_urls()) as client, open_http(REQUEST_TIMEOUT_S) as http:
             caller = RecordedCaller(ServiceCaller(client, {}), self.recorder, FILLING_PROCESS * self.params.clients)
@@ -83,7 +83,7 @@ class DayRun(ChatRun):
                 if not await self._carry_out(phase, upkeep):
                     return
 
-    async def after_chatting(self) -> None:
+    async def after_workload(self) -> None:
         self.enter("auditing the data that the chats were filled with")
         assert self.cluster is not None
         async with Client(self.cluster.client_urls()) as client:
@@ -112,7 +112,7 @@ class DayRun(ChatRun):
         found.liveness = "; ".join(filter(None, [found.liveness, *too_long]))
         return found
 
-    def more_to_tell(self) -> dict[str, Any]:
+    def verdict_extras(self) -> dict[str, Any]:
         filled = {"bytes": 0, "messages": 0, "audited": 0}
         if hasattr(self, "filling"):
             filled = {"bytes": self.filling.bytes, "messages": self.filling.messages, "audited": self.filling.audited}

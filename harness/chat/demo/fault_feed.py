@@ -1,7 +1,7 @@
 """Tells the page of the nodes (``#nodes``) which faults a run has made, and when.
 
 The page asks the node that has served it for ``faults.json``. A node has a file of this name, which says that there is
-no run. In a run, the harness answers in place of all nodes (``harness.cluster.intercepted_requests``). It reads no TLS,
+no run. In a run, the harness answers in place of all nodes (``harness.cluster.proxy``). It reads no TLS,
 so the page of a secured run shows no faults.
 """
 

@@ -26,6 +26,7 @@ from typing import Any, Final
 import msgspec
 import trio
 
+from harness.recorder import RESERVED_INDICES
 from impl.chat.subscriptions.presence import InChat
 from impl.client.client import Client
 from impl.client.errors import NotDone
@@ -43,7 +44,7 @@ WELCOME: Final = (
     "and in its order, all the same."
 )
 
-MAX_ACCOUNTS: Final = 100
+MAX_ACCOUNTS: Final = RESERVED_INDICES
 """The accounts of people that a history has room for: its first indices are left free for them."""
 
 

@@ -15,8 +15,7 @@ from typing import Final
 import trio
 
 from harness.chat.cluster import Cluster
-from harness.cluster.intercepted_requests import Begun
-from harness.cluster.proxy import CHUNK_BYTES, Link
+from harness.cluster.proxy import CHUNK_BYTES, Begun, Link
 from harness.run.node_status import Watch
 
 PAGE: Final = b"GET / "

@@ -34,9 +34,18 @@ from harness.chat.oracle.commands import BY_NAME
 from harness.chat.oracle.history_records import REQUESTS
 from harness.randomness import substream
 from harness.recorder import Recorder, Value
-from harness.run.machine_load import TimeLimit
 from harness.run.params import RunParams
-from harness.run.recorded_calls import Caller, Completion, RecordedCaller, SetUpFailed
+from harness.run.recorded_calls import (
+    FINAL_READ_TIMEOUT_S,
+    PAUSE_CAP,
+    PROGRESS_TIMEOUT_S,
+    RETRY_PAUSE_S,
+    Caller,
+    Completion,
+    RecordedCaller,
+    SetUpFailed,
+)
+from impl.runtime.supervisor import TimeLimit
 from spec.chat import ABOUT, DESCRIBE, MANAGE
 
 KINDS = tuple(BY_NAME)
@@ -78,19 +87,10 @@ FINAL_READ_LIMIT = 200
 FINAL_READ_PAGES = 1000
 """A bound for the final read of one chat: 200,000 messages, more than a run of an hour writes."""
 
-PAUSE_CAP = 4.0
-"""The longest pause between two operations, in units of the mean: a client that rests for seconds sees nothing."""
 
 SET_UP_TIMEOUT_S = 30.0
 """The time to create users, chats and memberships, on an undisturbed cluster."""
 
-PROGRESS_TIMEOUT_S = 15.0
-"""After the last fault is healed: ten election timeouts, and time for a node to catch up."""
-
-FINAL_READ_TIMEOUT_S = 60.0
-"""For all final reads together: a thousand messages take well under a second on an idle cluster."""
-
-RETRY_PAUSE_S = 0.1
 
 REGISTERED_ONE_IN = 4
 """Where everybody has to log in, only one in this many new users is created: to hash a password takes as long as 50

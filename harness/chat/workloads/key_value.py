@@ -14,11 +14,11 @@ import trio
 from harness.chat.workloads.client_calls import Service, failed
 from harness.recorder import Recorder, Value
 from harness.run.keyed_workload import MIXES, KeyedWorkload
-from harness.run.machine_load import TimeLimit
 from harness.run.params import RunParams
 from harness.run.recorded_calls import Completion
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.runtime.supervisor import TimeLimit
 
 
 class KeyValueCaller:

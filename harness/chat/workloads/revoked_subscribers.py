@@ -27,10 +27,10 @@ from harness.chat.workloads.client_calls import Service
 from harness.chat.workloads.sessions import REFUSED
 from harness.chat.workloads.subscribers import LOST, POLL_PAUSE_S, Listener, connecting, words_of
 from harness.randomness import substream
-from harness.run.machine_load import TimeLimit
 from impl.client.accounts import session_of
 from impl.client.client import Client
 from impl.client.errors import OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.runtime.supervisor import TimeLimit
 
 ENDED_ONE_IN: Final = 2
 """The session ends in one of this many stays. Each log-in costs its node as much as 50 messages."""

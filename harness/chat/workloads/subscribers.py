@@ -29,13 +29,13 @@ import msgspec
 import trio
 
 from harness.chat.workloads.websocket_client import Socket, SocketClosed
-from harness.run.machine_load import TimeLimit
 from impl.chat.commands import CatchUp, Event, Message, Missed, Rejected
 from impl.client.client import Client
 from impl.client.errors import NotDone, RequestRejected
 from impl.client.requests import missed_of
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.http.server import parse_bind
+from impl.runtime.supervisor import TimeLimit
 from spec.chat import Message as Specified
 from spec.chat import moved_by, without_text
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from harness.cluster import log_timestamps
+from harness.cluster.log_timestamps import Growth
 from harness.report import ReportError, write_report
 from harness.report.node_logs import COLUMNS, LINES, lines_of
 from harness.report.tests.fixtures import MS, History
-from harness.run import log_timestamps
-from harness.run.log_timestamps import Growth
 from linearizability.report.tests.fixtures import HOSTILE, checked
 
 

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 PACKAGES = ("harness", "impl", "model_checks", "spec")
 
 MOVED = {
+    "harness.systems.adapters.chat": "harness.chat.system",
     "harness.tests.public_surface": "harness.tools.public_surface",
     "impl.chat.snapshot": "impl.chat.store.snapshot_export",
     "impl.http.tests.judged": "harness.tools.api_fuzzing",

@@ -31,12 +31,13 @@ import trio
 import trio.testing
 
 from harness.chat.oracle import chat_model
+from harness.chat.oracle.commands import QUERIES
 from harness.chat.oracle.history_records import reply_record
 from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import command_of, failed
 from harness.recorder import Recorder
 from harness.run.params import RunParams
-from harness.run.recorded_calls import READS, Completion
+from harness.run.recorded_calls import Completion
 from harness.simulation.memory_cluster import MemoryCluster, virtually
 from harness.simulation.memory_network import LinkConditions
 from impl.node.service import NotDone, OutcomeUnknown
@@ -195,7 +196,7 @@ class Campaign:
         except NotDone as error:
             completion = failed("fail", request, error.reason, error.detail, 1, node)
         except OutcomeUnknown as error:
-            if f in READS and "has ended" not in error.detail:
+            if f in QUERIES and "has ended" not in error.detail:
                 raise Violation(f"unknown query: a read ended with {error.detail!r}") from error
             completion = failed("info", request, "unknown", error.detail, 1, node)
         late_s = trio.current_time() - deadline - (self._paused_s - paused_s)

@@ -1,0 +1,210 @@
+"""The parts of the scripted day that need no cluster: gaps between writes, changes of the group, the audit."""
+
+from __future__ import annotations
+
+import io
+from pathlib import Path
+from typing import Any
+
+import httpx2
+import pytest
+import trio
+
+from harness.chat.day.cluster import prepare_day
+from harness.chat.day.filling import LANES, Filling
+from harness.chat.day.gaps import longest_gap_s, successful_writes
+from harness.chat.day.operator import Operator
+from harness.chat.day.params import DayParams
+from harness.chat.day.run import DayRun, PhaseOutcome
+from harness.chat.day.script import Phase
+from harness.chat.day.upkeep import Upkeep
+from harness.chat.status_observer import Observer
+from harness.faults.schedule import draw_schedule
+from harness.recorder import EndType, Recorder, Value
+from harness.run.checker_process import Judgement
+from harness.run.display import Quiet
+from harness.run.folder import create
+from harness.run.recorded_calls import Completion, RecordedCaller
+from harness.run.verdict import Word, decide
+from impl.chat import commands
+from impl.cli.tests.played import PlayedGroup
+from impl.client.connections import open_http
+from linearizability.verdict import EXIT_CODES
+
+
+def test_the_longest_gap_counts_from_the_beginning_and_to_the_end() -> None:
+    writes = [1.0, 2.0, 5.0, 5.5]
+    assert longest_gap_s(writes, 1.0, 5.5) == 3.0
+    assert longest_gap_s(writes, 5.2, 9.5) == 4.0
+    assert longest_gap_s(writes, 2.5, 4.5) == 2.5 - 0.5
+    assert longest_gap_s([], 1.0, 3.0) == 2.0
+
+
+ENDS: tuple[tuple[str, EndType, Value], ...] = (
+    ("send", "ok", {"request": {}, "reply": {"type": "posted"}}),
+    ("send", "ok", {"request": {}, "reply": {"type": "rejected"}}),
+    ("read", "ok", {"request": {}, "reply": {"type": "messages"}}),
+    ("send", "fail", {}),
+    ("join", "ok", {"request": {}, "reply": {"type": "unchanged"}}),
+)
+
+
+def test_only_writes_that_were_done_count(tmp_path: Path) -> None:
+    stream = io.BytesIO()
+    recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
+    for f, outcome, value in ENDS:
+        recorder.invoke(0, f, {})
+        recorder.complete(0, outcome, value)
+    recorder.leader(1, 1)
+    (tmp_path / "history.jsonl").write_bytes(stream.getvalue())
+    assert successful_writes(tmp_path / "history.jsonl") == [2.0, 10.0]
+
+
+def judged_day(folder: Path, written_at_s: list[float], time_scale: float = 1.0) -> tuple[dict[str, Any], Word, str]:
+    """What is told of a day of two phases, 0 to 30 s and 30 to 40 s, in which writes were answered at these times."""
+    params = DayParams(seed=1)
+    schedule = draw_schedule(params)
+    run_folder = create(folder, params, schedule)
+    instants = iter([0, *(int(at * 1e9) for at in written_at_s for _ in ("called", "answered"))])
+    with run_folder.history.open("wb") as stream:
+        recorder = Recorder(stream, lanes=1, clock_ns=lambda: next(instants))
+        for _ in written_at_s:
+            recorder.invoke(0, "send", {})
+            recorder.complete(0, "ok", {"request": {}, "reply": {"type": "posted"}})
+    run = DayRun(params, schedule, run_folder, recorder, Quiet())
+    run.time_scale = time_scale
+    run.outcomes += [PhaseOutcome("grow", 0.0, 30.0, True), PhaseOutcome("shrink", 30.0, 10.0, True)]
+    word, reason = decide(run.findings(Judgement("valid", "all is explained")), [])
+    return run.verdict_extras(), word, reason
+
+
+def test_writes_that_go_on_all_day_leave_no_doubt(tmp_path: Path) -> None:
+    told, word, _ = judged_day(tmp_path, [1.0, 10.5, 20.0, 29.0, 35.0])
+    assert word == "valid"
+    assert [(phase["passed"], phase["longest_write_gap_s"]) for phase in told["phases"]] == [(True, 9.5), (True, 5.0)]
+
+
+def test_a_gap_between_writes_that_is_too_long_is_a_lack_of_progress_in_the_verdict(tmp_path: Path) -> None:
+    told, word, reason = judged_day(tmp_path, [1.0, 12.5, 20.0, 29.0, 35.0])
+    assert word == "unknown"
+    assert EXIT_CODES[word] == 3
+    assert reason == "no progress: grow: nobody could write for 11.5 s, at most 10 s are allowed"
+    assert [phase["passed"] for phase in told["phases"]] == [False, True]
+    assert told["phases"][0]["why"] == "nobody could write for 11.5 s, at most 10 s are allowed"
+    assert told["day_passed"] is False
+
+
+def test_on_a_busy_machine_a_gap_may_be_longer(tmp_path: Path) -> None:
+    assert judged_day(tmp_path, [1.0, 12.5, 20.0, 29.0, 35.0], time_scale=1.2)[1] == "valid"
+
+
+async def test_a_day_says_which_phase_of_how_many_it_is_in_and_which_faults_it_made(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def done(upkeep: Upkeep) -> dict[str, Any]:
+        return {}
+
+    phases = tuple(Phase(name, family, 60, done) for name, family in (("a", ""), ("b", "restart"), ("c", "restart")))
+    monkeypatch.setattr("harness.chat.day.run.PHASES", phases)
+    monkeypatch.setattr(Upkeep, "whole", done)
+    said: list[str] = []
+    monkeypatch.setattr(Quiet, "phase", lambda self, view: said.append(view.phase))
+    params = DayParams(seed=1)
+    schedule = draw_schedule(params)
+    run = DayRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Quiet())
+    run.folder.history.touch()
+    cluster = prepare_day(tmp_path, "day")
+    await run.inject_faults(cluster, Observer(cluster, run.recorder))
+    assert said == ["phase 1 of 3: a", "phase 2 of 3: b", "phase 3 of 3: c"]
+    assert run.findings(Judgement("valid", "all is explained")).faults == {"restart": 2}
+
+
+async def test_a_command_of_the_operator_is_repeated_until_it_succeeds(autojump_clock: trio.testing.MockClock) -> None:
+    """The first time the node carries it out, and ends before it can say so."""
+    played, ended = PlayedGroup(), []
+    view = played.view
+
+    def restarting() -> Any:
+        ended.append(1)
+        if len(ended) > 5:
+            return view()
+        raise httpx2.ConnectError("refused")
+
+    def change(body: Any) -> httpx2.Response:
+        PlayedGroup.change(played, body)
+        played.view = restarting
+        raise httpx2.ReadError("ended")
+
+    played.change = change
+    async with open_http(1.0, httpx2.MockTransport(played.answer)) as http:
+        operator = Operator(http, lambda: ["http://node-1", "http://node-2"])
+        await operator.remove(3)
+        assert sorted(played.roles) == [1, 2]
+        assert "ReadError" in operator.last_words or "ConnectError" in operator.last_words
+        await operator.transfer(2)
+        assert played.leader == 2
+
+
+class FakeClient:
+    """Chats in memory."""
+
+    def __init__(self) -> None:
+        self.chats: dict[int, list[commands.Message]] = {}
+        self.users = 0
+
+    async def execute(self, command: commands.Command, *, timeout_s: float) -> commands.Reply:
+        match command:
+            case commands.Send(actor, chat, txn_id, text):
+                seq = len(self.chats[chat]) + 1
+                self.chats[chat].append(commands.Message(seq, seq, "text", actor, txn_id, text))
+                return commands.Posted(seq, seq, seq)
+            case commands.ReadMessages(_, chat, after, limit):
+                items = [message for message in self.chats[chat] if message.seq > after]
+                return commands.Messages(tuple(items[:limit]), len(self.chats[chat]))
+        raise AssertionError(command)
+
+    async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+        if f == "create_user":
+            self.users += 1
+            return Completion("ok", {"reply": {"type": "user_created", "user_id": str(self.users)}})
+        actor = int(request["actor"])
+        self.chats[actor] = [commands.Message(1, 1, "create", actor, "c", "chat")]
+        return Completion("ok", {"reply": {"type": "chat_created", "chat_id": str(actor)}})
+
+
+async def filled() -> tuple[Filling, FakeClient]:
+    client = FakeClient()
+    caller = RecordedCaller(client, Recorder(io.BytesIO(), lanes=1), 7)
+    filling = Filling(client, caller, 1)  # type: ignore[arg-type]
+    for part in range(1, 4 * LANES):  # nothing here waits: a lane alone would do all of one part
+        await filling.fill(part * 15_000)
+    return filling, client
+
+
+async def test_the_audit_finds_every_acknowledged_message() -> None:
+    filling, _ = await filled()
+    assert await filling.audit() == []
+    assert filling.audited == filling.messages > 0
+    assert filling.bytes >= (4 * LANES - 1) * 15_000
+
+
+@pytest.mark.parametrize("harm", ["lost", "changed", "doubled", "unasked"])
+async def test_the_audit_finds_what_is_wrong(harm: str) -> None:
+    filling, client = await filled()
+    number, chat = max(client.chats.items(), key=lambda item: len(item[1]))
+    last = chat[-1]
+    if harm == "lost":
+        del chat[-1]
+    elif harm == "changed":
+        chat[-1] = commands.Message(last.seq, last.seq, "text", number, last.txn_id, "other")
+    elif harm == "doubled":
+        chat.append(commands.Message(last.seq + 1, 9, "text", number, last.txn_id, last.text))
+    else:
+        chat.append(commands.Message(last.seq + 1, 9, "text", number, "strange", "text"))
+    (wrong,) = await filling.audit()
+    assert f"chat {number}" in wrong
+
+
+def test_the_command_that_replays_a_day_names_what_is_not_default() -> None:
+    assert DayParams(seed=3).replay_command(Path("runs")) == "telegraft harness day --seed 3"
+    assert DayParams(seed=3, duration_scale=0.1).replay_command(Path("x")).endswith("--duration-scale 0.1 --out x")

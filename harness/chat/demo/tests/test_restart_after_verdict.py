@@ -1,0 +1,41 @@
+"""The nodes of a run that is over go on, without the proxies that made its faults."""
+
+import httpx2
+import pytest
+import trio
+
+from harness.chat.demo.restart_after_verdict import look_on
+from harness.chat.system import prepare
+
+
+@pytest.mark.long
+async def test_one_can_talk_to_the_nodes_of_a_run(tmp_path):
+    cluster = await prepare(tmp_path, nodes=3, name="demo")
+    async with trio.open_nursery() as links:
+        links.start_soon(cluster.links.serve)
+        await cluster.start()
+        async with httpx2.AsyncClient(trust_env=False, timeout=30) as http:
+            url = known = cluster.client_urls()[1]
+            ann = (await http.post(f"{url}/v1/users", json={"username": "ann"})).json()
+        await cluster.stop()
+        links.cancel_scope.cancel()
+
+    said = []
+    told = trio.Event()
+    async with trio.open_nursery() as nursery:
+
+        def say(text):
+            said.append(text)
+            told.set()
+
+        nursery.start_soon(look_on, tmp_path / "nodes", say)
+        await told.wait()
+        url = next(word.partition("/#")[0] for word in said[0].split() if word.startswith("http"))
+        async with httpx2.AsyncClient(trust_env=False, timeout=30) as http:
+            found = (await http.get(f"{url}/v1/users?username=ann")).json()
+            nodes = (await http.get(f"{url}/v1/status")).json()["peers"].values()
+            answers = [(await http.get(f"{node}/livez")).status_code for node in nodes]
+        nursery.cancel_scope.cancel()
+    assert [user["user_id"] for user in found["items"]] == [ann["user_id"]]
+    assert answers == [200, 200, 200]
+    assert url == known  # a page that was opened during the run goes on

@@ -1,0 +1,224 @@
+"""Telegraft as a ``System``: how its nodes are configured and started, and its optional capabilities.
+
+Every run with proxies builds its cluster from this class. ``--system chat`` uses the generic workloads, with one chat
+per key and one message per value: a register is the newest message of its chat, and a set is all of them. Without
+``--system``, the chat's own workload and oracle are used (``harness.chat.run``).
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from importlib import metadata
+from pathlib import Path
+from typing import Any, ClassVar, cast
+
+from harness.chat.cluster import SEGMENT_BYTES, Cluster, Node, node_command, prepare_node, text
+from harness.systems.node import prepare as prepare_system
+from harness.systems.system import HOST, Capabilities, NotDone, Site, System
+from impl.chat.out_of_process.server import address_of
+from impl.client import errors
+from impl.client.client import Client
+from impl.client.connections import open_http, status_of
+from impl.http.limits import PAGE_MAX_ITEMS
+from impl.http.wire import ID_MAX
+from impl.node.service import Consistency, NodeStatus
+from impl.storage.initialization import STATE_FILE
+from model_checks.mutants.demo_bugs import AFTER_SNAPSHOTS
+
+STATUS_TIMEOUT_S = 0.5
+ATTEMPT_TIMEOUT_S = 1.0
+TIMEOUT_S = 2.0
+
+MESSAGE = "text"
+"""The kind of messages that users write; a chat's log also has its creation."""
+
+
+OPTIONS: dict[str, Any] = {"snapshot_entries": 300, "keep_entries": 50}
+"""Snapshots within seconds, and little log kept, so that a node which was away needs one. Not with most planted bugs:
+some need the log from its beginning."""
+
+SOCKET_PATH_BYTES = 100
+"""The longest path of a socket that all systems take."""
+
+
+@dataclass(frozen=True)
+class NodeSettings:
+    """The settings of a run that go into the nodes' config files and command lines."""
+
+    cluster: str = "tested"
+    bug: str = ""  # an injected bug
+    options: Mapping[str, Any] = field(default_factory=dict)  # further keys of every config file
+    secured: bool = False  # TLS for peers and clients
+    apart: int = 0  # the node whose state machine runs in a child process, if its socket path is short enough
+
+
+class Chat(System):
+    """The chat service."""
+
+    name = "chat"
+    ports = ("http", "peer")
+    models = ("register", "set")
+    options: ClassVar[Mapping[str, str]] = {"stale-reads": "reads that any node answers from its own state: stale"}
+    expected: ClassVar[Mapping[str, str]] = {"": "valid", "stale-reads": "invalid"}
+    capabilities = Capabilities(
+        disk_faults=True,
+        traces=True,
+        runs={
+            "run": "harness.chat.run:ChatRun",
+            "state-machine": "harness.chat.plugin_run:CustomRun",
+            "day": "harness.chat.day.run:DayRun",
+        },
+    )
+
+    def __init__(self, model: str = "", chosen: Mapping[str, str] | None = None) -> None:
+        super().__init__(model, chosen)
+        self._consistency: Consistency = "stale" if self.is_on("stale-reads") else "linearizable"
+        self.settings = NodeSettings()
+        self.tls: ssl.SSLContext | None = None  # for clients, once secured nodes are configured
+        self._user = 0
+        self._chats: dict[str, int] = {}  # by key
+
+    def commands(self, site: Site) -> Sequence[Sequence[str]]:
+        return [node_command(site.directory.with_suffix(".toml"), self.settings.bug, SEGMENT_BYTES)]
+
+    def supervised_node(self, site: Site) -> Node:
+        """Write the node's config file, in which every other node is reached through a proxy."""
+        settings, home = self.settings, site.directory.parent
+        site.directory = site.directory.with_suffix(".data")
+        scheme = "https" if settings.secured else "http"
+
+        def peer_port(other: Site) -> int:
+            return site.bind["peer"] if other is site else site.peer_proxies.get(other.node) or other.advertise["peer"]
+
+        config: dict[str, Any] = {
+            "cluster": settings.cluster,
+            "peers": {str(j): text((HOST, peer_port(other))) for j, other in site.sites.items()},
+            "peer_urls": {str(j): _url(other.advertise, scheme) for j, other in site.sites.items()},
+            **(OPTIONS if settings.bug in ("", AFTER_SNAPSHOTS) else {}),
+            **settings.options,
+            **(self._certify(site.node, home / "certificates") if settings.secured else {}),
+        }
+        if site.trace is not None:
+            config["trace_file"] = str(site.trace)
+        socket_path = os.fsencode(address_of(site.directory / STATE_FILE))
+        is_apart = site.node == settings.apart and len(socket_path) <= SOCKET_PATH_BYTES
+        if is_apart:
+            config["chat_process"] = "child"
+        http, peer = (HOST, site.bind["http"]), (HOST, site.bind["peer"])
+        node = prepare_node(home, site.node, http, peer, config, settings.bug, SEGMENT_BYTES)
+        node.command, node.is_apart = list(self.commands(site)[0]), is_apart
+        return node
+
+    def _certify(self, node_id: int, folder: Path) -> dict[str, str]:
+        """Issue the node's certificate and return its TLS config keys.
+
+        A certificate names no port, so it is valid behind the proxies and after a restart on other ports."""
+        from impl.cli.certificates import Authority  # needs the optional package cryptography
+
+        authority = Authority(folder, self.settings.cluster)
+        if not authority.file_of(node_id).exists():
+            authority.certify(node_id, [])
+        self.tls = ssl.create_default_context(cafile=authority.file)
+        own = str(authority.file_of(node_id).resolve())
+        return {"peer_certificate": own, "peer_ca": str(authority.file.resolve()), "http_certificate": own}
+
+    async def is_whole(self, sites: Mapping[int, Site]) -> bool:
+        statuses = await self._statuses(sites)
+        return len(statuses) == len(sites) and len({status.leader_id for status in statuses} - {0}) == 1
+
+    async def leader(self, sites: Mapping[int, Site]) -> int | None:
+        leading = {status.term: status.node_id for status in await self._statuses(sites) if status.role == "leader"}
+        return leading[max(leading)] if leading else None
+
+    async def _statuses(self, sites: Mapping[int, Site]) -> list[NodeStatus]:
+        """Those of the nodes that answer."""
+        async with open_http(STATUS_TIMEOUT_S) as http:
+            asked = [await status_of(http, _url(site.bind)) for site in sites.values()]
+        return [status for status in asked if status is not None]
+
+    async def set_up(self, sites: Mapping[int, Site]) -> None:
+        async with Client([_url(site.bind) for site in sites.values()]) as client:
+            self._user = (await client.create_user("tester")).user_id
+        self._chats.clear()
+
+    async def connect(self, site: Site) -> Client:
+        client = Client(
+            {site.node: _url(site.advertise)},
+            user_id=self._user,
+            timeout_s=TIMEOUT_S,
+            attempt_timeout_s=ATTEMPT_TIMEOUT_S,
+        )
+        try:
+            await client.status()
+        except BaseException:
+            await client.aclose()
+            raise
+        return client
+
+    async def close(self, connection: Client) -> None:
+        await connection.aclose()
+
+    async def ask(self, connection: Client, f: str, key: str, value: Any) -> Any:
+        try:
+            chat = await self._chat(connection, key)
+        except errors.OutcomeUnknown as error:
+            raise NotDone(f"the chat may not exist yet: {error}") from error
+        except errors.NotDone as error:
+            raise NotDone(f"{error.reason}: {error}") from error
+        try:
+            if f != "read":
+                await connection.send(chat, str(value))
+                return None
+            if self.model == "set":
+                return await self._all(connection, chat)
+            newest = await connection.read(chat, before=ID_MAX, limit=1, consistency=self._consistency)
+        except errors.NotDone as error:
+            raise NotDone(f"{error.reason}: {error}") from error
+        return next((int(message.text) for message in newest.items if message.kind == MESSAGE), None)
+
+    async def _chat(self, client: Client, key: str) -> int:
+        """The chat of this key. Several clients may create it at once: with one transaction id it is created once."""
+        if key not in self._chats:
+            self._chats[key] = (await client.create_chat(key, txn_id=f"chat-{key}")).chat_id
+        return self._chats[key]
+
+    async def _all(self, client: Client, chat: int) -> list[int]:
+        """The numbers of all messages. A log only grows, so its pages together are the log as the last one saw it."""
+        found: list[int] = []
+        after = 0
+        while True:
+            page = await client.read(chat, after=after, limit=PAGE_MAX_ITEMS, consistency=self._consistency)
+            found += [int(message.text) for message in page.items if message.kind == MESSAGE]
+            if len(page.items) < PAGE_MAX_ITEMS:
+                return found
+            after = page.items[-1].seq
+
+    def version(self) -> str:
+        return metadata.version("telegraft")
+
+
+def _url(ports: Mapping[str, int], scheme: str = "http") -> str:
+    return f"{scheme}://{HOST}:{ports['http']}"
+
+
+async def prepare(
+    directory: Path,
+    *,
+    nodes: int,
+    name: str,
+    bug: str = "",
+    options: Mapping[str, Any] | None = None,
+    secured: bool = False,
+    apart: int = 0,
+    **instruments: Any,
+) -> Cluster:
+    """Create a Telegraft cluster with dedicated proxies, without starting it.
+
+    See ``NodeSettings`` for the arguments; ``instruments`` are passed to ``harness.systems.node.prepare``."""
+    system = Chat()
+    system.settings = NodeSettings(name, bug, options or {}, secured, apart)
+    made = await prepare_system(system, directory, nodes, dedicated_proxies=True, **instruments)
+    return Cluster(cast("dict[int, Node]", made.nodes), made.links, system.tls)

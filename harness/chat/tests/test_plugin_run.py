@@ -1,0 +1,123 @@
+"""The clients for key-value stores find out whether a program is one, and a run of that kind is told from others."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import httpx2
+import pytest
+import trio
+
+from harness.chat.workloads.key_value import KeyValueWorkload
+from harness.faults.schedule import draw_schedule
+from harness.recorder import Recorder, Tally
+from harness.run.checker_process import Judgement, check_history
+from harness.run.folder import create, load_params
+from harness.run.params import CustomParams
+from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
+from harness.simulation.seed_search import seeds_from
+from impl.api.app import create_app
+from impl.api.tests.one_machine import OneMachine
+from impl.chat.tests.custom import KV
+from impl.client.client import Client
+from impl.plugin.process import CustomProcess
+from impl.runtime.supervisor import children_of
+
+PARAMS = CustomParams(seed=1, nodes=2, clients=4, state_machine=str(KV))
+
+PATIENCE_S = 240.0
+"""For one short run on a machine that does other things as well."""
+
+PUT = "            state[key] = value\n"
+
+BUGS = {
+    "": ("", ""),
+    "a compare-and-set that does not compare": ("if state.get(key) != expected:", "if False:"),
+    "a put that is forgotten now and then": (PUT, f"            if state.index % 20:\n    {PUT}"),
+}
+"""What in the example has to be replaced, and by what."""
+
+
+async def judged(program, seed, folder):
+    """What the history of some clients of this store tells."""
+    params = PARAMS.model_copy(update={"seed": seed})
+    service = OneMachine()
+    service.machine.custom = CustomProcess(program)
+    client = Client(["http://node"], transport=httpx2.ASGITransport(create_app(service)))
+    clients = SimpleNamespace(client=lambda lane: client, through={1: client, 2: client})
+    stream = io.BytesIO()
+    workload = KeyValueWorkload(params, Recorder(stream, lanes=params.clients), clients)
+    async with client:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(workload.run)
+            await trio.sleep(3)
+            workload.stop()
+        assert await workload.wait_for_progress() == ""
+        assert await workload.read_everything() == ""
+    service.machine.close()
+    (folder / "history.jsonl").write_bytes(stream.getvalue())
+    return check_history(folder / "history.jsonl", 60.0, params.checked_by)
+
+
+@pytest.mark.parametrize("bug", BUGS)
+async def test_the_history_of_a_store_tells_whether_it_is_one(bug, tmp_path, autojump_clock):
+    program = tmp_path / "kv.py"
+    right, wrong = BUGS[bug]
+    assert right in KV.read_text()
+    program.write_text(KV.read_text().replace(right, wrong, 1))
+    for seed in seeds_from(PARAMS.seed):
+        found = await judged(program, seed, tmp_path)
+        if not bug or found.verdict == "invalid":
+            break
+    assert (found.verdict, found.operations > 200) == ("invalid" if bug else "valid", True), found
+
+
+@pytest.mark.long
+def test_a_short_run_with_real_nodes(tmp_path: Path):
+    options = ["--state-machine", str(KV), "--model", "kv", "--duration", "4", "--seed", "1", "--out", str(tmp_path)]
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", *options]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    record = json.loads(done.stdout)
+    # A busy machine may do too little for "valid"; it never makes the history wrong.
+    assert record["history_verdict"] == "valid", record
+    assert record["crashes"] == record["problems"] == []
+    assert done.returncode == {"valid": 0, "unknown": 3}[record["verdict"]]
+    assert set(record["operations"]) == {"get", "put", "cas"}
+    assert "/#nodes\n" in done.stderr
+
+
+def findings(**found) -> Findings:
+    operations = dict.fromkeys(PARAMS.kinds, Tally(ok=100))
+    judgement = Judgement("valid", "all is explained")
+    return Findings(judgement, operations, {}, 1, faults_struck=1, succeeded_under_faults=200, **found)
+
+
+def test_a_run_needs_operations_of_its_own_kinds_and_nodes_that_do_the_same():
+    found = findings()
+    assert decide(found, sanity_rows(PARAMS, found)) == ("valid", "all is explained")
+    differing = findings(workload_violations={"not-deterministic": "At log entry 7 nodes 1 and 2 differ"})
+    assert decide(differing, sanity_rows(PARAMS, differing)) == ("invalid", "At log entry 7 nodes 1 and 2 differ")
+    assert anomaly_of(differing) == "not-deterministic"
+    found.operations["cas"] = Tally()
+    assert decide(found, sanity_rows(PARAMS, found))[0] == "unknown"
+
+
+def test_the_folder_of_such_a_run_says_how_to_repeat_it(tmp_path: Path):
+    folder = create(tmp_path, PARAMS, draw_schedule(PARAMS))
+    assert load_params(folder.path) == PARAMS
+    replay = (folder.path / "replay.txt").read_text()
+    assert f"--state-machine {KV} --model kv" in replay
+    assert f"telegraft check {folder.history} --model kv" in replay
+    assert json.loads(folder.params.read_text())["kind"] == "state-machine"
+
+
+def test_the_programs_of_a_node_are_found_among_its_children():
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as program:
+        assert program.pid in children_of(os.getpid())
+    assert program.pid not in children_of(os.getpid())

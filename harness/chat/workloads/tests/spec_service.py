@@ -1,0 +1,58 @@
+"""The specification behind the protocol of a caller: a service that is right by definition, for tests of workloads."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Any
+
+import trio
+
+from harness.chat.oracle.commands import QUERIES
+from harness.chat.oracle.history_records import reply_record
+from harness.chat.workloads.client_calls import command_of
+from harness.recorder import Value
+from harness.run.recorded_calls import Completion
+from impl.chat import commands
+from spec import chat as spec
+
+
+class SpecifiedService:
+    """Carries out each call at one instant inside its interval; loses replies, and breaks the rules if told to."""
+
+    def __init__(self, seed: int = 0, *, lost_share: float = 0.0, forgets_answers: bool = False) -> None:
+        self.state = spec.initial()
+        self._rng = Random(seed)
+        self._lost_share = lost_share
+        self._forgets_answers = forgets_answers
+        self._stamp = 1 << spec.TIME_SHIFT
+
+    def caller_of(self, lane: int) -> SpecifiedService:
+        return self
+
+    async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+        await trio.sleep(self._rng.uniform(0.001, 0.02))
+        reply = self.carry_out(command_of(f, request))
+        await trio.sleep(self._rng.uniform(0.001, 0.02))
+        if f not in QUERIES and self._rng.random() < self._lost_share:
+            return Completion("info", {"request": request, "error": "timeout", "detail": "the reply was lost"})
+        return Completion("ok", {"request": request, "reply": reply_record(reply)})
+
+    def carry_out(self, command: commands.Command) -> commands.Reply:
+        """The specification's answer, in the types of the implementation."""
+        fields = {field: getattr(command, field) for field in command.__struct_fields__}
+        if "proposed_id" in fields:
+            self._stamp += 1
+            fields["proposed_id"] = self._stamp
+        if self._forgets_answers:
+            self.state = self.state._replace(answers=())
+        self.state, reply = spec.apply(self.state, getattr(spec, type(command).__name__)(**fields))
+        made: commands.Reply = from_spec(reply)
+        return made
+
+
+def from_spec(value: Any) -> Any:
+    """A reply of the specification, and all that is in it, as the implementation's structs of the same names."""
+    if not isinstance(value, tuple):
+        return value
+    parts = tuple(map(from_spec, value))
+    return getattr(commands, type(value).__name__)(*parts) if hasattr(value, "_fields") else parts

@@ -1,0 +1,165 @@
+"""Clients in a group where everybody has to log in: what they do is in sessions, and nothing else is let in."""
+
+import io
+import random
+import re
+import ssl
+from functools import partial
+
+import httpx2
+import pytest
+import trio
+
+from harness.chat.system import prepare
+from harness.chat.workloads import sessions
+from harness.chat.workloads.accounts import IDLE_USERS, Accounts, ask_for_sessions
+from harness.chat.workloads.client_calls import ServiceCaller
+from harness.chat.workloads.deletions import DeletionLog
+from harness.chat.workloads.sessions import InSessions, SessionLog
+from harness.chat.workloads.subscribers import connecting
+from harness.recorder import Recorder
+from harness.run.params import RunParams
+from harness.run.recorded_calls import RecordedCaller, SetUpFailed
+from impl.api.app import create_app
+from impl.api.auth.passwords import Passwords
+from impl.api.tests.one_machine import OneMachine
+from impl.chat.state_machine import ChatStateMachine
+from impl.client.client import Client
+from impl.runtime.config import load_config
+from impl.transport.tls.tests.authority import files
+
+
+@pytest.fixture
+def quick(monkeypatch):
+    """Clients change their sessions all the time. No thread hashes passwords: virtual time would go on meanwhile."""
+
+    async def hashed(self, password):
+        return f"hash of {password}"
+
+    async def is_right(self, password, hashed):
+        return hashed == f"hash of {password}"
+
+    monkeypatch.setattr(Passwords, "hashed", hashed)
+    monkeypatch.setattr(Passwords, "is_right", is_right)
+    monkeypatch.setattr(sessions, "LOGGED_IN_ONE_IN", 4)
+    monkeypatch.setattr(sessions, "CHANGED_ONE_IN", 3)
+
+
+class Lane:
+    """A client of two nodes with one state machine."""
+
+    def __init__(self):
+        self.accounts, self.log, self.deleted = Accounts(), SessionLog(), DeletionLog()
+        transport = httpx2.ASGITransport(create_app(OneMachine()))
+        self.nodes = {
+            node: Client([f"http://{node}"], transport=transport, credentials=self.accounts.headers) for node in (1, 2)
+        }
+        lane = InSessions(
+            ServiceCaller(self.nodes[1], self.nodes), self.log, random.Random(1), self.deleted, self.accounts
+        )
+        self.caller = RecordedCaller(lane, Recorder(io.BytesIO(), lanes=1), 0)
+
+    async def call(self, f, **request):
+        return await self.caller.call(f, request, timeout_s=60)
+
+    async def log_in(self):
+        """The id of a new user, who has a session."""
+        ann = (await self.call("create_user", username="ann", txn_id="t1")).reply["user_id"]
+        await self.call("create_chat", actor=ann, txn_id="t2", name="tea")
+        return ann
+
+    async def ask_for_sessions(self):
+        self.deleted.idle_users += await ask_for_sessions(self.caller, self.nodes[1], self.nodes, self.accounts)
+
+
+async def chatted():
+    lane = Lane()
+    ann = await lane.log_in()
+    await lane.ask_for_sessions()
+    assert len(lane.deleted.idle_users) == len(IDLE_USERS)
+    await lane.call("create_user", username="bob", txn_id="t3")  # never logs in
+    for _ in range(40):
+        assert (await lane.call("list_chats", actor=ann)).outcome == "ok"
+        assert (await lane.call("find_user", username="bob")).reply["items"]
+    assert min(lane.log.probes, lane.log.without_token, lane.deleted.looks) > 5
+    return lane
+
+
+async def test_clients_do_everything_in_sessions(quick, autojump_clock):
+    lane = await chatted()
+    assert (lane.log.violation(), lane.deleted.violation) == ("", "")
+
+
+async def test_no_probe_without_a_token_is_sent_before_logins_are_required(quick, autojump_clock):
+    lane = Lane()
+    ann = await lane.log_in()
+    await lane.call("create_user", username="bob", txn_id="t3")  # has not logged in yet
+    for _ in range(40):
+        await lane.call("list_chats", actor=ann)
+    assert lane.log.probes > 5
+    assert (lane.log.without_token, lane.log.violation()) == (0, "")
+
+
+async def test_the_first_operation_after_logins_are_required_probes_without_a_token(quick, autojump_clock):
+    lane = Lane()
+    ann = await lane.log_in()
+    await lane.ask_for_sessions()
+    await lane.call("list_chats", actor=ann)
+    assert (lane.log.without_token, lane.log.violation()) == (1, "")
+
+
+async def test_a_node_that_takes_a_request_without_a_token_is_named(quick, monkeypatch, autojump_clock):
+    monkeypatch.setattr(ChatStateMachine, "refuse_caller", lambda *_: None)
+    lane = await chatted()
+    assert re.fullmatch("node [12] took a request without a token for one of user [0-9]+", lane.log.violation())
+
+
+async def test_a_group_that_cannot_be_secured_is_said(quick, autojump_clock):
+    lane = Lane()
+    ann = int(await lane.log_in())
+    await lane.nodes[1].as_user(ann).set_administrator(ann)  # from now on, only ann makes others
+    with pytest.raises(SetUpFailed, match="not-an-administrator"):
+        await lane.ask_for_sessions()
+
+
+async def test_secured_nodes_have_certificates_and_keep_them(tmp_path):
+    urls, certificates = [], []
+    for _ in range(2):  # a port was taken: all start again
+        made = await prepare(tmp_path, nodes=2, name="demo", secured=True)
+        for link in made.links.every:
+            for listener in link._listeners:
+                await listener.aclose()
+        config = load_config(made.nodes[2].config_path)
+        assert config.peer_certificate == config.http_certificate
+        assert config.url == made.client_urls()[2]
+        certificates.append(config.http_certificate.read_bytes())
+        urls += [config.url, made.direct_url(2)]
+    assert all(url.startswith("https://127.0.0.1:") for url in urls)
+    assert certificates[0] == certificates[1]
+
+
+async def test_listeners_open_web_sockets_over_tls(tmp_path):
+    made = files(tmp_path, "127.0.0.1")
+    own = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    own.load_cert_chain(made.certificate, made.key)
+
+    async def echo(stream):
+        await stream.send_all(await stream.receive_some())
+
+    async with trio.open_nursery() as nursery:
+        (listener,) = await nursery.start(partial(trio.serve_ssl_over_tcp, echo, 0, own, host="127.0.0.1"))
+        port = listener.transport_listener.socket.getsockname()[1]
+        connect = connecting(ssl.create_default_context(cafile=made.ca))
+        with trio.fail_after(60):
+            async with await connect(f"https://127.0.0.1:{port}") as stream:
+                await stream.send_all(b"hello")
+                assert await stream.receive_some() == b"hello"
+        nursery.cancel_scope.cancel()
+
+
+def test_a_secured_run_needs_sessions_and_is_replayed_as_one(tmp_path):
+    with pytest.raises(ValueError, match="set sessions, too"):
+        RunParams(seed=1, secured=True)
+    command = RunParams(seed=1, secured=True, sessions=True).replay_command(tmp_path)
+    assert command.startswith("telegraft harness run --name demo --seed 1 ")
+    assert "--secured" in command

@@ -1,0 +1,106 @@
+"""Builds the libraries that nodes load with ``LD_PRELOAD``, and steps a node's wall clock with one of them.
+
+The libraries are compiled when a run needs them. They do not affect programs that bypass the C library, such as Go
+programs; ``bypassed_by`` detects those, so that a run never claims a fault that had no effect.
+"""
+
+from __future__ import annotations
+
+import mmap
+import shutil
+import struct
+import subprocess
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from importlib.resources import as_file, files
+from pathlib import Path
+
+PRELOAD = "LD_PRELOAD"
+
+GO_MARK = b"\xff Go buildinf:"
+"""Begins the build information in every Go program since 1.13."""
+
+
+SECONDS = struct.Struct("=q")
+
+
+class NotPossible(RuntimeError):
+    """A fault cannot be made here. The message says why, and what to do."""
+
+
+def compiled(source: str, folder: Path, purpose: str) -> Path:
+    """A library of this package, compiled into the folder. ``purpose`` ends the phrase "in order to". Raises
+    ``NotPossible``."""
+    compiler = shutil.which("gcc") or shutil.which("cc")
+    if compiler is None:
+        raise NotPossible(f"to {purpose}, the harness compiles a small library: install gcc")
+    library = folder / Path(source).with_suffix(".so")
+    with as_file(files("harness.cluster") / source) as path:
+        command = [compiler, "-O2", "-shared", "-fPIC", "-o", str(library), str(path)]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise NotPossible(f"{compiler} cannot compile the library to {purpose}: {done.stderr.strip()}")
+    return library
+
+
+def joined(environment: Mapping[str, str], more: Mapping[str, str]) -> dict[str, str]:
+    """Both environments. The libraries that either preloads are all preloaded."""
+    libraries = [one[PRELOAD] for one in (more, environment) if one.get(PRELOAD)]
+    return {**environment, **more} | ({PRELOAD: ":".join(libraries)} if libraries else {})
+
+
+def bypassed_by(process: int, mapped: Path) -> str:
+    """Why a preloaded library does not reach this process, or an empty string. The library maps the file ``mapped``."""
+    folder = Path("/proc", str(process))
+    with suppress(FileNotFoundError, ProcessLookupError):  # it has ended
+        name = (folder / "exe").readlink().name
+        with (folder / "exe").open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+            if content.find(GO_MARK) >= 0:
+                return f"{name} is written in Go"
+        maps = (folder / "maps").read_text()
+        if maps and str(mapped) not in maps:  # empty while it exits
+            return f"{name} takes no preloaded library (it is linked statically, or drops LD_PRELOAD)"
+    return ""
+
+
+class SteppedClock:
+    """A node's wall clock, which can be stepped while the node runs.
+
+    ``stepped_clock.c`` adds an offset to the time of day. The offset is in the file ``path``, which every process of
+    the node maps. The file outlives the processes, so a restarted node finds its clock unchanged.
+    """
+
+    @staticmethod
+    def compile_library(folder: Path) -> Path:
+        """Compile the library into the folder and return its path. Raises ``NotPossible``."""
+        return compiled("stepped_clock.c", folder, "step clocks")
+
+    def __init__(self, path: Path, library: Path) -> None:
+        self._path = path.resolve()
+        self._library = library.resolve()
+        self._ahead_s = 0
+        self._path.write_bytes(SECONDS.pack(0))
+        self._path.chmod(0o644)  # the node may run as another user
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """What the processes of the node need."""
+        return {PRELOAD: str(self._library), "STEPPED_CLOCK": str(self._path)}
+
+    def step(self, by_s: int) -> None:
+        """Set the clock ahead, or back if ``by_s`` is negative. Steps add up."""
+        self._ahead_s += by_s
+        with self._path.open("r+b", buffering=0) as file:  # in place: the processes have this file in their memory
+            file.write(SECONDS.pack(self._ahead_s))
+
+    def gap(self, processes: Iterable[int]) -> str:
+        """Why not all of these processes see the steps, in words; empty if they do."""
+        for process in processes:
+            if why := bypassed_by(process, self._path):
+                return f"{why}, so it asks the kernel for the time, not the C library"
+        return ""
+
+    def remove(self) -> None:
+        """Remove the clock's file and the library, once all nodes have stopped."""
+        for file in (self._path, self._library):
+            file.unlink(missing_ok=True)

@@ -1,0 +1,88 @@
+/* Shows a program a wall clock that the harness can step while the program runs.
+
+Theory of operation
+-------------------
+This library stands before the C library's functions that tell the time of day. They add the number of seconds that is
+in a mapped file, which harness/cluster/preload.py changes. As when a real clock is set, the monotonic clock
+runs on.
+
+A wait until a time of day is one for the kernel, which knows nothing of the step: its end is translated when the wait
+begins. So a step neither prolongs nor ends a wait that has begun. */
+
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <semaphore.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <sys/time.h>
+#include <time.h>
+#include <unistd.h>
+
+/* Times of day are later than this number of seconds, and times since the machine has started are earlier. */
+enum { YEAR_2001_S = 1000000000 };
+
+static const volatile int64_t *ahead_s;
+static int (*real_gettime)(clockid_t, struct timespec *);
+
+__attribute__((constructor)) static void begin(void) {
+    const char *path = getenv("STEPPED_CLOCK");
+    int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    if (fd < 0)
+        return;
+    void *page = mmap(NULL, sizeof *ahead_s, PROT_READ, MAP_SHARED, fd, 0);
+    close(fd);
+    real_gettime = dlsym(RTLD_NEXT, "clock_gettime");
+    if (page != MAP_FAILED)
+        ahead_s = page;
+}
+
+/* Memory allocators ask for the time before the constructor has run. */
+int clock_gettime(clockid_t clock, struct timespec *now) {
+    int failed = real_gettime ? real_gettime(clock, now) : (int)syscall(SYS_clock_gettime, clock, now);
+    if (!failed && ahead_s && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE || clock == CLOCK_TAI))
+        now->tv_sec += *ahead_s;
+    return failed;
+}
+
+int gettimeofday(struct timeval *restrict now, void *restrict zone) {
+    struct timespec exact;
+    clock_gettime(CLOCK_REALTIME, &exact);
+    *now = (struct timeval){exact.tv_sec, exact.tv_nsec / 1000};
+    if (zone)
+        *(struct timezone *)zone = (struct timezone){0, 0}; /* the kernel's, which nobody sets */
+    return 0;
+}
+
+time_t time(time_t *also) {
+    struct timespec exact;
+    clock_gettime(CLOCK_REALTIME, &exact);
+    if (also)
+        *also = exact.tv_sec;
+    return exact.tv_sec;
+}
+
+int timespec_get(struct timespec *now, int base) {
+    return base == TIME_UTC && clock_gettime(CLOCK_REALTIME, now) == 0 ? base : 0;
+}
+
+/* Wait until the kernel's clock shows what the stepped one would show at "until". */
+#define WAIT(call, parameters, ...)                                                                                    \
+    int call parameters {                                                                                              \
+        static int(*real) parameters;                                                                                  \
+        if (!real)                                                                                                     \
+            real = dlsym(RTLD_NEXT, #call);                                                                            \
+        struct timespec end = *until;                                                                                  \
+        if (ahead_s && end.tv_sec > YEAR_2001_S)                                                                       \
+            end.tv_sec -= *ahead_s;                                                                                    \
+        return real(__VA_ARGS__, &end);                                                                                \
+    }
+
+WAIT(pthread_cond_timedwait,
+     (pthread_cond_t *restrict condition, pthread_mutex_t *restrict mutex, const struct timespec *restrict until),
+     condition, mutex)
+WAIT(pthread_mutex_timedlock, (pthread_mutex_t *restrict mutex, const struct timespec *restrict until), mutex)
+WAIT(sem_timedwait, (sem_t *restrict semaphore, const struct timespec *restrict until), semaphore)

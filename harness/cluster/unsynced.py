@@ -1,0 +1,215 @@
+"""Kills that lose what was not synced, as a power failure does: for programs that take a preloaded library.
+
+Theory of operation
+-------------------
+SIGKILL leaves the page cache intact, and so hides a missing fsync. ``unsynced.c``, compiled when a run needs it, stands
+before the C library in the processes of a node. It keeps a journal of what they overwrite and sync. After a kill
+``Journal.undo`` takes back every write that was not synced, the last one first. A disk may lose any of these writes;
+here it loses all.
+
+Some writes leave nothing in the journal: those through a shared mapping, stdio or io_uring, and those of programs that
+make system calls themselves (Go, static linking). ``Journal.gap`` detects them, and the run is then ``unknown``.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import struct
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from harness.cluster import preload
+from harness.cluster.preload import NotPossible as NotPossible
+
+WRITTEN, SYNCED, ALL_SYNCED, MAPPED = 1, 2, 3, 4
+
+NOT_DATA = ("*-shm", "lock.mdb", "*.mdb-lock", "pg_dynshmem/*")
+"""Patterns of the files that SQLite, LMDB and PostgreSQL map only to share memory, and rebuild after a crash."""
+
+RECORD = struct.Struct("=6Q")
+"""Kind, inode, birth, offset, the number of old bytes that follow, and a size: as in ``unsynced.c``."""
+
+SHARED = struct.Struct("=ii")
+"""A lock, and whether a record is missing."""
+
+FileId = tuple[int, int]
+"""Inode and birth in ns: numbers of inodes are used again."""
+
+AT_FDCWD = -100
+AT_SYMLINK_NOFOLLOW = 0x100
+STATX_BTIME = 0x800
+STATX_BYTES = 256
+STATX_INODE = struct.Struct("=I28xQ")  # the mask of what is known, and the inode
+STATX_BIRTH = struct.Struct("=80xqI")
+
+
+def compiled(folder: Path) -> Path:
+    """The library, compiled into this folder. Raises ``NotPossible``."""
+    library = preload.compiled("unsynced.c", folder, "lose unsynced writes")
+    if not file_id(library)[1]:
+        library.unlink()
+        raise NotPossible(f"unsynced writes cannot be lost in {folder}: its file system keeps no times of creation")
+    return library
+
+
+class Write(NamedTuple):
+    """A write that may have to be undone."""
+
+    file: FileId
+    offset: int
+    old: bytes
+    size: int  # of the file before
+
+
+class Journal:
+    """What the processes of one node have written below its ``directory``. The files of the journal lie beside it."""
+
+    def __init__(self, directory: Path, library: Path) -> None:
+        self._directory = directory.resolve()
+        self._library = library
+        self._journal = directory.with_suffix(".journal")
+        self._shared = directory.with_suffix(".lock")
+        self._before: dict[FileId, int] = {}  # files that were there when the node started, with their sizes
+        self._checked: dict[FileId, int] = {}  # the same at the last check for gaps
+        self._logs: set[Path] = set()  # files to which standard output or error is redirected
+        self.has_seen_writes = False
+        """Whether any check has found a recorded write to a file below the directory."""
+
+    def begin(self) -> dict[str, str]:
+        """Begin anew, before the node starts. Returns the environment that its processes need."""
+        self._journal.write_bytes(b"")
+        self._shared.write_bytes(bytes(SHARED.size))
+        for file in (self._journal, self._shared):
+            file.chmod(0o666)  # the node may run as another user
+        self._before = self._checked = _sizes(self._files())
+        return {
+            preload.PRELOAD: str(self._library.resolve()),
+            "UNSYNCED_JOURNAL": str(self._journal.resolve()),
+            "UNSYNCED_LOCK": str(self._shared.resolve()),
+        }
+
+    def gap(self, processes: Iterable[int]) -> str:
+        """Why the writes of the node's processes are not all known, in words; empty if they are."""
+        for process in processes:
+            with suppress(OSError):  # it has ended
+                if gap := self._gap_of(process):
+                    return gap
+        if self._is_damaged():
+            return "a record of its writes is missing"
+        files = {
+            file: path
+            for file, path in self._files().items()
+            if not any(map(path.match, NOT_DATA)) and path not in self._logs
+        }
+        sizes = _sizes(files)  # before the journal is read: a record precedes its write
+        recorded = {record[:3] for _, record, _ in _records(self._journal.read_bytes())}
+        written = {file for file in sizes if (WRITTEN, *file) in recorded}
+        self.has_seen_writes |= bool(written)
+        checked, self._checked = self._checked, sizes
+        for file in sorted(sizes, key=files.__getitem__):
+            name = files[file].relative_to(self._directory)
+            if (MAPPED, *file) in recorded:
+                return f"it writes {name} through a shared memory mapping (mmap), which the harness cannot see"
+            # A new file may be a one-off, such as a pid file. One that keeps growing is a log.
+            has_grown = sizes[file] > checked.get(file, sizes[file])
+            has_changed = sizes[file] not in (0, self._before.get(file))
+            if file not in written and (has_grown or (has_changed and not written)):
+                return f"it does not write through the C library's write calls (Go, static linking, stdio): {name}"
+        return ""
+
+    def _gap_of(self, process: int) -> str:
+        """Why the library misses the writes of one running process, or an empty string."""
+        targets = {}
+        for descriptor in Path(f"/proc/{process}/fd").iterdir():
+            with suppress(FileNotFoundError):
+                targets[int(descriptor.name)] = descriptor.readlink()
+        if any("[io_uring]" in target.name for target in targets.values()):
+            return "it writes through io_uring"
+        self._logs.update(target for number, target in targets.items() if number in (1, 2))
+        has_data = any(target.is_relative_to(self._directory) for target in set(targets.values()) - self._logs)
+        if has_data and (why := preload.bypassed_by(process, self._shared)):
+            return f"it does not write through the C library: {why}"
+        return ""
+
+    def undo(self) -> int:
+        """Take back all writes that were not synced; the node is down. Returns their number. Raises ``NotPossible`` if
+        not all writes and syncs are known."""
+        if gap := self.gap(()):
+            raise NotPossible(f"{gap}; nothing was taken back")
+        content = self._journal.read_bytes()
+        settled = _settled(content)
+        known = self._files()
+        undone = 0
+        for start, write in reversed(list(_writes(content))):
+            path = known.get(write.file)
+            if path is None or start < max(settled.get(write.file, 0), settled.get((0, 0), 0)):
+                continue
+            with path.open("r+b") as file:
+                # What a truncation that was not seen here has cut off stays away.
+                size = file.seek(0, os.SEEK_END)
+                file.seek(write.offset)
+                file.write(write.old[: max(size - write.offset, 0)])
+                file.truncate(min(size, write.size))
+            undone += 1
+        return undone
+
+    def remove(self) -> None:
+        """Remove the journal's files and the library, once all nodes have stopped."""
+        for file in (self._journal, self._shared, self._library):
+            file.unlink(missing_ok=True)
+
+    def _is_damaged(self) -> bool:
+        return bool(SHARED.unpack_from(self._shared.read_bytes())[1])
+
+    def _files(self) -> dict[FileId, Path]:
+        found = (Path(folder, name) for folder, _, names in os.walk(self._directory) for name in names)
+        return {file_id(path): path for path in found if path.is_file() and not path.is_symlink()}
+
+
+def _sizes(files: Mapping[FileId, Path]) -> dict[FileId, int]:
+    found = {}
+    for file, path in files.items():
+        with suppress(FileNotFoundError):
+            found[file] = path.stat().st_size
+    return found
+
+
+def _records(content: bytes) -> Iterator[tuple[int, tuple[int, ...], bytes]]:
+    """Each record with its offset and the old bytes. One that was cut short belongs to a write that never began."""
+    at = 0
+    while at + RECORD.size <= len(content):
+        record = RECORD.unpack_from(content, at)
+        end = at + RECORD.size + record[4]
+        if end > len(content):
+            return
+        yield at, record, content[at + RECORD.size : end]
+        at = end
+
+
+def _writes(content: bytes) -> Iterator[tuple[int, Write]]:
+    for at, (kind, inode, birth, offset, _, size), old in _records(content):
+        if kind == WRITTEN:
+            yield at, Write((inode, birth), offset, old, size)
+
+
+def _settled(content: bytes) -> dict[FileId, int]:
+    """By file, the part of the journal whose writes are synced; (0, 0) stands for all files."""
+    found: dict[FileId, int] = {}
+    for _, (kind, inode, birth, _, _, size), _ in _records(content):
+        if kind in (SYNCED, ALL_SYNCED):
+            file = (0, 0) if kind == ALL_SYNCED else (inode, birth)
+            found[file] = max(found.get(file, 0), size)
+    return found
+
+
+def file_id(path: Path) -> FileId:
+    """The file's inode and birth; (0, 0) if it is gone, and no birth if the file system keeps none."""
+    found = ctypes.create_string_buffer(STATX_BYTES)
+    if ctypes.CDLL(None).statx(AT_FDCWD, os.fsencode(path), AT_SYMLINK_NOFOLLOW, 0xFFF, found) != 0:
+        return 0, 0
+    mask, inode = STATX_INODE.unpack_from(found)
+    seconds, rest_ns = STATX_BIRTH.unpack_from(found)
+    return inode, seconds * 1_000_000_000 + rest_ns if mask & STATX_BTIME else 0

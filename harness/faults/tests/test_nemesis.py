@@ -1,0 +1,281 @@
+"""The nemesis: faults start and end in the history, hit who they should, and are healed whatever happens."""
+
+from __future__ import annotations
+
+import io
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+import trio.testing
+
+from harness.chat.cluster import Cluster, Node
+from harness.cluster.disk_control import IN_ORDER, DiskControl, DiskState
+from harness.cluster.links import Links, dedicated_routes
+from harness.cluster.node import NodeFailed, NodeState
+from harness.faults.disk import SLOW_MS
+from harness.faults.family import FaultPlan, Target, draw_size, victims
+from harness.faults.nemesis import RECOVERED_OPERATIONS, Nemesis
+from harness.faults.registry import FAMILIES
+from harness.faults.schedule import Schedule, draw_schedule
+from harness.randomness import substream
+from harness.recorder import Recorder
+from harness.run.params import FAMILY_NAMES, ON_REQUEST, SYSTEM_FAULTS, RunParams
+from linearizability.report.palette import FAMILY_SLOTS, family_slots
+
+NOWHERE = ("127.0.0.1", 1)
+
+
+class PaperNode(Node):
+    """A node without a process: only its state."""
+
+    comes_back = True
+    start_s = 0.1
+
+    async def start(self) -> None:
+        await trio.sleep(self.start_s)
+        if not self.comes_back:
+            raise NodeFailed(f"node {self.node_id} does not come back")
+        self.state = "up"
+
+    async def kill(self) -> None:
+        self.state = "down"
+
+    def pause(self) -> None:
+        if self.state == "up":
+            self.state = "paused"
+
+    def resume(self) -> None:
+        if self.state == "paused":
+            self.state = "up"
+
+
+class PaperDisk(DiskControl):
+    """A disk whose control file nobody reads."""
+
+    def _write(self) -> None: ...
+
+
+def target(nodes: int = 3, leader: int | None = 2) -> Target:
+    ids = range(1, nodes + 1)
+    made: dict[int, Node] = {n: PaperNode(n, NOWHERE, NOWHERE, Path("x"), Path("x"), Path("x"), []) for n in ids}
+    for node in made.values():
+        node.state, node.disk = "up", PaperDisk(Path("x"))
+    return Target(
+        Cluster(made, Links(dedicated_routes(dict.fromkeys(ids, NOWHERE), dict.fromkeys(ids, NOWHERE)))), lambda: leader
+    )
+
+
+def plan(family: str, kind: str, **changes: Any) -> FaultPlan:
+    values: dict[str, Any] = {
+        "index": 0,
+        "start_ms": 1000,
+        "duration_ms": 2000,
+        "aim": "leader",
+        "count": 1,
+        "order": (3, 1, 2),
+        "reset": False,
+    }
+    return FaultPlan(family=family, kind=kind, **(values | changes))
+
+
+def state(here: Target) -> tuple[list[str], set[str]]:
+    """States of the nodes, and the closed valves as ``link/direction`` and broken disks as ``node N: what``."""
+    shut = {
+        f"{link.name}/{direction.value}"
+        for link in here.cluster.links.every
+        for direction, valve in link.valves.items()
+        if not valve.is_open
+    }
+    for node in here.cluster.nodes.values():
+        if node.disk.state != IN_ORDER:
+            shut.add(f"node {node.node_id}: {node.disk.state}")
+    return [node.state for node in here.cluster.nodes.values()], shut
+
+
+ALL_OF_2 = {f"{a}->{b}/{d}" for a, b in ((1, 2), (2, 1), (2, 3), (3, 2)) for d in ("forward", "backward")}
+
+EFFECTS: list[tuple[FaultPlan, list[str], set[str], list[int]]] = [
+    (plan("kill", "one"), ["up", "down", "up"], set(), [2]),
+    (plan("kill", "all", count=3), ["down"] * 3, set(), [2, 3, 1]),
+    (plan("pause", "minority", aim="anyone"), ["up", "up", "paused"], set(), [3]),
+    (plan("partition", "isolate-one"), ["up"] * 3, ALL_OF_2, [2]),
+    (plan("partition", "halves", aim="anyone", count=2), ["up"] * 3, ALL_OF_2, [3, 1]),
+    (
+        plan("partition", "one-way-out"),
+        ["up"] * 3,
+        {"2->1/forward", "1->2/backward", "2->3/forward", "3->2/backward"},
+        [2],
+    ),
+    (
+        plan("partition", "one-way-in"),
+        ["up"] * 3,
+        {"1->2/forward", "2->1/backward", "3->2/forward", "2->3/backward"},
+        [2],
+    ),
+    (plan("client-link", "lose-replies"), ["up"] * 3, {"clients->2/backward"}, [2]),
+    (plan("client-link", "silence"), ["up"] * 3, {"clients->2/backward", "clients->2/forward"}, [2]),
+    (plan("client-link", "reset", count=3), ["up"] * 3, set(), [2, 3, 1]),
+    (plan("disk-full", "one"), ["up"] * 3, {f"node 2: {DiskState(full=True)}"}, [2]),
+    (plan("disk-slow", "one", aim="anyone"), ["up"] * 3, {f"node 3: {DiskState(slow_ms=SLOW_MS[0])}"}, [3]),
+    (plan("disk-hung", "some", count=2), ["up"] * 3, {f"node {n}: {DiskState(hung=True)}" for n in (2, 3)}, [2, 3]),
+]
+
+
+@pytest.mark.parametrize(
+    ("fault", "nodes", "valves", "hit"), EFFECTS, ids=[f"{p.family}-{p.kind}" for p, *_ in EFFECTS]
+)
+async def test_each_fault_does_what_it_says_and_undoes_it(
+    fault: FaultPlan, nodes: list[str], valves: set[str], hit: list[int], autojump_clock: trio.testing.MockClock
+) -> None:
+    here, stream = target(), io.BytesIO()
+    nemesis = Nemesis(Schedule(1, 10, (fault,)), here, Recorder(stream, lanes=1))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(nemesis.run)
+        await trio.sleep(0.9)
+        assert state(here) == (["up"] * 3, set())
+        assert not nemesis.active
+        await trio.sleep(1)
+        assert state(here) == (nodes, valves)
+        assert nemesis.active
+    assert state(here) == (["up"] * 3, set())
+    start, end = [json.loads(line) for line in stream.getvalue().splitlines()]
+    assert (start["process"], start["type"], start["f"]) == ("nemesis", "info", fault.family)
+    assert (start["value"]["phase"], end["value"]["phase"]) == ("start", "end")
+    assert start["value"]["nodes"] == end["value"]["nodes"] == hit
+    assert start["value"]["description"]
+    assert nemesis.fired == {fault.family: 1}
+
+
+async def test_cancellation_heals_what_is_active(autojump_clock: trio.testing.MockClock) -> None:
+    here, stream = target(), io.BytesIO()
+    faults = (plan("kill", "one"), plan("partition", "isolate-one", index=1), plan("pause", "one", start_ms=9000))
+    nemesis = Nemesis(Schedule(1, 10, faults), here, Recorder(stream, lanes=1))
+    with trio.move_on_after(2):
+        await nemesis.run()
+    assert state(here) == (["up"] * 3, set())
+    phases = [json.loads(line)["value"]["phase"] for line in stream.getvalue().splitlines()]
+    assert phases == ["start", "start", "end", "end"]
+
+
+async def test_what_one_fault_has_cut_stays_cut_when_another_heals(autojump_clock: trio.testing.MockClock) -> None:
+    here = target()
+    long, short = plan("partition", "isolate-one", duration_ms=4000), plan("partition", "one-way-out", index=1)
+    nemesis = Nemesis(Schedule(1, 10, (long, short)), here, Recorder(io.BytesIO(), lanes=1))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(nemesis.run)
+        await trio.sleep(4)
+        assert list(nemesis.active) == [0]
+        assert state(here) == (["up"] * 3, ALL_OF_2)
+    assert state(here) == (["up"] * 3, set())
+
+
+async def test_a_node_that_does_not_come_back_is_a_problem(autojump_clock: trio.testing.MockClock) -> None:
+    here = target()
+    broken = here.cluster.nodes[2]
+    assert isinstance(broken, PaperNode)
+    broken.comes_back = False
+    nemesis = Nemesis(Schedule(1, 10, (plan("kill", "one"),)), here, Recorder(io.BytesIO(), lanes=1))
+    await nemesis.run()
+    assert nemesis.problems == ["node 2 does not come back"]
+
+
+async def test_a_whole_schedule_leaves_nothing_broken(autojump_clock: trio.testing.MockClock) -> None:
+    for seed in range(10):
+        here = target()
+        schedule = draw_schedule(RunParams(seed=seed))
+        nemesis = Nemesis(schedule, here, Recorder(io.BytesIO(), lanes=1))
+        await nemesis.run()
+        assert state(here) == (["up"] * 3, set())
+        assert sum(nemesis.fired.values()) == len(schedule.faults)
+        assert nemesis.problems == []
+
+
+async def test_the_schedule_waits_for_a_node_that_takes_long_to_come_back(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    here = target()
+    slow = here.cluster.nodes[2]
+    assert isinstance(slow, PaperNode)
+    slow.start_s = 10.0
+    faults = (plan("kill", "one"), plan("pause", "one", index=1, start_ms=6000, duration_ms=1000))
+    stream = io.BytesIO()
+    recorder = Recorder(stream, lanes=1, clock_ns=lambda: round(trio.current_time() * 1e9))
+    began = trio.current_time()
+    await Nemesis(Schedule(1, 10, faults), here, recorder).run()
+    times = [
+        (record["f"], round(record["time"] / 1e9, 3)) for record in map(json.loads, stream.getvalue().splitlines())
+    ]
+    assert times == [("kill", 1.0), ("kill", 13.0), ("pause", 14.0), ("pause", 15.0)]  # 8 s later than planned
+    assert trio.current_time() - began == pytest.approx(18)
+
+
+async def test_the_schedule_waits_until_clients_are_served_again(autojump_clock: trio.testing.MockClock) -> None:
+    faults = (plan("partition", "isolate-one"), plan("pause", "one", index=1, start_ms=6000, duration_ms=1000))
+    recorder = Recorder(io.BytesIO(), lanes=1)
+    nemesis = Nemesis(Schedule(1, 10, faults), target(), recorder)
+    recorder.invoke(0, "send", {})
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(nemesis.run)
+        await trio.sleep(20)
+        assert nemesis.fired == {"partition": 1}
+        for _ in range(RECOVERED_OPERATIONS - 1):
+            recorder.complete(0, "ok", {})
+            recorder.invoke(0, "send", {})
+        await trio.sleep(20)
+        assert nemesis.fired == {"partition": 1}
+        recorder.complete(0, "ok", {})
+        await trio.sleep(2)
+        assert nemesis.fired == {"partition": 1, "pause": 1}
+
+
+async def test_on_a_busy_machine_faults_last_longer(autojump_clock: trio.testing.MockClock) -> None:
+    stream = io.BytesIO()
+    recorder = Recorder(stream, lanes=1, clock_ns=lambda: round(trio.current_time() * 1e9))
+    await Nemesis(Schedule(1, 10, (plan("pause", "one"),)), target(), recorder, time_scale=3.0).run()
+    assert [round(json.loads(line)["time"] / 1e9, 3) for line in stream.getvalue().splitlines()] == [3.0, 9.0]
+
+
+@pytest.mark.parametrize(("state", "at_work", "struck"), [("up", True, 1), ("up", False, 0), ("down", True, 0)])
+async def test_a_fault_strikes_only_nodes_that_are_up_while_clients_are_at_work(
+    state: NodeState, at_work: bool, struck: int, autojump_clock: trio.testing.MockClock
+) -> None:
+    here, recorder = target(), Recorder(io.BytesIO(), lanes=1)
+    here.cluster.nodes[2].state = state
+    if at_work:
+        recorder.invoke(0, "send", {})
+    nemesis = Nemesis(Schedule(1, 10, (plan("partition", "isolate-one"),)), here, recorder)
+    with trio.move_on_after(10):
+        await nemesis.run()
+    assert (nemesis.fired, nemesis.struck) == ({"partition": 1}, struck)
+
+
+def test_the_leader_comes_first_only_if_the_plan_aims_at_it_and_it_is_known() -> None:
+    assert victims(plan("kill", "some", count=2), target()) == (2, 3)
+    assert victims(plan("kill", "some", count=2, aim="anyone"), target()) == (3, 1)
+    assert victims(plan("kill", "some", count=2), target(leader=None)) == (3, 1)
+
+
+@pytest.mark.parametrize("nodes", [1, 2, 3, 5, 7])
+def test_victim_sets_have_the_size_that_their_name_says(nodes: int) -> None:
+    rng = substream(1, "sizes")
+    for _ in range(100):
+        kind, count = draw_size(rng, nodes, ("one", "minority", "majority", "some", "all"))
+        assert 1 <= count <= nodes
+        if kind == "minority" and nodes > 2:
+            assert 2 * count < nodes
+        if kind == "majority":
+            assert 2 * count > nodes
+        if kind == "some" and nodes > 1:
+            assert count < nodes
+
+
+def test_every_family_has_a_colour_of_its_own_in_every_report() -> None:
+    assert FAMILIES.keys() == {*FAMILY_NAMES, *ON_REQUEST}
+    assert set(FAMILY_NAMES) <= FAMILY_SLOTS.keys()
+    assert len(set(FAMILY_SLOTS.values())) == len(FAMILY_SLOTS)
+    of_systems = {*SYSTEM_FAULTS, *ON_REQUEST}
+    assert len(set(family_slots(of_systems).values())) == len(of_systems)
+    assert all(family_slots([family])[family] == family_slots(of_systems)[family] for family in of_systems)

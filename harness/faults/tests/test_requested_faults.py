@@ -1,0 +1,122 @@
+"""Every requested fault family fires, or the verdict says which did not."""
+
+import io
+import itertools
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from harness import cli
+from harness.chat.run import ChatRun
+from harness.faults.nemesis import Nemesis
+from harness.faults.schedule import BREATH_S, Schedule, draw_schedule, undisturbed
+from harness.faults.tests.test_nemesis import plan, target
+from harness.faults.tests.test_optional_families import params as system_params
+from harness.recorder import Recorder
+from harness.run.display import Quiet
+from harness.run.folder import create, load_params
+from harness.run.params import FAMILY_NAMES, SYSTEM_FAULTS, RunParams
+from harness.run.tests.test_verdict import findings
+from harness.run.verdict import verdict_record
+from harness.systems.tests.test_systems import SMALL
+
+QUORUM = ("kill", "pause", "partition")
+
+
+@pytest.fixture
+def parsed(monkeypatch):
+    """The parameters that `harness run` makes of its arguments."""
+    seen = []
+    monkeypatch.setattr(cli, "carry_out", lambda params, *_, **__: seen.append(params) or 0)
+
+    def parse(arguments):
+        result = CliRunner().invoke(cli.harness_app, ["run", *arguments])
+        assert result.exit_code == 0, result.output
+        return seen.pop()
+
+    return parse
+
+
+@pytest.mark.parametrize("kind", [[], ["--state-machine", str(SMALL)], ["--system", str(SMALL)], ["--name", "demo"]])
+@pytest.mark.parametrize(
+    ("faults", "required"),
+    [("all", ()), ("none", ()), ("all, pause", ("pause",)), (",".join(SYSTEM_FAULTS), SYSTEM_FAULTS)],
+)
+def test_named_families_are_required_also_in_a_replay(kind, faults, required, parsed, tmp_path):
+    params = parsed([*kind, "--faults", faults])
+    assert params.required_faults == required
+    assert load_params(create(tmp_path, params, draw_schedule(params)).path).required_faults == required
+    command = shlex.split(params.replay_command(Path("runs")))
+    if command[1] == "demo":
+        assert (params.faults, required) == (FAMILY_NAMES, ())
+    else:
+        again = parsed(command[3:])
+        assert (again.faults, again.required_faults) == (params.faults, required)
+
+
+@pytest.mark.parametrize(("faults", "required"), [(FAMILY_NAMES, ()), (("kill",), ("kill",))])
+def test_a_folder_without_named_faults_still_loads(faults, required, tmp_path):
+    (tmp_path / "params.json").write_text(json.dumps({"kind": "run", "seed": 1, "faults": faults}))
+    assert load_params(tmp_path).required_faults == required
+
+
+async def verdict_after(params, plans, tmp_path, down=()):
+    """The verdict of an otherwise good run in which the nemesis has carried out these plans."""
+    schedule, recorder, here = Schedule(1, 4, plans), Recorder(io.BytesIO(), lanes=1), target(params.nodes)
+    for node in down:
+        here.cluster.nodes[node].state = "down"
+    run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Quiet())
+    run.nemesis = Nemesis(schedule, here, recorder)
+    await run.nemesis.run()
+    found = run.findings(findings().judgement)
+    good = findings(faults=found.faults, faults_missed=found.faults_missed, faults_required=found.faults_required)
+    return verdict_record(params, good, run_dir="x", replay="y", duration_s=4)
+
+
+@pytest.mark.parametrize(("named", "verdict"), [((), "valid"), (("kill",), "valid"), (("pause",), "unknown")])
+async def test_the_reason_names_families_that_did_not_fire(named, verdict, tmp_path, autojump_clock):
+    record = await verdict_after(RunParams(seed=1, named_faults=named), (plan("kill", "one"),), tmp_path)
+    assert record["verdict"] == verdict
+    assert "did not fire: pause, partition, client-link, disk-full, disk-slow, disk-hung" in record["reason"]
+    assert record["faults_missed"] == list(FAMILY_NAMES[1:])
+
+
+@pytest.mark.parametrize(
+    ("family", "kind", "nodes", "down", "verdict"),
+    [
+        ("pause", "one", 3, (), "valid"),
+        ("pause", "one", 3, (1, 2, 3), "unknown"),
+        ("partition", "isolate-one", 1, (), "unknown"),
+    ],
+)
+async def test_a_fault_without_effect_does_not_count(family, kind, nodes, down, verdict, tmp_path, autojump_clock):
+    fault = plan(family, kind, aim="anyone", order=tuple(range(1, nodes + 1)))
+    record = await verdict_after(RunParams(seed=1, nodes=nodes, faults=(family,)), (fault,), tmp_path, down)
+    assert record["verdict"] == verdict
+    assert (f"had no effect: {family}" in record["reason"]) == (verdict == "unknown")
+
+
+@pytest.mark.parametrize(
+    "params",
+    [
+        RunParams(seed=0, duration_s=9),
+        RunParams(seed=0, duration_s=12, faults=QUORUM),
+        system_params(duration_s=12, fault_s=(2.5, 4.5)),
+        system_params(duration_s=30, fault_s=(5.0, 8.0)),
+        system_params(duration_s=30, fault_s=(8.0, 12.0)),
+        system_params(duration_s=8, fault_s=(2.5, 4.5), faults=("pause", "partition")),
+    ],
+)
+def test_every_family_is_scheduled_where_the_duration_allows(params):
+    shortest_s, longest_s = params.quorum_fault_s
+    for seed in range(60):
+        faults = draw_schedule(params.model_copy(update={"seed": seed})).faults
+        assert {fault.family for fault in faults} == set(params.faults)
+        assert max(fault.end_ms for fault in faults) <= undisturbed(params.duration_s)[1] * 1000 + 1
+        full = [f for f in faults if f.family in QUORUM and shortest_s <= f.duration_ms / 1000 <= longest_s]
+        assert {fault.family for fault in full} == set(params.faults) & set(QUORUM)
+        gaps_ms = [later.start_ms - one.end_ms for one, later in itertools.pairwise(full)]
+        assert all(gap_ms < 0 or gap_ms >= BREATH_S[0] * 1000 - 2 for gap_ms in gaps_ms)  # < 0: a nested fault

@@ -1,0 +1,143 @@
+"""Verdicts: a violation stands, a doubt is unknown, and a run that did nothing is never valid."""
+
+from __future__ import annotations
+
+import subprocess
+from typing import Any
+
+import pytest
+
+from harness.chat.run import chat_sanity_rows
+from harness.chat.workloads.chat import KINDS
+from harness.recorder import Tally
+from harness.run.checker_process import Judgement, read_judgement
+from harness.run.params import RunParams
+from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows, verdict_record
+
+PARAMS = RunParams(seed=1)
+
+
+def findings(markers_moved: int = 40, told: dict[str, int] | None = None, **changes: Any) -> Findings:
+    """A run with nothing to object to, with these changes."""
+    good: dict[str, Any] = {
+        "judgement": Judgement("valid", "all is explained", 0.5, 2000),
+        "operations": {kind: Tally(ok=200, rejected=3) for kind in KINDS},
+        "faults": {"kill": 2, "pause": 1},
+        "leader_changes": 2,
+        "faults_struck": 3,
+        "succeeded_under_faults": 900,
+        "kinds": KINDS,
+        "workload_rows": chat_sanity_rows(markers_moved, told or {"events": 500, "sync": 290, "socket": 10}),
+    }
+    return Findings(**(good | changes))
+
+
+def verdict(found: Findings, params: RunParams = PARAMS) -> tuple[str, str]:
+    return decide(found, sanity_rows(params, found))
+
+
+def test_a_good_run_is_valid() -> None:
+    assert verdict(findings()) == ("valid", "all is explained")
+
+
+def test_a_run_that_did_nothing_is_unknown_even_if_nothing_contradicts_it() -> None:
+    word, reason = verdict(findings(operations={}, faults={}, leader_changes=0))
+    assert word == "unknown"
+    assert "operations that succeeded: 0" in reason
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_kind_that_never_succeeded_is_a_doubt(kind: str) -> None:
+    tallies = {name: Tally(ok=400) for name in KINDS} | {kind: Tally(ok=5, rejected=5, fail=100)}
+    word, reason = verdict(findings(operations=tallies))
+    assert word == "unknown"
+    assert kind in reason
+
+
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [
+        ({"faults_struck": 0}, "faults that struck while clients were at work: 0 of at least 1"),
+        ({"succeeded_under_faults": 99}, "operations that succeeded under faults: 99 of at least 100"),
+        ({"leader_changes": 0}, "leader changes"),
+        ({"markers_moved": 0}, "moves of read markers: 0 of at least 1"),
+        ({"told": {"events": 48, "socket": 1}}, "messages that listeners were told of: 49 of at least 50"),
+        ({"told": {"events": 800, "socket": 0}}, "messages that came by /v1/socket: 0 of at least 1"),
+        ({"judgement": Judgement("unknown", "the deadline passed")}, "the deadline passed"),
+        ({"crashes": ["node 2 ended by itself"]}, "node 2 ended by itself"),
+        ({"problems": ["node 1 did not come back"]}, "node 1 did not come back"),
+        ({"liveness": "no write through node 3 succeeded"}, "no write through node 3"),
+        ({"interrupted": True}, "interrupted"),
+        (
+            {"operations": {kind: Tally(ok=10) for kind in KINDS}},
+            f"operations that succeeded: {10 * len(KINDS)} of at least 200",
+        ),
+    ],
+)
+def test_every_doubt_is_unknown_and_said(change: dict[str, Any], said: str) -> None:
+    word, reason = verdict(findings(**change))
+    assert word == "unknown"
+    assert said in reason
+
+
+def test_a_longer_run_has_to_show_no_more_than_a_short_one() -> None:
+    little = findings(operations={kind: Tally(ok=25) for kind in KINDS}, faults_struck=1, succeeded_under_faults=100)
+    for duration_s in (2.0, 30.0, 3600.0):
+        assert verdict(little, RunParams(seed=1, duration_s=duration_s)) == ("valid", "all is explained")
+
+
+def test_the_reason_names_the_first_cause_and_the_record_every_doubt() -> None:
+    set_up = "users and chats could not be created within 30 s"
+    nothing = findings(
+        operations={}, faults={}, leader_changes=0, faults_struck=0, succeeded_under_faults=0,
+        problems=[set_up], judgement=Judgement("unknown", "nothing to check"),
+    )  # fmt: skip
+    assert verdict(nothing) == ("unknown", set_up)
+    doubts = verdict_record(PARAMS, nothing, run_dir="runs/x", replay="telegraft demo", duration_s=0.0)["doubts"]
+    assert doubts[:2] == [set_up, "nothing to check"]
+    assert len(doubts) == 2 + 1 + len(KINDS) + 3
+
+
+def test_a_crash_that_kept_a_node_from_starting_is_told_once() -> None:
+    crash = "node 2 ended by itself"
+    assert verdict(findings(crashes=[crash], problems=[crash])) == ("unknown", crash)
+
+
+def test_a_violation_stands_whatever_else_went_wrong() -> None:
+    bad = Judgement("invalid", "message 7 was lost", core=[3, 9], anomaly="lost-write")
+    found = findings(judgement=bad, operations={}, faults={}, crashes=["node 2 ended"], interrupted=True)
+    assert verdict(found) == ("invalid", "message 7 was lost")
+    assert anomaly_of(found) == "lost-write"
+
+
+def test_two_leaders_of_one_term_are_a_violation_whatever_clients_saw() -> None:
+    found = findings(split_terms=["nodes 1 and 2 both led term 4"])
+    assert verdict(found)[0] == "invalid"
+    assert anomaly_of(found) == "election-safety"
+
+
+def test_a_read_marker_that_went_back_is_a_violation() -> None:
+    assert verdict(findings(workload_violations={"read-marker-regression": "it went back"})) == (
+        "invalid",
+        "it went back",
+    )
+
+
+def test_a_control_run_without_faults_needs_neither_faults_nor_elections() -> None:
+    params = RunParams(seed=1, faults=())
+    assert verdict(findings(faults={}, leader_changes=0), params)[0] == "valid"
+
+
+def test_the_record_counts_pending_operations_as_unknown() -> None:
+    found = findings(operations={"send": Tally(ok=1, unknown=2, pending=3)})
+    record = verdict_record(PARAMS, found, run_dir="runs/x", replay="telegraft demo --seed 1", duration_s=30.0)
+    assert record["operations"]["send"] == {"ok": 1, "fail": 0, "unknown": 5, "rejected": 0}
+    assert {"verdict", "operations", "faults", "leader_changes", "seed", "run_dir", "check_s"} <= record.keys()
+
+
+@pytest.mark.parametrize("stdout", [b"", b"{", b'{"verdict": "splendid"}', b"[]"])
+def test_a_judge_that_says_nothing_readable_is_unknown(stdout: bytes) -> None:
+    died = subprocess.CompletedProcess(["judge"], -9, stdout, b"out of memory")
+    judgement = read_judgement(died, 1.0)
+    assert judgement.verdict == "unknown"
+    assert "out of memory" in judgement.reason

@@ -1,0 +1,295 @@
+"""Verdicts of runs in which the nodes exit, come back empty, or the adapter crashes."""
+
+import io
+import json
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import trio
+from typer.testing import CliRunner
+
+from harness.chat.workloads.chat import ChatWorkload
+from harness.chat.workloads.client_calls import failed
+from harness.chat.workloads.tests.spec_service import SpecifiedService
+from harness.cli import harness_app
+from harness.faults.schedule import draw_schedule
+from harness.faults.tests.test_nemesis import target
+from harness.recorder import Recorder
+from harness.run.checker_process import Judgement, check_history
+from harness.run.display import Quiet
+from harness.run.folder import create
+from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.params import RunParams, SystemParams
+from harness.run.runner import Run
+from harness.run.verdict import decide
+from harness.systems import System
+from harness.systems.bypasses import Bypass
+from harness.systems.clients import SystemCaller
+from harness.systems.run import SystemRun
+from harness.systems.system import Site
+from harness.systems.tests.test_systems import SMALL
+
+VALID = Judgement("valid", "all is explained")
+
+
+class Table(System):
+    """One table in memory, which ``set_up`` creates."""
+
+    rows, set_ups, is_whole_again, refuses = None, 0, True, ()
+
+    def commands(self, site):
+        return [["sleep", "60"]]
+
+    async def is_whole(self, sites):
+        return self.is_whole_again
+
+    async def leader(self, sites): ...
+
+    async def set_up(self, sites):
+        self.set_ups += 1
+        if self.rows is None:
+            self.rows = {}
+
+    async def connect(self, site):
+        return site.node
+
+    async def close(self, connection): ...
+
+    async def ask(self, connection, f, key, value):
+        await trio.sleep(0.01)
+        if self.rows is None or f in self.refuses:
+            raise LookupError("no such table")
+        if f in ("add", "enqueue"):
+            return self.rows.setdefault(key, []).append(value)
+        if self.model == "set":
+            return list(self.rows.get(key, ()))
+        if f == "dequeue":
+            return self.rows[key].pop() if self.rows.get(key) else None
+        old = self.rows.get(key, "" if self.model == "kv" else None)
+        if f == "cas":
+            self.rows[key] = value[1] if old == value[0] else old
+            return old == value[0]
+        return old if f in ("read", "get") else self.rows.update({key: value})
+
+
+def system_run(system, folder, history, **changes):
+    params = SystemParams(seed=1, clients=4, adapter=str(SMALL), model="register", operations=("read", "write"))
+    params = params.model_copy(update=changes)
+    schedule = draw_schedule(params)
+    run = SystemRun(params, schedule, create(folder, params, schedule), Recorder(history, lanes=4), Quiet())
+    run.system = system
+    return run
+
+
+async def recovered(system, damage, tmp_path):
+    """Use the system for a second, damage it, and check its recovery. Returns the run and the history's verdict."""
+    history = io.BytesIO()
+    run = system_run(system, tmp_path, history, model=system.model)
+    sites = {node: Site(node, tmp_path / str(node), {}, {}) for node in (1, 2, 3)}
+    for site in sites.values():
+        site.directory.mkdir()
+        (site.directory / "data").write_text("rows")
+    cluster = SimpleNamespace(sites=sites, nodes=dict.fromkeys(sites, SimpleNamespace(state="up", crashed="")))
+    await system.set_up(sites)
+    workload = KeyedWorkload(run.params, run.recorder, lambda n: SystemCaller(system, sites, n), MIXES[system.model])
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(workload.run)
+        await trio.sleep(1)
+        workload.stop()
+    vars(system).update(damage)
+    await run._check_recovery(workload, cluster)
+    run.folder.history.write_bytes(history.getvalue())
+    assert run.liveness
+    return run, check_history(run.folder.history, 60, system.model, run.params.partition_by).verdict
+
+
+@pytest.mark.parametrize(
+    ("damage", "verdict", "set_ups"),
+    [
+        ({"rows": None}, "invalid", 3),
+        ({"rows": None, "is_whole_again": False}, "invalid", 3),
+        ({"rows": {}, "is_whole_again": False}, "invalid", 1),
+        ({"rows": {}, "refuses": ("write",)}, "invalid", 1),
+        ({"refuses": ("write",)}, "valid", 1),
+        ({"refuses": ("read", "write")}, "valid", 2),
+    ],
+)
+async def test_lost_data_is_found_without_progress(damage, verdict, set_ups, tmp_path, autojump_clock):
+    system = Table()
+    _, found = await recovered(system, damage, tmp_path)
+    assert (found, system.set_ups) == (verdict, set_ups)
+
+
+class Creating(Table):
+    """Its ``set_up`` is CREATE TABLE, which fails if the table exists."""
+
+    async def set_up(self, sites):
+        if self.rows is not None:
+            raise LookupError("the table exists")
+        self.rows = {}
+
+
+class Recreating(Table):
+    """Its ``set_up`` is DROP TABLE and CREATE TABLE, which also ends an outage."""
+
+    async def set_up(self, sites):
+        self.rows, self.refuses = {}, ()
+        for site in sites.values():
+            (site.directory / "data").write_text("rows" if self.set_ups == 0 else "")
+        self.set_ups += 1
+
+
+class Hanging(Recreating):
+    """Its third ``set_up`` has not dropped the table yet when the harness stops waiting."""
+
+    async def set_up(self, sites):
+        if self.set_ups == 2:
+            await trio.sleep_forever()
+        await super().set_up(sites)
+
+
+@pytest.mark.parametrize("model", MIXES)
+async def test_a_lost_table_is_invalid_if_set_up_refuses_to_replace_one(model, tmp_path, autojump_clock):
+    _, verdict = await recovered(Creating(model), {"rows": None}, tmp_path)
+    assert verdict == "invalid"
+
+
+@pytest.mark.parametrize("system", [*map(Recreating, MIXES), Hanging()], ids=[*MIXES, "hanging"])
+async def test_data_that_set_up_deletes_is_not_lost_by_the_system(system, tmp_path, autojump_clock):
+    mix = MIXES[system.model]
+    run, verdict = await recovered(system, {"refuses": tuple(mix.weights)}, tmp_path)
+    assert verdict == "valid"
+    word, reason = decide(run.findings(VALID), [])
+    assert word == "unknown"
+    assert "`set_up` may delete data" in reason
+    assert [(tmp_path / folder / "data").read_text() for folder in ("1", "1.before-set-up")] == ["", "rows"]
+
+
+async def test_a_chat_that_comes_back_empty_and_refuses_all_logins_is_invalid(tmp_path, autojump_clock):
+    before, after, history = SpecifiedService(), SpecifiedService(), io.BytesIO()
+    is_wiped = False
+
+    async def call(f, request, **options):
+        if is_wiped and f != "create_user":
+            return failed("fail", request, "no-session", "", 0, 0)
+        return await (after if is_wiped else before).caller_of(0).call(f, request, **options)
+
+    params = RunParams(seed=1, clients=1)
+    workload = ChatWorkload(params, Recorder(history, lanes=1), lambda lane: SimpleNamespace(call=call))
+    await workload.set_up()
+    is_wiped = True
+    assert await workload.read_everything()
+    (tmp_path / "history.jsonl").write_bytes(history.getvalue())
+    assert check_history(tmp_path / "history.jsonl", 60).verdict == "invalid"
+
+
+class Exiting(Run):
+    """A run in virtual time whose nodes exit a second after each of their first ``exits`` starts."""
+
+    exits, reached_the_end = 0, False
+
+    async def prepare_cluster(self): ...
+
+    def create_observer(self, cluster):
+        return SimpleNamespace(run=trio.sleep_forever, leader=lambda: 1, leader_changes=0, split_terms=[])
+
+    async def run_clients(self, cluster, params):
+        async def exit_soon():
+            await trio.sleep(1)
+            for number, node in cluster.nodes.items():
+                node.state, node.crashed = "down", f"node {number} ended by itself"
+
+        async def start():
+            for node in cluster.nodes.values():
+                node.state, node.crashed = "up", ""
+            if self.exits:
+                self.exits -= 1
+                nursery.start_soon(exit_soon)
+
+        async with trio.open_nursery() as nursery:
+            cluster.start = start
+            await start()
+            await self.work(SimpleNamespace(run=trio.lowlevel.checkpoint, stop=lambda: None), cluster)
+            await trio.sleep(60)  # as the final reads would
+            self.reached_the_end = True
+
+
+@pytest.mark.parametrize("exits", [1, 2])
+async def test_nodes_that_all_exit_are_restarted_once_and_then_the_run_ends(exits, tmp_path, autojump_clock):
+    params = RunParams(seed=1, duration_s=600, faults=())
+    schedule, cluster = draw_schedule(params), target().cluster
+    run = Exiting(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Quiet())
+    run.exits, run._with_cluster = exits, lambda: run._with_nodes(cluster)
+    await run.live()
+    assert run.duration_s < 2
+    assert run.reached_the_end == (exits == 1)
+    if exits == 2:
+        said = "every node has exited, so the run was ended early: node 1 ended by itself"
+        assert decide(run.findings(VALID), []) == ("unknown", said)
+
+
+def test_bypasses_are_named_unless_their_port_is_declared_uncut(tmp_path):
+    system = Table()
+    system.uncut = ("gossip",)
+    run = system_run(system, tmp_path, io.BytesIO())
+    seen = {Bypass(2, 1, "gossip"), Bypass(0, 1, "UDP port 7"), Bypass(0, 1, "UDP port 8"), Bypass(2, 1, "UDP port 8")}
+    sites = {1: Site(1, Path(), {"gossip": 7, "peer": 8}, {})}
+    run.cluster = SimpleNamespace(nodes={}, sites=sites, links=SimpleNamespace(bypasses=seen))
+    word, reason = decide(run.findings(VALID), [])
+    assert word == "unknown"
+    assert "has cut it: node 2 to node 1 (UDP port 8). " in reason
+
+
+def test_lose_unsynced_without_any_write_is_unknown(tmp_path):
+    run = system_run(Table(), tmp_path, io.BytesIO(), lose_unsynced=True)
+    links = SimpleNamespace(bypasses=set(), has_carried_clients=True)
+    node = SimpleNamespace(journal=SimpleNamespace(has_seen_writes=False))
+    run.cluster = SimpleNamespace(nodes={1: node}, sites={}, links=links)
+    run.recorder.invoke(0, "write", {"key": "a"})
+    word, reason = decide(run.findings(VALID), [])
+    assert word == "unknown"
+    assert reason.startswith("--lose-unsynced had no effect: no write")
+
+
+CRASHING = """
+import sys
+from harness.systems.tests.test_recovery import Table
+
+class Crashing(Table):
+    def close(self, connection): ...
+
+    def {}(self, *arguments):
+        {}
+"""
+
+
+@pytest.mark.parametrize(
+    ("function", "crash"),
+    [
+        *((function, "sys.exit(0)") for function in ("version", "commands", "is_whole", "set_up", "ask")),
+        ("ask", "raise MemoryError"),
+        ("version", "raise KeyError"),
+    ],
+)
+def test_a_crash_of_the_adapter_is_unknown(function, crash, tmp_path, monkeypatch):
+    async def judge(*_):
+        return VALID
+
+    monkeypatch.setattr(sys.modules[Run.__module__], "judge", judge)
+    adapter = tmp_path / "crashing.py"
+    adapter.write_text(CRASHING.format(function, crash))
+    arguments = ["run", "--system", str(adapter), "--nodes", "1", "--no-report", "--json", "--out", str(tmp_path)]
+    result = CliRunner().invoke(harness_app, arguments)
+    assert result.exit_code == 3, result.output
+    assert json.loads(result.stdout)["reason"].startswith("the harness failed (")
+
+
+@pytest.mark.parametrize(
+    "text", ["raise SystemExit(0)", CRASHING.format("__init__", "sys.exit(1)"), CRASHING.format("missing", "1 / 0")]
+)
+def test_an_adapter_that_crashes_before_the_run_is_a_usage_error(text, tmp_path):
+    adapter = tmp_path / "crashing.py"
+    adapter.write_text(text)
+    assert CliRunner().invoke(harness_app, ["run", "--system", str(adapter), "--out", str(tmp_path)]).exit_code == 2

@@ -1,0 +1,629 @@
+"""Other systems through the harness: adapters, doors, what is known of an operation's end, and what is said of a
+run."""
+
+import io
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+import threading
+from contextlib import ExitStack
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import trio
+from rich.console import Console
+from typer.testing import CliRunner
+
+from harness import cli
+from harness.chat.system import Chat
+from harness.cli import harness_app
+from harness.faults.schedule import draw_schedule
+from harness.recorder import Recorder
+from harness.report import write_report
+from harness.run.checker_process import Judgement, check_history
+from harness.run.display import Quiet
+from harness.run.folder import create, load_params
+from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.params import FAMILY_NAMES, RunParams
+from harness.run.summary import show
+from harness.run.verdict import verdict_record
+from harness.simulation.seed_search import seeds_from
+from harness.systems import NotDone, System, sockets
+from harness.systems.clients import SystemCaller
+from harness.systems.lost_writes import summary
+from harness.systems.node import prepare
+from harness.systems.proxies import SharedProxies
+from harness.systems.registry import SystemUnknown, load
+from harness.systems.run import SystemRun
+from harness.systems.selection import SystemUnusable, params_for
+from harness.systems.system import HOST, Site
+from harness.systems.threads import answer_of
+from impl.chat.commands.replies import ChatCreated, Message, Messages
+from impl.client import errors
+from impl.http.limits import PAGE_MAX_ITEMS
+from linearizability.verdict import EXIT_CODES
+
+SMALL = Path(__file__).with_name("small_system.py")
+
+PATIENCE_S = 240.0
+"""For one short run on a machine that does other things as well."""
+
+
+# --- adapters ----------------------------------------------------------------------------------------------------
+
+
+def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
+    params = params_for(RunParams(seed=1), str(SMALL), "", ["bug=cache"], chose_faults=False)
+    assert (params.model, params.fault_s, params.options) == ("register", (1.0, 2.0), {"bug": "cache"})
+    assert set(params.faults) == {"kill", "pause", "partition", "client-link"}
+    folder = create(tmp_path, params, draw_schedule(params))
+    assert load_params(folder.path) == params
+    replay = (folder.path / "replay.txt").read_text()
+    assert f"--system {SMALL} --model register --option bug=cache" in replay
+    assert "--model register --partition key" in replay
+
+
+@pytest.mark.parametrize(
+    ("system", "model", "options", "faults", "said"),
+    [
+        ("nothing", "", [], (), "no system is called 'nothing'. Known are chat"),
+        ("missing.py", "", [], (), "there is no file missing.py"),
+        (str(SMALL), "queue", [], (), "no clients for the model 'queue': known are register.*`models`"),
+        (str(SMALL), "", ["speed"], (), r"no option 'speed': known are bug \(memory, unsynced, clock or cache\)"),
+        (str(SMALL), "", [], ("disk-full",), "disk-full needs a node of Telegraft"),
+    ],
+)
+def test_what_cannot_be_tested_is_refused_in_words(system, model, options, faults, said):
+    with pytest.raises(SystemUnusable, match=said):
+        params_for(RunParams(seed=1, faults=faults), system, model, options)
+
+
+@pytest.mark.parametrize(
+    ("chosen", "option", "said"),
+    [
+        (["--model", "kv"], "--model", "for the clients of --state-machine or --system: name one of them"),
+        (["--model", "chat", "--option", "x"], "--option", "only systems named with --system have options"),
+        (["--state-machine", str(SMALL), "--sessions"], "--sessions", "only clients of the chat log in"),
+        (["--state-machine", str(SMALL), "--bug", "late-log-out"], "--bug", "only clients of the chat log in"),
+        (["--lose-unsynced", "--faults", "pause"], "--lose-unsynced", "lost at a kill"),
+        (["--system", str(SMALL), "--trace"], "--trace", "does not record traces"),
+        (["--system", str(SMALL), "--lose-unsynced", "--faults", "pause"], "--lose-unsynced", "lost at a kill"),
+    ],
+)
+def test_an_option_that_would_have_no_effect_is_refused(chosen, option, said, monkeypatch):
+    monkeypatch.setattr(cli, "carry_out", lambda *_, **__: 0)
+    result = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"}).invoke(harness_app, ["run", *chosen])
+    assert result.exit_code == 2
+    assert f"Invalid value for {option}" in result.output
+    assert said in result.output
+
+
+@pytest.mark.parametrize(
+    ("chosen", "ends"),
+    [
+        ([], "ran with kill, pause, partition, client-link"),
+        (["--faults", "all"], "ran with kill, pause, partition, client-link"),
+        (["--faults", "none"], "ran with "),
+        (["--faults", "all,clock-step"], "ran with kill, pause, partition, client-link, clock-step"),
+        (["--faults", "clock-step"], "ran with clock-step"),
+        (["--faults", "kill,disk-slow"], "disk-slow needs a node of Telegraft"),
+        (["--faults", ",".join(FAMILY_NAMES)], "ran with kill, pause, partition, client-link"),  # was the default once
+        (["--faults", "disk-full,disk-slow"], "disk-full, disk-slow need a node of Telegraft"),
+    ],
+)
+def test_faults_that_were_asked_for_are_carried_out_or_refused(chosen, ends, monkeypatch):
+    monkeypatch.setattr(cli, "carry_out", lambda params, *_, **__: print("ran with", ", ".join(params.faults)))
+    runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})
+    said = runner.invoke(harness_app, ["run", "--system", str(SMALL), *chosen]).output
+    assert f"{ends}\n" in said or f"{ends}. Faults of other systems are kill, pause, partition, client-link" in said
+
+
+def test_a_run_with_room_for_one_fault_kills_the_leader():
+    params = params_for(RunParams(seed=1, duration_s=30), str(SMALL), "", [], chose_faults=False)
+    for seed in range(20):
+        drawn = draw_schedule(params.model_copy(update={"seed": seed, "fault_s": (25.0, 30.0)})).faults
+        long = [(fault.family, fault.aim) for fault in drawn if fault.family != "client-link"]
+        assert long == [("kill", "leader")]
+        assert max(fault.duration_ms for fault in drawn) >= 25_000  # long enough for another node to take over
+
+
+def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
+    nameless = tmp_path / "nameless.py"
+    nameless.write_text(SMALL.read_text().replace('name = "small store"', ""))
+    for path, name in ((SMALL, "small store"), (nameless, "nameless")):
+        params = params_for(RunParams(seed=1), str(path), "", [], chose_faults=False)
+        schedule = draw_schedule(params)
+        folder = create(tmp_path, params, schedule)
+        run = SystemRun(params, schedule, folder, Recorder(io.BytesIO(), lanes=8), Quiet())
+        assert run.verdict_extras()["system"]["name"] == name
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("import nothing_of_the_kind", "does not load: ModuleNotFoundError"),
+        ("x = 1", "needs one subclass of harness.systems.System, and has none"),
+        ("from harness.systems import System\nclass Half(System): ...", "Half lacks ask, commands, connect, is_whole"),
+    ],
+)
+def test_an_adapter_that_cannot_be_used_says_why(text, said, tmp_path):
+    path = tmp_path / "mine.py"
+    path.write_text(text)
+    with pytest.raises(SystemUnknown, match=said):
+        load(str(path))
+
+
+def test_a_new_adapter_has_everything_but_the_answers(tmp_path):
+    path = tmp_path / "mine.py"
+    runner = CliRunner()
+    written = runner.invoke(harness_app, ["new-system", str(path)])
+    assert f"telegraft harness run --system {path}" in written.output
+    assert issubclass(load(str(path)), System)
+    again = runner.invoke(harness_app, ["new-system", str(path)])
+    assert again.exit_code == 2
+    assert "exists" in again.output
+
+
+def test_systems_are_listed_with_what_is_missing(monkeypatch):
+    monkeypatch.setattr("harness.systems.adapters.programs.find", lambda *names: "")
+    listed = CliRunner().invoke(harness_app, ["run", "--list-systems"]).output
+    assert re.search(r"^etcd: etcd is not there: `apt install etcd-server`", listed, re.MULTILINE)
+    assert "--option serializable" in listed
+
+
+class FakeChat:
+    """The messages of one chat, as the client of Telegraft gives them."""
+
+    def __init__(self):
+        self.items = [Message(1, 1, "create", 1, "t", "0-1")]
+        self.created = []
+
+    async def create_chat(self, name, txn_id):
+        self.created.append((name, txn_id))
+        return ChatCreated(7, 1)
+
+    async def send(self, chat, text):
+        if text == "13":
+            raise errors.NotDone("no-leader", "", attempts=1, node=1)
+        self.items.append(Message(len(self.items) + 1, 1, "text", 1, text, text))
+
+    async def read(self, chat, *, after=0, before=None, limit, consistency):
+        found = self.items[-limit:] if before else self.items[after : after + limit]
+        return Messages(tuple(found), len(self.items))
+
+
+@pytest.mark.parametrize("model", ["register", "set"])
+async def test_the_chat_is_a_system_like_others(model):
+    chat, client = Chat(model), FakeChat()
+    write, numbers = "add" if model == "set" else "write", list(range(100, 100 + 2 * PAGE_MAX_ITEMS))
+    assert await chat.ask(client, "read", "0-1", None) == ([] if model == "set" else None)
+    for number in numbers:
+        await chat.ask(client, write, "0-1", number)
+    with pytest.raises(NotDone, match="no-leader"):
+        await chat.ask(client, write, "0-1", 13)
+    assert await chat.ask(client, "read", "0-1", None) == (numbers if model == "set" else numbers[-1])
+    assert client.created == [("0-1", "chat-0-1")]
+
+
+# --- a first look at an adapter ---------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def a_run(tmp_path):
+    """Makes a run without faults of an adapter, which is not started."""
+    with ExitStack() as files:
+
+        def make(adapter=SMALL):
+            params = params_for(RunParams(seed=1, faults=()), str(adapter), "", [])
+            schedule = draw_schedule(params)
+            folder = create(tmp_path, params, schedule)
+            history = files.enter_context(folder.history.open("wb"))
+            return SystemRun(params, schedule, folder, Recorder(history, lanes=8), Quiet())
+
+        yield make
+
+
+def ask(run, f, outcome, **more):
+    run.recorder.invoke(0, f, {"key": "a"})
+    run.recorder.complete(0, outcome, {"request": {"key": "a"}, **more})
+
+
+RIGHT = Judgement("valid", "one order explains all")
+
+
+def test_a_run_without_faults_says_that_the_adapter_works_and_how_to_go_on(a_run, tmp_path, monkeypatch):
+    monkeypatch.chdir(SMALL.parent)
+    run = a_run()
+    for f, outcome in (("read", "ok"), ("write", "ok"), ("write", "fail")):
+        ask(run, f, outcome)
+    found = run.findings(RIGHT)
+    record = verdict_record(run.params, found, run_dir="x", replay="y", duration_s=5) | run.verdict_extras()
+    go_on = f"telegraft harness run --system ./small_system.py --out {tmp_path}"
+    assert record["adapter"] == {
+        "works": True,
+        "headline": "the adapter works, and every reply was right. No fault has struck yet",
+        "hints": [
+            "Clients of every node were served: read 1, write 1 of 2",
+            "For this first look 2 operations are enough. A run with faults needs 200: if it has too few, give "
+            "it a longer --duration",
+        ],
+        "go_on": go_on,
+    }
+    assert EXIT_CODES[record["verdict"]] == 0
+    stream = io.StringIO()
+    show(record, Console(file=stream, width=300))
+    assert stream.getvalue().startswith("VALID  The adapter works, and every reply was right. No fault has struck")
+    assert go_on in stream.getvalue()
+    run.folder.write_json(run.folder.verdict, record)
+    page = write_report(run.folder.path).read_text()
+    assert "Valid: the adapter works, and every reply was right. No fault has struck yet.<" in page
+    assert f'<code id="go-on">{go_on}</code>' in page
+
+
+def test_replies_that_could_not_be_checked_are_not_called_right(a_run):
+    run = a_run()
+    ask(run, "read", "ok")
+    ask(run, "write", "ok")
+    found = run.findings(Judgement("unknown", "the checker did not end"))
+    record = verdict_record(run.params, found, run_dir="x", replay="y", duration_s=5) | run.verdict_extras()
+    assert (record["verdict"], record["reason"]) == ("unknown", "the checker did not end")
+    assert record["adapter"]["headline"] == "the adapter works, but its replies could not be checked"
+
+
+def test_an_operation_that_never_succeeds_is_told_with_its_usual_error(a_run):
+    run = a_run()
+    ask(run, "read", "ok")
+    for detail in ("no connection", "KeyError: 1", "KeyError: 2"):
+        ask(run, "write", "fail", detail=detail)
+    found = run.findings(RIGHT)
+    assert found.problems == ["no write succeeded: 2 of 3 ended with KeyError: 1"]
+    told = run.verdict_extras()["adapter"]
+    assert (told["works"], told["headline"], told["go_on"]) == (False, "the adapter does not work yet", "")
+
+
+def test_wrong_answers_without_faults_are_first_sought_in_the_adapter(a_run):
+    run = a_run()
+    ask(run, "read", "ok")
+    ask(run, "write", "ok")
+    run.findings(Judgement("invalid", "a stale read"))
+    assert "look first whether `ask` returns" in run.verdict_extras()["adapter"]["hints"][-1]
+
+
+async def test_nobody_waits_for_nodes_that_cannot_become_whole(a_run, tmp_path, autojump_clock):
+    def missing(more, crashed=""):
+        path = tmp_path / f"adapter{len(more)}.py"
+        path.write_text(f"{SMALL.read_text()}\n\n{more}")
+        run = a_run(path)
+        node = SimpleNamespace(crashed=crashed)
+        return run._missing(SimpleNamespace(sites={}, nodes={1: node}), at_start=True)
+
+    replaced = "async def is_whole(self, sites):\n    {}\nSmallStore.is_whole = is_whole\n"
+    began_s = trio.current_time()
+    said = await missing(replaced.format("raise NotImplementedError('ask each node')"))
+    assert re.fullmatch(r": `is_whole` .* failed: NotImplementedError: ask each node \(adapter.*py, line \d+\)", said)
+    assert await missing(replaced.format("return False"), "exit code 2") == ": node 1 ended by itself"
+    assert trio.current_time() == began_s
+    said = await missing(replaced.format("return {}['role']"))
+    assert said.startswith(" within 60 s. `is_whole` of the adapter failed: KeyError: 'role' (")
+    said = await missing(replaced.format("return False") + "SmallStore.patience_s = 90\n")
+    assert said.startswith(" within 90 s.")
+
+
+# --- what is known of an operation's end ---------------------------------------------------------------------------
+
+
+class Scripted(System):
+    """Does what the test says."""
+
+    def __init__(self, answers, refuses=()):
+        super().__init__()
+        self.answers, self.refuses, self.closed, self.connected = iter(answers), set(refuses), [], []
+
+    def commands(self, site): ...
+
+    def is_whole(self, sites): ...
+
+    def leader(self, sites): ...
+
+    async def connect(self, site):
+        self.connected.append(site.node)
+        if site.node in self.refuses:
+            raise ConnectionRefusedError("nobody is there")
+        return site.node
+
+    async def ask(self, connection, f, key, value):
+        answer = next(self.answers)
+        if answer is None:
+            await trio.sleep_forever()
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+    async def close(self, connection):
+        self.closed.append(connection)
+
+
+SITES = {node: Site(node, Path(), {}, {}) for node in (1, 2, 3)}
+
+
+@pytest.mark.parametrize(
+    ("answer", "f", "outcome"),
+    [
+        (5, "read", "ok"),
+        (NotDone("no leader"), "write", "fail"),
+        (ValueError("no idea"), "write", "info"),
+        (None, "write", "info"),
+        (ValueError("no idea"), "read", "fail"),
+    ],
+)
+async def test_only_a_certain_refusal_says_that_nothing_was_done(answer, f, outcome, autojump_clock):
+    system = Scripted([answer, 7])
+    caller = SystemCaller(system, SITES, 0)
+    done = await caller.call(f, {"key": "x", "value": 1}, node=None, timeout_s=2)
+    assert (done.outcome, done.value["node"]) == (outcome, 1)
+    # After an error the connection is not used again, and the next node is asked.
+    assert (await caller.call("read", {"key": "x"}, node=None, timeout_s=2)).value["reply"] == 7
+    assert (system.closed, system.connected) == (([], [1]) if outcome == "ok" else ([1], [1, 2]))
+
+
+async def test_without_a_connection_nothing_was_sent(autojump_clock):
+    system = Scripted([7], refuses={1, 2, 3})
+    caller = SystemCaller(system, SITES, 1)
+    done = await caller.call("write", {"key": "x", "value": 1}, node=None, timeout_s=2)
+    assert (done.outcome, done.value["detail"]) == ("fail", "no connection: ConnectionRefusedError: nobody is there")
+    assert system.connected[:4] == [2, 3, 1, 2]
+    system.refuses = {2}
+    assert (await caller.call("write", {"key": "x", "value": 1}, node=None, timeout_s=2)).outcome == "ok"
+
+
+async def test_a_thread_that_nobody_waits_for_closes_its_connection_itself():
+    may_end, closed = threading.Event(), threading.Event()
+    with trio.move_on_after(0.01):
+        await answer_of(may_end.wait, if_late=lambda result: closed.set() if result else None)
+    assert not closed.is_set()
+    may_end.set()
+    assert await trio.to_thread.run_sync(closed.wait, 10)
+
+
+@pytest.mark.parametrize("slow", ["connect", "ask"])
+async def test_an_async_close_is_awaited_after_a_blocking_call_that_timed_out(slow):
+    entered, may_end, closed = threading.Event(), threading.Event(), trio.Event()
+
+    def block(*_):
+        entered.set()
+        may_end.wait(10)
+        return "connection"
+
+    async def close(connection):
+        await trio.lowlevel.checkpoint()
+        closed.set()
+
+    system = SimpleNamespace(**{"connect": lambda site: "connection", "ask": None, "close": close, slow: block})
+    caller = SystemCaller(system, {1: Site(1, Path(), {}, {})}, 0)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(lambda: caller.call("read", {"key": "x"}, node=None, timeout_s=10))
+        await trio.to_thread.run_sync(entered.wait, 10)
+        nursery.cancel_scope.cancel()
+    may_end.set()
+    with trio.fail_after(5):
+        await closed.wait()
+
+
+# --- doors -----------------------------------------------------------------------------------------------------
+
+
+def test_the_end_of_a_connection_is_found_among_all_sockets():
+    with socket.create_server((HOST, 0)) as listener:
+        port = listener.getsockname()[1]
+        with socket.create_connection((HOST, port)) as near, socket.socket(socket.AF_INET6) as java:
+            java.connect((f"::ffff:{HOST}", port))
+            for dialler in (near, java):
+                far, _ = listener.accept()
+                with far:
+                    inode = os.fstat(dialler.fileno()).st_ino
+                    assert sockets.inode_of(far.getpeername(), far.getsockname()) == inode
+                    assert inode in sockets.inodes([os.getpid()])
+                    same = [end for end in sockets.all_in(sockets.ESTABLISHED) if end.inode == inode]
+                    assert same == [end for end in sockets._read(sockets.ESTABLISHED) if end.inode == inode]
+                    assert (same[0].far_host, same[0].far_port) == (HOST, port)
+    assert sockets.inode_of((HOST, 1), (HOST, port)) == 0
+
+
+ECHO = """
+import socket, sys
+listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+while True:
+    connection, _ = listener.accept()
+    connection.sendall(b"here")
+"""
+
+DIAL = """
+import socket, sys
+connection = socket.create_connection(("127.0.0.1", int(sys.argv[1])))
+connection.settimeout(float(sys.argv[2]))
+try:
+    print(connection.recv(4).decode(), flush=True)
+except TimeoutError:
+    print("silence", flush=True)
+sys.stdin.read()
+"""
+
+
+@pytest.mark.long
+async def test_a_partition_cuts_the_node_that_dials_and_nobody_else():
+    from harness.cluster.ports import free_ports
+
+    real, door = free_ports(2)
+    sites = {1: Site(1, Path(), {"p": real}, {"p": door}), 2: Site(2, Path(), {}, {})}
+    sites[2].bind, sites[2].advertise = {"p": free_ports(1)[0]}, {"p": free_ports(1)[0]}
+    running = []
+
+    def dial(port, patience_s):
+        pipe = subprocess.PIPE
+        command = [sys.executable, "-P", "-c", DIAL, str(port), str(patience_s)]
+        running.append(subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True))
+        return running[-1]
+
+    doors = SharedProxies(sites, lambda node: [process.pid for process in running[1:]] if node == 2 else [])
+    await doors.open()
+    try:
+        running.append(await trio.to_thread.run_sync(subprocess.Popen, [sys.executable, "-P", "-c", ECHO, str(real)]))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(doors.serve)
+            with trio.fail_after(60):
+                while True:  # the door opens when somebody listens behind it
+                    try:
+                        stream = await trio.open_tcp_stream(HOST, door)
+                        break
+                    except OSError:
+                        await trio.sleep(0.05)
+                doors.cut("test", [(1, 2), (2, 1)])
+                assert await stream.receive_some() == b"here"
+                assert await trio.to_thread.run_sync(dial(door, 1).stdout.readline) == "silence\n"
+                doors.heal("test", reset=False)
+                assert await trio.to_thread.run_sync(dial(door, 30).stdout.readline) == "here\n"
+                assert doors.bypasses == set()
+                assert await trio.to_thread.run_sync(dial(real, 30).stdout.readline) == "here\n"
+                while not doors.bypasses:
+                    await trio.sleep(0.05)
+                assert doors.bypasses == {(2, 1, "p")}
+                await stream.aclose()
+            nursery.cancel_scope.cancel()
+    finally:
+        for process in running:
+            process.kill()
+            process.communicate()
+
+
+async def test_nothing_but_the_nodes_own_files_and_logs_stays_behind(tmp_path):
+    (tmp_path / "nodes").mkdir()
+    cluster = await prepare(load(str(SMALL))(), tmp_path, 1, lose_unsynced=True)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.links.serve)
+        await cluster.start()
+        await cluster.nodes[1].kill()
+        assert (tmp_path / "nodes" / "1.journal").exists()
+        await cluster.start()
+        await cluster.stop()
+        nursery.cancel_scope.cancel()
+    assert {path.name for path in (tmp_path / "nodes").iterdir()} == {"1", "1.log"}
+
+
+# --- runs ------------------------------------------------------------------------------------------------------
+
+
+def test_what_was_lost_is_said_first(tmp_path):
+    recorder = Recorder(io.BytesIO(), lanes=4, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
+    stream = recorder._stream
+
+    def done(f, value, reply, node):
+        request = {"key": "a", "value": value} if f == "add" else {"key": "a"}
+        recorder.invoke(0, f, request)
+        recorder.complete(0, "ok", {"request": request, "reply": reply, "node": node})
+
+    done("add", 1, None, 2)
+    recorder.nemesis("partition", {"phase": "start", "description": "node 1 cut off", "nodes": [1], "kind": "x"})
+    done("add", 2, None, 1)
+    done("add", 3, None, 1)
+    recorder.nemesis("partition", {"phase": "end", "description": "node 1 cut off", "nodes": [1], "kind": "x"})
+    done("add", 4, None, 2)
+    done("read", None, [1, 4], 2)
+    history = tmp_path / "history.jsonl"
+    history.write_bytes(stream.getvalue())
+    assert summary(history) == (
+        "2 of 4 acknowledged adds are missing; all of them were acknowledged by node 1 between 5.0 and 7.0 s, during: "
+        "node 1 cut off"
+    )
+    assert check_history(history, 60, "set", "key").verdict == "invalid"
+
+
+@pytest.mark.parametrize("model", MIXES)
+async def test_clients_ask_what_the_model_knows(model, tmp_path, autojump_clock):
+    """One right object, behind every node."""
+    values = {}
+
+    class Right(Scripted):
+        async def ask(self, connection, f, key, value):
+            await trio.sleep(0.001)
+            if f in ("read", "get"):
+                return list(values.get(key, [])) if model == "set" else values.get(key, "" if f == "get" else None)
+            if f == "dequeue":
+                return values[key].pop() if values.get(key) else None
+            if f in ("add", "enqueue"):
+                values.setdefault(key, []).append(value)
+            elif f != "cas":
+                values[key] = value
+            elif values.get(key, "") != value[0]:
+                return False
+            else:
+                values[key] = value[1]
+                return True
+            return None
+
+    stream, params = io.BytesIO(), RunParams(seed=1, clients=4)
+    workload = KeyedWorkload(
+        params, Recorder(stream, lanes=4), lambda lane: SystemCaller(Right([]), SITES, lane), MIXES[model]
+    )
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(workload.run)
+        await trio.sleep(3)
+        workload.stop()
+    assert await workload.wait_for_progress() == await workload.read_everything() == ""
+    (tmp_path / "history.jsonl").write_bytes(stream.getvalue())
+    assert model != "unordered-queue" or not any(values.values())
+    found = check_history(tmp_path / "history.jsonl", 60, model, "" if model == "kv" else "key")
+    assert (found.verdict, found.operations > 100) == ("valid", True), found
+
+
+async def test_those_that_only_read_look_where_others_write(autojump_clock):
+    class SlowToWrite(Scripted):
+        async def ask(self, connection, f, key, value):
+            await trio.sleep(1 if f == "write" else 0)
+
+    stream, params = io.BytesIO(), RunParams(seed=1, clients=4)
+    workload = KeyedWorkload(
+        params, Recorder(stream, lanes=4), lambda lane: SystemCaller(SlowToWrite([]), SITES, lane), MIXES["register"]
+    )
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(workload.run)
+        await trio.sleep(30)
+        workload.stop()
+    records = map(json.loads, stream.getvalue().splitlines())
+    asked = [int(record["value"]["key"].partition("-")[0]) for record in records if record["type"] == "invoke"]
+    assert asked == sorted(asked)
+    assert asked[-1] > 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("bug", "verdict", "more"),
+    [
+        ("", "valid", []),
+        ("cache", "invalid", []),
+        ("unsynced", "invalid", ["--lose-unsynced", "--faults", "kill"]),
+        ("clock", "invalid", ["--faults", "clock-step"]),
+    ],
+)
+def test_a_short_run_with_a_small_system(bug, verdict, more, tmp_path):
+    options = ["--duration", "4", "--out", str(tmp_path), "--no-report", *more]
+    options += ["--option", f"bug={bug}"] if bug else []
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", str(SMALL), *options]
+    for seed in seeds_from(1, 4 if bug else 1):
+        seeded = [*command, "--seed", str(seed)]
+        done = subprocess.run(seeded, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+        record = json.loads(done.stdout)
+        if record["history_verdict"] == verdict:
+            break
+    assert record["history_verdict"] == verdict, record
+    assert record["crashes"] == record["problems"] == []
+    assert record["system"]["name"] == "small store"
+    report = subprocess.run([*command[:4], "harness", "report", record["run_dir"]], capture_output=True, check=False)
+    assert report.returncode == 0, report.stderr
+    page = (Path(record["run_dir"]) / "report.html").read_text()
+    assert "small store" in page
+    assert "--trace" not in page
+    assert len(record["core"]) <= 4

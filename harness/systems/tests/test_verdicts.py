@@ -1,0 +1,146 @@
+"""What a run says of a loss, and the table that holds the verdicts of many runs against those that are expected."""
+
+import io
+from importlib.metadata import EntryPoint
+
+import pytest
+from rich.console import Console
+
+from harness.faults.schedule import draw_schedule
+from harness.recorder import Recorder
+from harness.report import write_report
+from harness.run.checker_process import check_history
+from harness.run.display import Quiet
+from harness.run.folder import create
+from harness.run.params import RunParams
+from harness.run.summary import show
+from harness.run.verdict import verdict_record
+from harness.systems import registry, verdicts
+from harness.systems.clients import SystemCaller
+from harness.systems.lost_writes import summary
+from harness.systems.run import SystemRun
+from harness.systems.selection import params_for
+from harness.systems.tests.test_systems import SITES, Scripted
+
+
+def recorded(stream, steps):
+    """Each step is an operation, a value, a reply, and how it ended; it takes a second."""
+    recorder = Recorder(stream, lanes=8, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
+    for process, (f, value, reply, outcome) in enumerate(steps):
+        request = {"key": "a"} | ({} if value is None else {"value": value})
+        recorder.invoke(process, f, request)
+        recorder.complete(process, outcome, {"request": request, "reply": reply, "node": 2})
+    stream.flush()
+    return recorder
+
+
+PUT_TWO = [("enqueue", 1, None, "ok"), ("enqueue", 2, None, "ok"), ("dequeue", None, 2, "ok")]
+EMPTY = ("dequeue", None, None, "ok")
+
+
+@pytest.mark.parametrize(
+    ("steps", "said"),
+    [
+        ([("read", None, [], "ok"), ("add", 1, None, "ok")], ""),
+        ([("add", 1, None, "info"), ("read", None, [], "ok")], ""),
+        (PUT_TWO, ""),
+        ([*PUT_TWO, ("dequeue", None, None, "info"), EMPTY], ""),
+        (
+            [*PUT_TWO, ("dequeue", None, None, "fail"), EMPTY],
+            "1 of 2 acknowledged enqueues is missing; it was acknowledged by node 2 at 2.0 s",
+        ),
+    ],
+)
+def test_only_what_is_certainly_gone_is_called_missing(steps, said, tmp_path):
+    with (tmp_path / "history.jsonl").open("wb") as stream:
+        recorded(stream, steps)
+    assert summary(tmp_path / "history.jsonl") == said
+
+
+def test_terminal_and_report_open_with_the_loss(tmp_path):
+    params = params_for(RunParams(seed=1), "chat", "set", [], chose_faults=False)
+    schedule = draw_schedule(params)
+    folder = create(tmp_path, params, schedule)
+    with folder.history.open("wb") as stream:
+        recorder = recorded(stream, [("add", 7, None, "ok"), ("add", 8, None, "ok"), ("read", None, [8], "ok")])
+    run = SystemRun(params, schedule, folder, recorder, Quiet())
+    run.system.uncut = ("votes",)
+    found = run.findings(check_history(folder.history, 60, "set", "key"))
+    record = verdict_record(params, found, run_dir="x", replay="y", duration_s=5) | run.verdict_extras()
+    terminal = io.StringIO()
+    show(record, Console(file=terminal, width=300))
+    assert terminal.getvalue().startswith("INVALID  Lost write.\n1 of 2 acknowledged adds is missing;")
+    assert "read of key a, from 5.000 to 6.000 s, node 2: answered [8]" in terminal.getvalue()
+    folder.write_json(folder.verdict, record)
+    page = write_report(folder.path).read_text()
+    assert "Violation: lost write.<" in page
+    assert page.count("1 of 2 acknowledged adds is missing") == 1
+    assert all("ports never cut" in text and "votes" in text for text in (page, terminal.getvalue()))
+
+
+async def test_an_adapter_says_with_each_operation_which_node_has_answered():
+    class Follows(Scripted):
+        async def connect(self, site):
+            return Scripted([])
+
+        async def ask(self, connection, f, key, value):
+            connection.node = value
+
+    caller = SystemCaller(Follows([]), SITES, 0)
+    for node in (3, 2):
+        done = await caller.call("write", {"key": "x", "value": node}, node=None, timeout_s=60)
+        assert done.value["node"] == node
+
+
+@pytest.mark.parametrize(("given", "is_on"), [(None, False), ("true", True), ("False", False), ("0", False)])
+def test_an_option_can_be_switched_off(given, is_on):
+    chosen = {} if given is None else {"stale-reads": given}
+    assert registry.load("chat")("", chosen).is_on("stale-reads") is is_on
+
+
+@pytest.mark.parametrize("name", registry.IN_THE_BOX)
+def test_every_system_in_the_box_has_a_control(name):
+    adapter = registry.load(name)
+    assert {""} <= adapter.expected.keys() <= {"", *adapter.options}
+    assert "invalid" in adapter.expected.values()
+
+
+def test_a_package_adds_a_system_and_replaces_none(monkeypatch):
+    small = "harness.systems.tests.small_system:SmallStore"
+    points = [EntryPoint(name, small, registry.GROUP) for name in ("mine", "etcd")]
+    monkeypatch.setattr(registry, "entry_points", lambda group: [one for one in points if one.group == group])
+    assert (registry.load("mine").name, registry.load("etcd").name) == ("small store", "etcd")
+
+
+VALID = {"verdict": "valid", "reason": "all is explained"}
+BRIEF = {"verdict": "invalid", "reason": "a stale read", "core": [1, 2]}
+LONG = BRIEF | {"core": [1, 2, 3, 4, 5]}
+UNKNOWN = {"verdict": "unknown", "reason": "too few leader changes"}
+
+
+@pytest.mark.parametrize(
+    ("strong", "weak", "status"),
+    [
+        (VALID, BRIEF, 0),
+        (VALID, LONG | {"lost": "5 of 9 are missing"}, 0),
+        (VALID, LONG, 1),
+        (BRIEF, BRIEF, 1),
+        (BRIEF, UNKNOWN, 1),
+        ({"verdict": "no verdict", "reason": "it broke"}, BRIEF, 1),
+        (VALID, VALID, 3),
+        (UNKNOWN, BRIEF, 3),
+    ],
+)
+def test_one_verdict_that_is_not_as_expected_shows_in_the_status(strong, weak, status, monkeypatch, capsys):
+    def one_run(name, option, seed, duration_s, out):
+        return ((VALID, BRIEF) if seed == 1 else (strong, weak))[bool(option)]
+
+    monkeypatch.setattr(verdicts, "one_run", one_run)
+    assert verdicts.main(["chat", "--rounds", "2"]) == status
+    assert f"| chat | stale-reads | invalid | invalid, {weak['verdict']} |" in capsys.readouterr().out
+
+
+def test_a_system_that_is_named_and_not_installed_shows_nothing(monkeypatch, capsys):
+    monkeypatch.setattr("harness.systems.adapters.programs.find", lambda *names: "")
+    assert verdicts.main(["etcd"]) == 3
+    assert "etcd is not there" in capsys.readouterr().err

@@ -1,0 +1,111 @@
+"""Starts, signals and stops node processes, for the development cluster, the harness and the benchmarks."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, suppress
+from pathlib import Path
+from typing import TypeAlias
+
+import trio
+
+from impl.runtime.shutdown import ending_with_this_process
+
+PROC = Path("/proc")
+
+POLL_S = 0.01
+"""Interval at which processes are polled; no exit notification works on every platform."""
+
+REAP_TIMEOUT_S = 5.0
+"""Time for the kernel to end a process after SIGKILL."""
+
+Process: TypeAlias = subprocess.Popen[bytes]
+
+TimeLimit: TypeAlias = Callable[[float], AbstractContextManager[trio.CancelScope]]
+"""``trio.move_on_after``, or a variant that allows more time on a busy machine."""
+
+
+def spawn(
+    command: Sequence[str],
+    log: Path,
+    *,
+    pipe_stdout: bool = False,
+    environment: Mapping[str, str] | None = None,
+    directory: Path | None = None,
+    end_with_parent: bool = False,
+) -> Process:
+    """Start a process that appends its output to ``log``. Raises OSError.
+
+    The process gets its own process group, so Ctrl-C reaches only the caller, which can then shut it down cleanly.
+    Set ``end_with_parent`` for programs that do not arrange to exit with their parent themselves (Linux only).
+    """
+    # Not trio's open_process: it forks in a short-lived worker thread, and the kernel sends the parent-death signal
+    # when the forking thread exits.
+    with log.open("ab") as output:
+        return subprocess.Popen(
+            list(command),
+            cwd=directory,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE if pipe_stdout else output,
+            stderr=output,
+            process_group=0,
+            env=environment,
+            preexec_fn=ending_with_this_process() if end_with_parent else None,
+        )
+
+
+def send_signal(processes: Iterable[Process], number: signal.Signals, *, descendants: bool = False) -> None:
+    """Signal the processes that are still running, and optionally their descendants."""
+    running = [process.pid for process in processes if process.poll() is None]  # a reaped id may have been reused
+    for pid in family_of(running) if descendants else running:
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+async def wait_for_exit(processes: Sequence[Process], poll_s: float = POLL_S) -> None:
+    """Wait until all processes have exited."""
+    while any(process.poll() is None for process in processes):  # noqa: ASYNC110
+        await trio.sleep(poll_s)
+
+
+async def terminate(
+    processes: Sequence[Process], timeout_s: float, move_on_after: TimeLimit = trio.move_on_after
+) -> bool:
+    """Send SIGTERM, then SIGKILL after the timeout. Return whether SIGTERM was enough."""
+    send_signal(processes, signal.SIGTERM)
+    with move_on_after(timeout_s):
+        await wait_for_exit(processes)
+        return True
+    send_signal(processes, signal.SIGKILL)
+    with move_on_after(REAP_TIMEOUT_S):
+        await wait_for_exit(processes)
+    return False
+
+
+def exit_words(returncode: int) -> str:
+    """Describe a return code as ``exit code 1`` or ``signal SIGKILL``."""
+    if returncode >= 0:
+        return f"exit code {returncode}"
+    try:
+        return f"signal {signal.Signals(-returncode).name}"
+    except ValueError:
+        return f"signal {-returncode}"
+
+
+def children_of(pid: int) -> list[int]:
+    """Return the ids of a process's children; empty on platforms without /proc."""
+    with suppress(OSError):
+        listings = (file.read_text() for file in (PROC / str(pid) / "task").glob("*/children"))
+        return [int(child) for children in listings for child in children.split()]
+    return []
+
+
+def family_of(processes: Iterable[int]) -> list[int]:
+    """Return the ids of these processes and their descendants, parents first."""
+    found = list(processes)
+    for pid in found:  # the list grows during the loop
+        found += children_of(pid)
+    return found
