@@ -1,9 +1,10 @@
-# Everything a newcomer needs: `make demo` and `make test`, from nothing but Python 3.11+ and make.
+# Start with `make demo` and `make test`. They need only Python 3.11+ and make.
 
 PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
+RUNTIME := $(VENV)/.runtime
 SHARE  ?= 1/1
 WORKERS ?= 2
 TEST_LIMIT_S ?= 300
@@ -14,7 +15,7 @@ NEWEST_PYTHON ?= 3.15
 CONDA ?= $(firstword $(foreach program,micromamba mamba conda,$(shell command -v $(program))))
 NEWEST := $(VENV)/python$(NEWEST_PYTHON)
 
-# Many processes are started here. Each would compile all sources again where the environment forbids to keep the result.
+# Always cache bytecode: these targets start many processes, and each would otherwise recompile every source.
 export PYTHONDONTWRITEBYTECODE :=
 export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
@@ -35,21 +36,23 @@ help:
 	@echo "make test-browser  the web UI in Chromium while a node is killed (Debian: apt install chromium)"
 	@echo "make mutation      mutation testing, up to half an hour; see docs/mutation.md"
 	@echo "make check         linters, types and import rules only"
-	@echo "make setup         create the virtual environment in $(VENV)"
+	@echo "make setup         create the virtual environment in $(VENV), with the development tools"
 	@echo "make clean         remove $(VENV) (recorded runs in runs/ are kept)"
 
-# The pip that comes with Python 3.11 takes twice as long for the rest.
-$(READY): pyproject.toml constraints.txt
-	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Telegraft needs Python 3.11 or newer; " + sys.executable + " is " + sys.version.split()[0] + ". Name another with: make PYTHON=python3.12 ...")'
-	@echo "Telegraft and its libraries are installed into $(VENV), once; this may take some minutes"
+# RUNTIME marks an environment with the runtime dependencies, READY one with the development tools too.
+# pip is upgraded first because the one bundled with Python 3.11 takes twice as long.
+$(READY): EXTRAS := [dev]
+$(RUNTIME) $(READY): pyproject.toml constraints.txt
+	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Telegraft needs Python 3.11 or newer; " + sys.executable + " is " + sys.version.split()[0] + ". Choose another with: make PYTHON=python3.12 ...")'
+	@echo "Installing Telegraft and its dependencies into $(VENV); this may take a few minutes"
 	$(PYTHON) -m venv $(VENV)
 	$(BIN)/python -m pip install --disable-pip-version-check --quiet --constraint constraints.txt --upgrade pip
-	$(BIN)/python -m pip install --disable-pip-version-check --no-compile --constraint constraints.txt --editable '.[dev]'
-	@touch $@
+	$(BIN)/python -m pip install --disable-pip-version-check --no-compile --constraint constraints.txt --editable '.$(EXTRAS)'
+	@touch $(RUNTIME) $@
 
 setup: $(READY)
 
-demo: $(READY)
+demo: $(RUNTIME)
 	$(BIN)/telegraft demo
 
 soak: $(READY)
@@ -73,7 +76,7 @@ style: $(READY)
 types: $(READY)
 	$(BIN)/mypy
 
-# mypy uses one core, so it runs beside the tests. What it found is printed below them.
+# mypy uses one core, so it runs in parallel with the tests. Its output is printed last.
 test: style
 	$(BIN)/mypy > $(VENV)/types & types=$$!; \
 	$(MAKE) --no-print-directory test-default; status=$$?; \

@@ -18,6 +18,9 @@ IMPORT = re.compile(rf"\bfrom (?={PACKAGE}[\w.]* import )")
 RUN_AS_MODULE = re.compile(rf"""(?:-m |"-m",\s+f?")(?={PACKAGE})""")
 QUOTED_NAME = re.compile(rf"""(?<=")(?={PACKAGE}\.)([\w.]+)(?=["{{]|:[\w{{])""")
 
+LABELS = {"spec.atomic_log"}
+"""Strings that name a module but appear in reports, which must be the same in both layouts."""
+
 INSTALL_ALIASES = (
     "import sys, telegraft.compat; telegraft.compat.install(); "
     # Leave no trace in sys.modules: pytest warns about a plugin's package that was imported before it started.
@@ -31,7 +34,8 @@ def relocate(source: str, root: Path) -> str:
 
     def quoted(name: re.Match[str]) -> str:
         path = root.joinpath(*name[0].split("."))
-        return f"telegraft.{name[0]}" if path.is_dir() or path.with_suffix(".py").is_file() else name[0]
+        is_module = path.is_dir() or path.with_suffix(".py").is_file()
+        return f"telegraft.{name[0]}" if is_module and name[0] not in LABELS else name[0]
 
     for pattern in (IMPORT, RUN_AS_MODULE):
         source = pattern.sub(r"\g<0>telegraft.", source)

@@ -16,10 +16,9 @@ ROOT = Path(__file__).parents[2]
 SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())
 REQUIRED = SETTINGS["project"]["dependencies"]
 EXTRAS = SETTINGS["project"]["optional-dependencies"]
-PACKAGES = SETTINGS["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
+PACKAGES = SETTINGS["tool"]["importlinter"]["root_packages"]
 
-NOT_LIBRARIES = {*sys.stdlib_module_names, *PACKAGES, "telegraft", "conftest", "seldom_needed"}
-"""``seldom_needed`` is a module that a test writes."""
+NOT_LIBRARIES = {*sys.stdlib_module_names, *PACKAGES, "telegraft", "conftest", "hatch_build"}
 
 DISTRIBUTIONS = {
     "argon2": "argon2-cffi",

@@ -1,58 +1,258 @@
-"""Telegraft and the library `linearizability` are two distributions with one package in common."""
+"""The wheel: its contents, its relocated module names, and its use next to a user's modules of the same names."""
 
+import ast
+import json
+import os
+import re
+import site
 import subprocess
 import sys
 import venv
 import zipfile
+from collections.abc import Iterator
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 from hatchling.builders.wheel import WheelBuilder
 
-import harness
+from hatch_build import LABELS, relocate
+from telegraft.compat import MOVED, PACKAGES
 
-ROOT = Path(harness.__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 LIBRARY = ROOT / "linearizability"
+PIP = [sys.executable, "-P", "-m", "pip", "--quiet", "--disable-pip-version-check"]
+
+NOT_MODULES = {*LABELS, "harness.systems.zookeeper"}
+"""Strings that only look like module names: labels in reports, and the name of a logger."""
+
+TAKES_A_MODULE_NAME = {"import_module", "__import__", "find_spec", "files", "run_module", "resolve_name"}
 
 
-def files_of(project: Path) -> set[str]:
-    """The files that the wheel of this project installs."""
-    builder = WheelBuilder(str(project))
-    return {file.distribution_path for file in builder.recurse_included_files()}
+def missed_names(source: str) -> Iterator[str]:
+    """Yield each import and string of a relocated source that still uses a top-level name of the checkout."""
+    package = f"(?:{'|'.join(PACKAGES)})"
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    for node in nodes:
+        match node:
+            case ast.Import(names=names):
+                yield from (alias.name for alias in names if alias.name.partition(".")[0] in PACKAGES)
+            case ast.ImportFrom(module=str(module)) if module.partition(".")[0] in PACKAGES:
+                yield module
+            case ast.Constant(value=str(text)) if node not in docstrings and text not in NOT_MODULES:
+                if re.search(rf"^{package}\.[\w.:]*$|(-m |\bfrom (?=\S+ import)|(^|[;\n] *)import ){package}\b", text):
+                    yield text
+            case ast.Call(args=[ast.Constant(value=name), *_]) if name in PACKAGES:
+                if ast.unparse(node.func).rpartition(".")[2] in TAKES_A_MODULE_NAME:
+                    yield name
+            case ast.Subscript(value=ast.Attribute(attr="modules"), slice=ast.Constant(value=name)) if name in PACKAGES:
+                yield name
+            case ast.List(elts=items) | ast.Tuple(elts=items):
+                words = [getattr(item, "value", None) for item in items]
+                yield from (name for flag, name in pairwise(words) if flag == "-m" and name in PACKAGES)
 
 
-def test_neither_owns_a_file_of_the_other():
-    telegraft, library = files_of(ROOT), files_of(LIBRARY)
-    assert "linearizability/checker.py" in library
-    assert "telegraft_bundled/linearizability/checker.py" in telegraft
-    assert "telegraft_bundled.pth" in telegraft
-    assert telegraft & library == set()
+@pytest.mark.parametrize(
+    "source",
+    [
+        "from impl.runtime import config",
+        "def f():\n    from spec import raft",
+        'run([python, "-m", "impl", "node"])',
+        'run([\n    "-m",\n    "impl",\n])',
+        'run(f"python -m harness.simulation.campaigns {seed}")',
+        'run("import sys; from impl.cli.app import main")',
+        'load("harness.cli:register")',
+        'load(f"model_checks.contracts.{name}")',
+    ],
+)
+def test_the_hook_relocates_module_names(source: str):
+    assert list(missed_names(source))
+    assert not list(missed_names(relocate(source, ROOT)))
 
 
-def test_an_editable_install_has_the_folder_that_the_pth_file_names(tmp_path: Path):
-    """Python 3.15 warns at every start about a missing one."""
-    (wheel,) = WheelBuilder(str(ROOT)).build(directory=str(tmp_path), versions=["editable"])
+@pytest.mark.parametrize(
+    "source", ["import impl.client", 'files("impl")', 'sys.modules["spec"]', 'load("impl.gone")', 'run("import spec")']
+)
+def test_names_that_the_hook_misses_are_detected(source: str):
+    assert list(missed_names(relocate(source, ROOT)))
+
+
+@pytest.mark.parametrize("text", ["harness", "spec.chat, Stamps", "spec.atomic_log", "impl/raft", "from spec to code"])
+def test_the_hook_leaves_other_strings_alone(text: str):
+    assert relocate(f'"{text}"', ROOT) == f'"{text}"'
+
+
+def build(project: Path, folder: Path) -> Path:
+    (wheel,) = WheelBuilder(str(project)).build(directory=str(folder), versions=["standard"])
+    return Path(wheel)
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build(ROOT, tmp_path_factory.mktemp("wheel"))
+
+
+def files_of(wheel: Path) -> set[str]:
     with zipfile.ZipFile(wheel) as archive:
-        folder = archive.read("telegraft_bundled.pth").decode().strip()
-        assert any(name.startswith(f"{folder}/") for name in archive.namelist())
+        return {name for name in archive.namelist() if ".dist-info/" not in name}
 
 
-@pytest.mark.slow
-def test_telegraft_has_the_library_after_the_other_one_was_removed(tmp_path: Path):
-    build = [sys.executable, "-P", "-m", "pip", "wheel", "--no-index", "--no-deps", "--no-build-isolation", "--quiet"]
-    subprocess.run([*build, "--wheel-dir", str(tmp_path), str(ROOT), str(LIBRARY)], check=True, cwd=tmp_path)
-    venv.create(tmp_path / "fresh", with_pip=False)
-    python = str(tmp_path / "fresh" / "bin" / "python")
-    pip = [sys.executable, "-P", "-m", "pip", "--python", python]
+def test_the_wheel_owns_one_folder_with_types_and_examples_and_without_tests(wheel: Path, tmp_path: Path):
+    files = files_of(wheel)
+    assert {name.partition("/")[0] for name in files} == {"telegraft", "telegraft.pth"}
+    assert {"telegraft/py.typed", "telegraft/_bundled/linearizability/py.typed", "telegraft/examples/kv.py"} <= files
+    assert [name for name in files if re.search(r"/tests/|/test_\w+\.py$|conftest", name)] == []
+    assert not files & files_of(build(LIBRARY, tmp_path))
 
-    def library() -> Path:
-        tell = "import linearizability.checker as checker; print(checker.__file__)"
-        done = subprocess.run([python, "-c", tell], check=True, capture_output=True, text=True, cwd=tmp_path)
-        return Path(done.stdout.strip()).parent
 
-    wheels = [str(path) for path in tmp_path.glob("*.whl")]
-    assert len(wheels) == 2
-    subprocess.run([*pip, "install", "--no-index", "--no-deps", "--quiet", *wheels], check=True, cwd=tmp_path)
-    assert library().parent.name == "site-packages"
-    subprocess.run([*pip, "uninstall", "--yes", "--quiet", "linearizability"], check=True, cwd=tmp_path)
-    assert library().parent.name == "telegraft_bundled"
+def test_no_module_name_is_left_behind(wheel: Path):
+    with zipfile.ZipFile(wheel) as archive:
+        names = [name for name in archive.namelist() if name.endswith(".py") and name != "telegraft/compat.py"]
+        sources = {name: archive.read(name).decode() for name in names}
+    missed = {name: list(missed_names(source)) for name, source in sources.items()}
+    assert len(sources) > 300
+    assert {name: found for name, found in missed.items() if found} == {}
+    relocated_labels = [name for name, source in sources.items() if '"telegraft.spec.' in source]
+    assert relocated_labels == ["telegraft/harness/tools/public_surface.py"], "add labels to LABELS in hatch_build.py"
+
+
+class Environment:
+    """A virtual environment that borrows the dependencies of this one, and a user's working directory."""
+
+    def __init__(self, folder: Path, *wheels: Path) -> None:
+        venv.create(folder / "venv", with_pip=False)
+        self.python = str(folder / "venv" / "bin" / "python")
+        self.cwd = folder / "project"
+        self.cwd.mkdir()
+        self.pip("install", "--no-index", "--no-deps", "--no-compile", *map(str, wheels))
+        # A folder named in a .pth file is not searched for further .pth files, so the checkout stays out of reach.
+        (packages,) = (folder / "venv").glob("lib/*/site-packages")
+        (packages / "with_dependencies.pth").write_text("\n".join(site.getsitepackages()))
+
+    def pip(self, *arguments: str) -> None:
+        subprocess.run([*PIP, "--python", self.python, *arguments], check=True, cwd=self.cwd)
+
+    def write(self, files: dict[str, str]) -> None:
+        for name, text in files.items():
+            (self.cwd / name).parent.mkdir(exist_ok=True)
+            (self.cwd / name).write_text(text)
+
+    def run(self, program: str, *arguments: str) -> str:
+        """Run a program of the environment with the user's modules on the path of its child processes too."""
+        command = [str(Path(self.python).with_name(program)), *arguments]
+        environment = os.environ | {"PYTHONPATH": str(self.cwd)}
+        done = subprocess.run(command, cwd=self.cwd, env=environment, capture_output=True, text=True, timeout=200)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout.strip()
+
+
+@pytest.fixture(scope="module")
+def _installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Environment:
+    return Environment(tmp_path_factory.mktemp("installed"), wheel)
+
+
+@pytest.fixture
+def installed(_installed: Environment, tmp_path: Path) -> Environment:
+    _installed.cwd = tmp_path
+    return _installed
+
+
+USER_MODULES = {f"{name}.py": "OWNER = 'user'" for name in ("impl", "harness", "model_checks")} | {
+    "spec/constants.py": "OWNER = 'user'"
+}
+
+
+@pytest.mark.long
+def test_old_names_work_when_installed(installed: Environment):
+    program = f"""
+import impl.client.client, pickle, sys, telegraft
+from importlib import import_module
+from harness.systems import System
+from model_checks.story import telling
+assert impl.client.client.Client is telegraft.Client
+assert System is import_module("telegraft.harness.systems").System
+assert pickle.loads(b"cspec.constants\\nConstants\\n.").__module__ == "telegraft.spec.raft.constants"
+for old, new in {MOVED}.items():
+    assert import_module(old) is import_module("telegraft." + new), old
+print(telegraft.__file__)
+"""
+    assert "site-packages" in installed.run("python", "-c", program)
+    assert installed.run("python", "-m", "impl", "--version") == installed.run("telegraft", "--version")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("package", [{}, {"spec/__init__.py": ""}], ids=["namespace package", "regular package"])
+def test_modules_of_a_user_keep_their_names(installed: Environment, package: dict[str, str]):
+    installed.write(USER_MODULES | package)
+    program = """
+from importlib.util import find_spec
+from linearizability.models import find
+from telegraft import Client
+from telegraft.spec.raft.constants import Constants
+find("chat")
+import harness, impl, model_checks, spec.constants
+assert find_spec("spec.raft") is find_spec("spec.by_hand") is None
+print({module.OWNER for module in (harness, impl, model_checks, spec.constants)})
+"""
+    assert installed.run("python", "-c", program) == "{'user'}"
+
+
+@pytest.mark.long
+def test_the_demo_runs_next_to_modules_of_a_user(installed: Environment):
+    installed.write(USER_MODULES)
+    result = json.loads(installed.run("telegraft", "demo", "--duration", "6", "--seed", "1", "--json"))
+    assert result["verdict"] == "valid"
+
+
+@pytest.mark.long
+def test_the_checks_of_verify_run_when_installed(installed: Environment):
+    installed.write(USER_MODULES)
+    program = """
+import dataclasses, pathlib, trio
+from telegraft.harness.verify import checks, runner
+lockstep = checks.lockstep(3, 1)
+one_run = dataclasses.replace(lockstep, command=lockstep.command + " --kind faults --runs 1")
+for check in one_run, checks.model("election", "ci"):
+    print(trio.run(runner.run_check, check, pathlib.Path()).verdict)
+"""
+    assert installed.run("python", "-c", program).split() == ["valid", "valid"]
+    result = json.loads(installed.run("telegraft", "model", "contracts", "--target", "up_to_date", "--json"))
+    assert [contract["module"] for contract in result["contracts"]] == ["model_checks.contracts.elections"]
+
+
+@pytest.mark.long
+def test_saved_names_of_specifications_do_not_depend_on_the_layout(installed: Environment):
+    program = """
+from telegraft.model_checks.counterexamples.subject import Subject
+from telegraft.model_checks.profiles import two_phase
+from telegraft.spec import raft
+print(*(Subject("", module, None).specification_name() for module in (raft, two_phase)))
+"""
+    assert installed.run("python", "-c", program) == "spec.raft model_checks.models.two_phase"
+
+
+@pytest.mark.long
+def test_a_users_pytest_and_mypy_accept_the_package(installed: Environment):
+    source = """
+from linearizability import Verdict
+from telegraft.spec.raft.constants import Constants
+
+def test_types() -> None:
+    servers: str = Constants(servers=3).servers  # type: ignore[assignment]
+    assert servers and Verdict.VALID
+"""
+    installed.write({"test_user.py": source})
+    installed.run("python", "-m", "pytest", "-W", "error", "-p", "no:schemathesis", "test_user.py")
+    installed.run("python", "-m", "mypy", "--strict", "test_user.py")  # fails if the ignore comment is unused
+
+
+@pytest.mark.long
+def test_the_separate_library_can_be_installed_and_removed(wheel: Path, tmp_path: Path):
+    both = Environment(tmp_path, wheel, build(LIBRARY, tmp_path))
+    locate = "import linearizability.cli as cli; print(cli.__file__.split('/')[-3])"
+    assert both.run("python", "-c", locate) == "site-packages"
+    both.run("telegraft", "check", "--help")
+    both.pip("uninstall", "--yes", "linearizability")
+    assert both.run("python", "-c", locate) == "_bundled"
+    both.run("telegraft", "check", "--help")

@@ -39,9 +39,15 @@ def test_additions_break_nothing():
 def test_every_name_that_the_docs_import_is_listed():
     root = LIST.parents[2]
     pages = [root / "README.md", root / "linearizability" / "README.md", *(root / "docs").rglob("*")]
-    text = "\n".join(page.read_text(encoding="utf-8") for page in pages if page.suffix in (".md", ".py"))
+    pages += (root / "harness").rglob("template.txt")
+    text = "\n".join(page.read_text(encoding="utf-8") for page in pages if page.suffix in (".md", ".py", ".txt"))
     imports = re.findall(rf"\bfrom ((?:{'|'.join(PACKAGES)})[\w.]*) import (\w+(?:, \w+)*)", text)
     names = {f"{released_name(module)}.{name}" for module, imported in imports for name in imported.split(", ")}
-    listed = {thing.removeprefix("python ") for thing in load()} | set(MODULES) | {"linearizability.UNKNOWN"}
+    listed = (
+        {thing.removeprefix("python ") for thing in load()}
+        | set(map(released_name, MODULES))
+        | {"linearizability.UNKNOWN"}
+    )
     assert len(names) > 15
-    assert names - listed == set()
+    assert names - listed - {"linearizability.UNKNOWN"} == set()
+    assert {module.partition(".")[0] for module, _ in imports} == {"telegraft", "linearizability"}

@@ -26,11 +26,12 @@ from impl.http import problems, wire
 from impl.runtime.config import NodeConfig
 from linearizability import formats, models
 from model_checks import profiles
+from telegraft.compat import released_name
 
 LIST = Path(__file__).parents[1] / "tests" / "public_surface.txt"
 
 MODULES = (
-    "harness.systems",
+    "telegraft.harness.systems",
     "impl.client.client",
     "impl.client.errors",
     "impl.chat.commands",
@@ -41,13 +42,13 @@ MODULES = (
     "linearizability.recording",
     "linearizability.pytest_plugin",
     "linearizability.log.online",
-    "model_checks.explorer.explore",
-    "model_checks.story.telling",
-    "model_checks.story.text",
-    "spec.by_hand",
-    "spec.constants",
-    "spec.language",
-    "spec.raft",
+    "telegraft.model_checks.explorer.explore",
+    "telegraft.model_checks.counterexamples.narrative",
+    "telegraft.model_checks.counterexamples.text",
+    "telegraft.spec.raft.interactive",
+    "telegraft.spec.raft.constants",
+    "telegraft.spec.language",
+    "telegraft.spec.raft",
     "telegraft",
     "telegraft.state_machine",
 )
@@ -65,7 +66,7 @@ def surface() -> dict[str, list[str]]:
 
 
 def python() -> Iterator[tuple[str, list[str]]]:
-    for module_name in MODULES:
+    for module_name in map(released_name, MODULES):
         module = import_module(module_name)
         for name in getattr(module, "__all__", vars(module)):
             value = getattr(module, name)

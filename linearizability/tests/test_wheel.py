@@ -71,7 +71,7 @@ def test_the_wheel_works_by_itself(tmp_path: Path) -> None:
         (metadata,) = (name for name in names if name.endswith("METADATA"))
         assert b"Requires-Dist" not in archive.read(metadata)
         assert b"linearizability.pytest_plugin" in archive.read(metadata.replace("METADATA", "entry_points.txt"))
-    here = {f"linearizability/{path.relative_to(ROOM).as_posix()}" for path in modules()} - {"linearizability/cli.py"}
+    here = {f"linearizability/{path.relative_to(ROOM).as_posix()}" for path in modules()}
     assets = {f"linearizability/report/assets/{path.name}" for path in (ROOM / "report" / "assets").iterdir()}
     assert assets
     assert {name for name in names if ".dist-info/" not in name} == here | assets | {"linearizability/py.typed"}

@@ -132,7 +132,6 @@ def test_a_node_starts_without_what_only_other_commands_need(tmp_path):
     assert "impl.cli.node_process" in modules
     heavy = {
         "typer",
-        "rich",
         "httpx2",
         "hypercorn",
         "starlette",

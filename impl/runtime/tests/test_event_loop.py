@@ -7,6 +7,7 @@ from importlib.util import find_spec, module_from_spec
 
 import pytest
 import trio
+from structlog.testing import capture_logs
 from trio.testing import wait_all_tasks_blocked
 
 from impl.node.futures import Slots, Tokens
@@ -387,12 +388,22 @@ async def test_the_time_is_that_of_trio_in_simulations(quick, autojump_clock):
     assert event_loop.current_time() == trio.current_time() == 1000
 
 
+async def test_a_supported_release_of_trio_logs_nothing():
+    with capture_logs() as logs:
+        assert event_loop.install()
+    assert logs == []
+
+
 async def test_another_release_of_trio_runs_everything_by_itself(monkeypatch, nursery, pipe):
     monkeypatch.setattr(trio, "__version__", "0.99.0")
     specification = find_spec("impl.runtime.event_loop")
     other = module_from_spec(specification)
     specification.loader.exec_module(other)  # as it is imported beside that release
-    assert not other.install()
+    with capture_logs() as logs:
+        assert not other.install()
+    (line,) = logs
+    assert line["event"].startswith("inner event loop disabled")
+    assert (line["log_level"], line["trio"]) == ("warning", "0.99.0")
     assert other.current_time is trio.current_time
     monkeypatch.setitem(globals(), "Readable", other.Readable)
     echo = Echo(pipe, trio.lowlevel.checkpoint)
