@@ -39,7 +39,7 @@ from linearizability.models.reply_modes import MEANINGS
 from linearizability.online.follow import End, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
-from linearizability.report.time_format import NS_PER_S, clock_of
+from linearizability.report.formatting import NS_PER_S, clock_of
 from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict, checked, statements
 
 DEADLINE_S = 60.0

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from harness.report.data import RecordedRun
 from harness.report.operation_text import messages_of, request
 from linearizability.history import Operation
-from linearizability.report import contradiction_text as text_format
-from linearizability.report.contradiction_rows import Row
+from linearizability.report import contradiction as text_format
+from linearizability.report.contradiction import Row
 from linearizability.report.outcome_symbols import Ending
 
 

@@ -17,7 +17,8 @@ from harness.report.data import RecordedRun
 from harness.report.log_search import DATE, TO_THE_SECOND, text_of
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
-from linearizability.report.html_document import copyable, section
+from linearizability.report.html_document import section
+from linearizability.report.sections import copyable
 
 CAN_TRACE = ("telegraft demo ", "telegraft harness run ")
 """Commands that take ``--trace``, unless they test another system."""

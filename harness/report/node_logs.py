@@ -28,9 +28,8 @@ from harness.cluster.log_timestamps import Growth
 from harness.report.data import RecordedRun, ReportError
 from harness.report.tables import plain
 from linearizability.history import Operation
-from linearizability.report.formatting import count, escaped, plural, shortened
+from linearizability.report.formatting import NS_PER_S, count, escaped, plural, shortened
 from linearizability.report.html_document import section
-from linearizability.report.time_format import NS_PER_S
 
 AROUND_NS = 1_000_000_000
 """The time shown before and after the operations and their faults."""

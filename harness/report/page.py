@@ -19,12 +19,11 @@ from harness.report.data import RecordedRun
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
 from linearizability.history import CheckError, validated
-from linearizability.report import html_document
+from linearizability.report import sections
 from linearizability.report.formatting import count, duration, plural
 from linearizability.report.headline import faults_at
 from linearizability.report.html_document import section
 from linearizability.report.log_length_plot import Stairs, chosen
-from linearizability.report.tables import faults
 
 
 def render(run: RecordedRun) -> str:
@@ -36,12 +35,12 @@ def render(run: RecordedRun) -> str:
         node_logs(run),
         next_steps(run),
         section("operations", "Operations", tables.operations(run)),
-        section("timeline", "Over time", html_document.timeline(run, logs, has_core)),
-        section("faults", "Faults", faults(run)),
-        section("reading", "How to read this page", html_document.legend(run, logs, has_core)),
+        section("timeline", "Over time", sections.timeline(run, logs, has_core)),
+        section("faults", "Faults", sections.faults_table(run)),
+        section("reading", "How to read this page", sections.legend(run, logs, has_core)),
         tables.params(run.params),
     ]
-    return html_document.page(
+    return sections.page(
         title=f"{run.verdict.verdict} – {run.name} – Telegraft",
         brand="Telegraft, fault-injection run",
         name=run.name,
@@ -104,12 +103,12 @@ def banner(run: RecordedRun) -> str:
             facts.append(("ports never cut", ", ".join(verdict.system.uncut)))
     if verdict.bug:
         facts.append(("planted bug", verdict.bug))
-    replay = html_document.copyable("replay", "replay", verdict.replay) if verdict.replay else ""
+    replay = sections.copyable("replay", "replay", verdict.replay) if verdict.replay else ""
     if verdict.adapter.go_on:
-        go_on = html_document.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
-        replay = f"{html_document.statement('The next run, with all faults')}{go_on}{replay}"
+        go_on = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
+        replay = f"{sections.statement('The next run, with all faults')}{go_on}{replay}"
     told = [run.names.put_into(words) for words in statements(run)]
-    return html_document.banner(verdict.verdict, headline(run), told, facts, replay)
+    return sections.banner(verdict.verdict, headline(run), told, facts, replay)
 
 
 def statements(run: RecordedRun) -> list[str]:
@@ -137,4 +136,4 @@ def contradictions(run: RecordedRun) -> str:
     if not run.core:
         return ""
     details = violation.details(_record(run))
-    return html_document.contradiction(run, contradiction.rows(run), run.names.put_into(details))
+    return sections.contradiction(run, contradiction.rows(run), run.names.put_into(details))

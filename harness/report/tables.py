@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from harness.report.data import RecordedRun
-from linearizability.report import outcome_symbols, tables
+from linearizability.report import outcome_symbols, sections
 from linearizability.report.formatting import count, duration, escaped
 from linearizability.report.history_view import ENDINGS
 from linearizability.report.palette import family_slots
@@ -22,7 +22,7 @@ def operations(run: RecordedRun) -> str:
         if differs_from_verdict(run)
         else ""
     )
-    counted = tables.operations(run)
+    counted = sections.operations_table(run)
     return f'{warning}<div class="side-by-side"><div>{counted}</div><div>{families(run)}</div></div>{sanity(run)}'
 
 

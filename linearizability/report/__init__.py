@@ -24,10 +24,10 @@ from typing import Any
 
 from linearizability.history import History
 from linearizability.model import Model
-from linearizability.report import contradiction_text as plain_text
 from linearizability.report import page
+from linearizability.report.contradiction import as_text
+from linearizability.report.formatting import clock_of
 from linearizability.report.html_document import write_whole
-from linearizability.report.time_format import clock_of
 from linearizability.verdict import Result
 
 __all__ = ["contradiction_text", "write_report"]
@@ -46,4 +46,4 @@ def write_report(
 
 def contradiction_text(model: Model[Any], history: History, result: Result) -> list[str]:
     """The operations that cannot all be true, drawn for a terminal: lines; [] if the result names none."""
-    return plain_text.as_text(page.rows_of(model, result), clock_of(history))
+    return as_text(page.rows_of(model, result), clock_of(history))

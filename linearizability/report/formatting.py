@@ -1,14 +1,8 @@
-"""Words and numbers as the page shows them: hostile text is made harmless, times and counts are made readable.
+"""Formats text, numbers and times for reports, and escapes untrusted text.
 
-Theory of operation
--------------------
-Texts in a history come from clients and may hold anything. ``visible`` writes every character that could hide,
-reorder or break text (controls, direction marks, lone surrogates) as an escape, once, before any other step sees it;
-``escaped`` makes the result safe inside HTML and SVG, text and attributes alike. ``script_json`` is for JSON inside a
-``<script>`` element, where the only danger is a ``<`` that ends the element: it writes every ``<``, ``>`` and ``&`` as
-an escape that JSON decodes.
-
-Widths are counted in columns, not characters: wide characters of East Asian scripts and emoji take two.
+Text in a history comes from clients and may contain anything. ``visible`` escapes every character that could hide,
+reorder or break text; ``escaped`` also makes it safe in HTML and SVG; ``script_json`` is safe in a ``<script>``
+element. Widths are in columns, not characters: East Asian wide characters and emoji take two.
 """
 
 from __future__ import annotations
@@ -16,7 +10,11 @@ from __future__ import annotations
 import html
 import json
 import unicodedata
+from dataclasses import dataclass
+from math import floor, log10
 from typing import Any
+
+from linearizability.history import History
 
 HIDDEN = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 """Unicode categories that are shown as escapes: controls, direction marks, surrogates, unassigned, line ends."""
@@ -118,3 +116,47 @@ def count(number: int) -> str:
 def plural(number: int, one: str, many: str | None = None) -> str:
     """``1 fault``, ``2 faults``."""
     return f"{number:,} {one if number == 1 else many or one + 's'}"
+
+
+NS_PER_S = 1_000_000_000
+
+FEWEST_DECIMALS = 3
+MOST_DECIMALS = 9
+
+
+@dataclass(frozen=True, slots=True)
+class Clock:
+    """``tick_ns``: nanoseconds per tick; 0 if a tick is a ``unit`` of the recording, a line or a record."""
+
+    tick_ns: int = 1
+    unit: str = "line"
+
+    def duration(self, ticks: int) -> str:
+        """A length of time: ``12.4 ms``, ``3 lines``."""
+        return duration(ticks * self.tick_ns) if self.tick_ns else plural(ticks, self.unit)
+
+    def instant(self, at: int, decimals: int = FEWEST_DECIMALS) -> str:
+        """An instant: ``12.203 s``, ``line 17``. ``decimals`` of a second, as ``decimals_for`` gives them."""
+        return f"{at * self.tick_ns / NS_PER_S:.{decimals}f} s" if self.tick_ns else f"{self.unit} {at}"
+
+    def decimals_for(self, span: int) -> int:
+        """The decimals needed to tell instants apart in a stretch of ``span`` ticks, to a thousandth of it."""
+        span_s = max(span, 1) * (self.tick_ns or 1) / NS_PER_S
+        return min(MOST_DECIMALS, max(FEWEST_DECIMALS, 2 - floor(log10(span_s))))
+
+    @property
+    def axis(self) -> str:
+        """The label of an axis of this clock."""
+        return "time, to scale" if self.tick_ns else f"{self.unit}s of the recording"
+
+
+NANOSECONDS = Clock(1)
+LINES = Clock(0)
+RECORDS = Clock(0, "record")
+"""Records count from 0, like operations, and need not be one to a line."""
+
+
+def clock_of(history: History) -> Clock:
+    if not history.counts_lines:
+        return NANOSECONDS
+    return LINES if history.format in ("jepsen-log", "porcupine-kv") else RECORDS

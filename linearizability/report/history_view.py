@@ -30,9 +30,8 @@ from linearizability.descriptions import in_reading_order
 from linearizability.history import UNKNOWN, History, Operation, Outcome, Process
 from linearizability.model import INITIAL
 from linearizability.report.fault_intervals import Fault, FaultPairing, Leadership, leaderships
-from linearizability.report.formatting import shortened, visible
+from linearizability.report.formatting import NANOSECONDS, NS_PER_S, clock_of, shortened, visible
 from linearizability.report.outcome_symbols import Ending
-from linearizability.report.time_format import NANOSECONDS, NS_PER_S, clock_of
 
 WORDS = 120
 """The most columns of one value that are shown and searched: a page of 100,000 operations stays loadable."""

@@ -1,36 +1,43 @@
-"""The page of one check: the verdict on a history, the reason, and everything that was recorded.
+"""Renders the HTML report of one check: verdict, contradiction, reproduction, partitions, tables and charts.
 
-Theory of operation
--------------------
-The first part needs no script: the verdict in a sentence, the operations that cannot all be true drawn to true time
-scale, a small history that reproduces them, partitions, counts. Below it are the charts over time, drawn in the
-browser: the staircase of each log, a lane for each client, latency, throughput. ``document`` describes what all pages
-share.
-
-The time that the check took is not on the page: the same history and the same verdict give the same bytes.
+The duration of the check is not on the page, so the same history and verdict give the same bytes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Any
 
-from linearizability.history import CheckError, History, Outcome, validated
+from linearizability.explanation import described
+from linearizability.history import CheckError, History, Operation, Outcome, validated
 from linearizability.log.claims import Claims
 from linearizability.model import Model
-from linearizability.report import html_document, log_length_plot, tables, valid_prefix
-from linearizability.report.contradiction_rows import ROWS_MAX, Row
+from linearizability.model_wrappers import Copying
+from linearizability.report import html_document, log_length_plot, sections
+from linearizability.report.contradiction import ROWS_MAX, Row
 from linearizability.report.formatting import count, escaped, plural
 from linearizability.report.headline import counted, faults_at, split_reason, term, title
 from linearizability.report.history_view import ENDINGS, Recording, shown
-from linearizability.report.html_document import copyable, section
+from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.payload import pack
+from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import census
-from linearizability.verdict import PartitionResult, Result, Verdict, statements
+from linearizability.verdict import Result, Verdict, statements
 
 PARTITIONS_LISTED = 40
 """Rows in the table of partitions: those that decide first, then the largest."""
+
+
+STEPS_LISTED = 200
+"""The last steps are listed, and only these: what came long before is seldom of interest."""
+
+STEPS_OPEN = 10
+"""The last of them are shown at first, so that the impossible one is in sight."""
+
+STATES_NAMED = 3
+"""The most states in one row, if the model is not deterministic."""
+
 
 FACT_FIRST = (Outcome.OK, Outcome.UNKNOWN, Outcome.PENDING)
 
@@ -48,12 +55,12 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
         banner(recording, result, census(model, history.operations, result) if is_invalid else {}),
         contradiction(model, recording, result, command),
         partitions(model, result),
-        section("operations", "Operations", tables.operations(recording)),
-        section("timeline", "Over time", html_document.timeline(recording, logs, has_core)),
-        section("faults", "Faults", tables.faults(recording)) if recording.faults else "",
-        section("reading", "How to read this page", html_document.legend(recording, logs, has_core)),
+        section("operations", "Operations", sections.operations_table(recording)),
+        section("timeline", "Over time", sections.timeline(recording, logs, has_core)),
+        section("faults", "Faults", sections.faults_table(recording)) if recording.faults else "",
+        section("reading", "How to read this page", sections.legend(recording, logs, has_core)),
     ]
-    return html_document.page(
+    return sections.page(
         title=f"{result.verdict} – {recording.name} – {result.model}",
         brand=f"Linearizability, {recording.name} as {result.model}",
         name=f"format {history.format}",
@@ -145,7 +152,7 @@ def banner(recording: Recording, result: Result, violations: Mapping[str, int]) 
         told.append(faults_at(recording.faults, result.core, recording.origin).sentence)
     if recording.origin:
         told.append(f"times on this page count from the first record, which is at {recording.origin:,} ns of its clock")
-    return html_document.banner(str(result.verdict), headline(result, next(iter(violations), "")), told, facts, "")
+    return sections.banner(str(result.verdict), headline(result, next(iter(violations), "")), told, facts, "")
 
 
 def contradiction(model: Model[Any], recording: Recording, result: Result, command: str) -> str:
@@ -164,9 +171,9 @@ def contradiction(model: Model[Any], recording: Recording, result: Result, comma
             f"<p>Clocks that were off by {escaped(off)} each way would excuse it. If those of the recording hosts "
             "cannot be, the system did it.</p>"
         )
-    rest += valid_prefix.listed(model, result)
+    rest += valid_prefix(model, result)
     made = reproduction(model, recording.history, result)
-    drawn = html_document.contradiction(recording, rows, split_reason(result.reason, result.anomaly)[1], rest)
+    drawn = sections.contradiction(recording, rows, split_reason(result.reason, result.anomaly)[1], rest)
     return drawn + (_reproduction(made, result, command) if made is not None else NO_REPRODUCTION)
 
 
@@ -194,36 +201,73 @@ def _reproduction(made: Reproduction, result: Result, command: str) -> str:
         "Reproduce it",
         f'<p class="note">{escaped(words)} Save it as {REPRODUCTION_FILE}:</p>'
         f'<div class="copyable"><pre id="history">{html_document.block(made.lines.rstrip())}\n</pre>'
-        f"{html_document.copy_button('history')}</div>{copyable('then', 'command', run)}",
+        f"{sections.copy_button('history')}</div>{copyable('then', 'command', run)}",
     )
 
 
 def partitions(model: Model[Any], result: Result) -> str:
-    """The verdict on each partition; empty if there is only one."""
+    """Return the section with the verdict of each partition; empty if there is only one."""
     if len(result.partitions) < 2:
         return ""
     worst = {Verdict.INVALID: 0, Verdict.UNKNOWN: 1, Verdict.VALID: 2}
     ordered = sorted(result.partitions, key=lambda part: (worst[part.verdict], -part.operations))
-    rows = "".join(_partition_row(part, _name(model, part.label)) for part in ordered[:PARTITIONS_LISTED])
+    columns = [Column("partition", "words"), Column("verdict"), Column("operations", "n")]
+    columns += [Column("returns explained", "n"), Column("decided by"), Column("configurations", "n")]
+    rows = [
+        [
+            _name(model, part.label),
+            Html(f'<span class="verdict {part.verdict}">{part.verdict}</span>'),
+            count(part.operations),
+            f"{count(part.explained)} of {count(part.events)}" if part.events else "–",
+            part.method if part.verdict is not Verdict.UNKNOWN or part.configurations else "not decided",
+            count(part.configurations) if part.configurations else "–",
+        ]
+        for part in ordered[:PARTITIONS_LISTED]
+    ]
     more = len(ordered) - PARTITIONS_LISTED
-    note = f'<p class="note">and {count(more)} more</p>' if more > 0 else ""
-    return section(
-        "partitions",
-        "Partitions",
-        '<div class="scroll"><table><thead><tr><th scope="col">partition</th><th scope="col">verdict</th>'
-        '<th class="n" scope="col">operations</th><th class="n" scope="col">returns explained</th>'
-        '<th scope="col">decided by</th><th class="n" scope="col">configurations</th></tr></thead>'
-        f"<tbody>{rows}</tbody></table></div>{note}",
-    )
+    return section("partitions", "Partitions", table(columns, rows) + (note(f"and {more:,} more") if more > 0 else ""))
 
 
-def _partition_row(part: PartitionResult, name: str) -> str:
-    looked = count(part.configurations) if part.configurations else "–"
-    explained = f"{count(part.explained)} of {count(part.events)}" if part.events else "–"
-    begun = part.verdict is not Verdict.UNKNOWN or part.configurations > 0
+def valid_prefix(model: Model[Any], result: Result) -> str:
+    """Return a collapsed table of the order that explains every reply before the offending one, with the states."""
+    offending, order = result.offending, result.explained_order
+    if offending is None or not order:
+        return ""
+
+    def row(op: Operation, state: str) -> list[str]:
+        return [f"#{op.index} · process {op.process}", shown(model.describe_operation(op)), state]
+
+    copying = Copying(model)
+    rows = [
+        row(op, "; ".join(described(copying, state) for state in states[:STATES_NAMED]))
+        for op, states in list(_replay(model, copying, order))[-STEPS_LISTED:]
+    ]
+    columns = [Column("operation", "nowrap"), Column("request and reply", "words"), Column("state afterwards", "words")]
+    html = ""
+    if len(rows) > STEPS_OPEN:
+        omitted = len(order) - len(rows)
+        html = f"<details><summary>{plural(len(rows) - STEPS_OPEN, 'earlier step')}</summary>"
+        html += note(f"{count(omitted)} more before these are left out.") if omitted else ""
+        html += table(columns, rows[:-STEPS_OPEN], "steps-taken") + "</details>"
+    html += table(columns, [*rows[-STEPS_OPEN:], row(offending, "impossible here")], "steps-taken")
+    if offending.index not in {op.index for op in result.core}:
+        html += note(
+            f"#{offending.index} is the first reply that no order explains; the one drawn above is easier to see."
+        )
     return (
-        f'<tr><th scope="row" class="words">{escaped(name)}</th><td class="verdict {part.verdict}">{part.verdict}</td>'
-        f'<td class="n">{count(part.operations)}</td>'
-        f'<td class="n">{explained}</td>'
-        f'<td>{escaped(part.method) if begun else "not decided"}</td><td class="n">{looked}</td></tr>'
+        f"<details><summary>Step by step: an order that explains every reply before #{offending.index} "
+        f"({plural(len(order), 'operation')})</summary>{html}</details>"
     )
+
+
+def _replay(
+    model: Model[Any], copying: Model[Any], order: Sequence[Operation]
+) -> Iterator[tuple[Operation, Sequence[Hashable]]]:
+    """Yield each operation with the states that are possible after it."""
+    states: list[Hashable] = [copying.init()]
+    for op in order:
+        # A read changes nothing, but it may rule out some of several states.
+        if len(states) > 1 or not model.only_reads(op.input, op.output):
+            after = [other for state in states for other in copying.step(state, op.input, op.output)]
+            states = list(dict.fromkeys(after)) or states
+        yield op, states

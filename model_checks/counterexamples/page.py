@@ -5,20 +5,15 @@ Theory of operation
 The page is complete without a script: the diagram is SVG, the steps are a list, every row of the diagram is a link to
 its step, and states fold open by themselves. The script adds the stepping: one step at a time, by keys and buttons, the
 row of the diagram marked, the number of the step in the address.
-
-The file loads nothing. Its content security policy allows the one script by its hash and the styles, and no network; a
-text that slipped through the escaping could do nothing. The bytes depend on the story and this package alone.
 """
 
 from __future__ import annotations
 
-import base64
-import hashlib
-from functools import cache
-from importlib.resources import files
 from string import Template
 
+from linearizability.report import html_document
 from linearizability.report.formatting import escaped
+from linearizability.report.html_document import block, document, sentence
 from model_checks.counterexamples.html_fragments import state_tables, status_table, step_body
 from model_checks.counterexamples.narrative import Step, Story
 from model_checks.counterexamples.notation import brief_of, told_fields_of
@@ -26,29 +21,27 @@ from model_checks.counterexamples.sequence_diagram import draw
 from model_checks.counterexamples.text import as_text, ending, headlines, opening
 from spec.language import Eventually
 
+HOW_TO_READ = (
+    "How to read the diagram: each server has a lane, and time runs downward. A dot marks the server that acts. "
+    "A dashed arrow is a message that was read and stays in flight, a cross is a lost message, and a dotted stub is "
+    "a message still in flight at the end. The boxes on a lane show the server’s log where it changes and at the end: "
+    "the term of each entry, filled if the server considers it committed."
+)
 
-@cache
+
 def asset(name: str) -> str:
-    return (files("model_checks.counterexamples") / "assets" / name).read_text(encoding="utf-8")
+    return html_document.asset(name, __package__)
 
 
-def policy(code: str) -> str:
-    """The content security policy for a page whose only script is ``code``."""
-    digest = base64.b64encode(hashlib.sha256(code.encode()).digest()).decode()
-    allowed = f"style-src 'unsafe-inline'; script-src 'sha256-{digest}'"
-    return f"default-src 'none'; {allowed}; base-uri 'none'; form-action 'none'"
+def style() -> str:
+    """Return the stylesheet, which the state browser also uses."""
+    return html_document.stylesheet("story.css", __package__)
 
 
 def render(story: Story, path_file: str | None) -> str:
     """The page. ``path_file`` is the replayable file of the story, which the page carries along as text; None if there
     is nothing to replay it with."""
-    script = asset("story.js")
-    title = f"{headlines(story)[0]} – {story.name} – Telegraft"
-    return Template(asset("story.html")).substitute(
-        title=escaped(title),
-        policy=policy(script),
-        style=asset("story.css"),
-        name=escaped(story.name),
+    main = Template(asset("story.html")).substitute(
         banner=banner(story),
         constants=constants(story),
         diagram=draw(story),
@@ -58,8 +51,9 @@ def render(story: Story, path_file: str | None) -> str:
         statuses=status_table(story.statuses),
         text=block(as_text(story)),
         file=replayable(path_file) if path_file is not None else "",
-        script=script,
     )
+    title, brand = f"{headlines(story)[0]} – {story.name} – Telegraft", f"Telegraft, a behavior of {story.name}"
+    return document(title, brand, main, footer=HOW_TO_READ, style=style(), script=asset("story.js"))
 
 
 def replayable(path_file: str) -> str:
@@ -72,11 +66,6 @@ def banner(story: Story) -> str:
     first, *others = opening(story)
     more = "".join(f"<p>{escaped(sentence(line))}</p>" for line in others)
     return f'<div class="banner {"violated" if story.violated else "holds"}"><h1>{escaped(first)}</h1>{more}</div>'
-
-
-def sentence(words: str) -> str:
-    words = words.strip()
-    return words[:1].upper() + words[1:] + ("" if words.endswith(".") else ".")
 
 
 def opens_at(story: Story) -> int:
@@ -122,8 +111,3 @@ def article(story: Story, step: Step) -> str:
 def headline(step: Step) -> str:
     actor = f'<span class="actor">{escaped(step.actor)}</span> ' if step.actor else ""
     return f"{actor}<code>{escaped(step.words)}</code>"
-
-
-def block(text: str) -> str:
-    """Escape a text line by line, since the escaping would also replace line ends, which are control characters."""
-    return "\n".join(escaped(line) for line in text.split("\n"))

@@ -59,7 +59,7 @@ def render(report: Report) -> str:
     main += section("nodes", "Nodes", nodes(list(shown.values())))
     lines = "\n".join(f".line-{number} {{ color: var(--kind-{slot}); }}" for number, slot in enumerate(SLOTS))
     name = f"{report.at:%Y-%m-%d %H:%M} UTC, {', '.join(report.cluster)}"
-    return _PAGE.substitute(style=asset("style.css"), lines=lines, name=escaped(name), main=main)
+    return _PAGE.substitute(style=asset("base.css") + asset("report.css"), lines=lines, name=escaped(name), main=main)
 
 
 def steps_of(runs: Sequence[LoadRun]) -> list[Step]:

@@ -15,8 +15,8 @@ import quickjs
 from harness.report import ReportError, write_report
 from harness.report.data import read_run
 from harness.report.tests.fixtures import ALICE, GENERAL, MS, History, everything
-from linearizability.report.html_document import QUANTILE_LINES, asset, script
-from linearizability.report.tables import quantile
+from linearizability.report.html_document import asset
+from linearizability.report.sections import QUANTILE_LINES, quantile, script
 from linearizability.report.tests.fixtures import HOSTILE, Document, checked, data_of
 
 

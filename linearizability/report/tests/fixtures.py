@@ -12,7 +12,7 @@ from typing import Any
 
 from linearizability import History, Operation, Outcome, Record, check, models
 from linearizability.report import page
-from linearizability.report.html_document import script
+from linearizability.report.sections import script
 
 MS = 1_000_000
 VOID = {"meta", "input", "br", "link", "img", "hr"}

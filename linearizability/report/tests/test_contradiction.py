@@ -6,19 +6,33 @@ import re
 
 import pytest
 
-from linearizability.report.contradiction_mobile import listed
-from linearizability.report.contradiction_rows import ROWS_MAX, Precedence, Row, precedences, window_of
-from linearizability.report.contradiction_svg import draw, ticks_of
-from linearizability.report.contradiction_text import as_text
+from linearizability.report.contradiction import (
+    ROWS_MAX,
+    Contradiction,
+    Precedence,
+    Row,
+    as_text,
+    precedences,
+    ticks_of,
+    window_of,
+)
 from linearizability.report.fault_intervals import Strip
+from linearizability.report.formatting import LINES, NANOSECONDS
 from linearizability.report.outcome_symbols import Ending
 from linearizability.report.palette import FAMILY_SLOTS, SLOTS, family_slots
-from linearizability.report.time_format import LINES, NANOSECONDS
 
 
 def row(index: int, call: int, end: int | None, asked: str = "x", gave_up: int | None = None) -> Row:
     ending = Ending.UNKNOWN if end is None else Ending.OK
     return Row(index, f"process {index}", f"#{index}", asked, "", call, end, ending, gave_up)
+
+
+def draw(rows, strips=()):
+    return Contradiction(rows).svg(strips)
+
+
+def listed(rows, strips=()):
+    return Contradiction(rows).html_list(strips)
 
 
 def test_order_is_strict_and_without_what_follows() -> None:
@@ -89,7 +103,6 @@ def test_of_a_part_of_the_contradiction_nothing_is_said() -> None:
 
 
 def test_nothing_to_draw() -> None:
-    assert draw([]) == ""
     assert as_text([]) == []
 
 
@@ -133,4 +146,3 @@ def test_narrow_screens_have_everything_in_lines_of_their_own() -> None:
     assert all(left + wide <= 100.01 for left, wide in bars)
     assert bars[2][0] - bars[0][0] == pytest.approx(6 * bars[0][1], abs=0.1), "all share one axis, to scale"
     assert "at the same time, and not both true" in listed([row(0, 0, 9), row(1, 3, 9)])
-    assert listed([]) == ""

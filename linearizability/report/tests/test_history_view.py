@@ -8,7 +8,7 @@ import pytest
 
 from linearizability import Operation, Outcome, models
 from linearizability.model import beginning_of
-from linearizability.report import tables
+from linearizability.report import sections
 from linearizability.report.fault_intervals import FaultPairing, leaderships
 from linearizability.report.history_view import KINDS_MAX, OTHER_KINDS, Recording, clients_of, spelled
 from linearizability.report.tests.fixtures import done, history, lost
@@ -107,5 +107,5 @@ def test_a_leader_that_is_seen_again_still_leads() -> None:
 
 def test_operations_that_are_called_all_are_counted_once() -> None:
     recording = Recording(history([done(0, 0, 0, 1, "all", None, []), done(2, 0, 2, 3, "one", 1, 1)]))
-    rows = re.findall(r'<th scope="row".*?</tr>', tables.operations(recording))
+    rows = re.findall(r'<th scope="row".*?</tr>', sections.operations_table(recording))
     assert [re.findall(r'<td class="n">(\d+)', row)[0] for row in rows] == ["1", "1", "2"]

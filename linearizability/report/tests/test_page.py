@@ -13,8 +13,8 @@ import pytest
 
 from harness.bench.long_histories import Shape, log_history
 from linearizability import History, Operation, Outcome
-from linearizability.report.html_document import script
 from linearizability.report.minimal_history import written
+from linearizability.report.sections import script
 from linearizability.report.tests.fixtures import (
     GOOD_LOG,
     HOSTILE,

@@ -22,6 +22,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from linearizability.report import html_document
 from model_checks.cli.state_browser import page
 from model_checks.cli.state_browser.walk import StateBrowser, WrongWay, read_choices, state_digest
 from model_checks.counterexamples import page as story_page
@@ -86,7 +87,7 @@ def create_app(browser: StateBrowser) -> Starlette:
         subject = browser.subject
         story = tell(subject.specification, subject.constants, path, subject.profile)
         response = html(story_page.render(story, dumps(subject, path)))
-        policy = story_page.policy(story_page.asset("story.js"))
+        policy = html_document.policy(story_page.asset("story.js"))
         response.headers["content-security-policy"] = f"{policy}; frame-ancestors 'none'"
         return response
 
@@ -103,7 +104,7 @@ def create_app(browser: StateBrowser) -> Starlette:
             Route("/", explore),
             Route("/story.html", as_story),
             Route("/path.json", as_file),
-            Route("/story.css", asset(lambda: story_page.asset("story.css"), "text/css")),
+            Route("/story.css", asset(story_page.style, "text/css")),
             Route("/explore.css", asset(lambda: page.asset("explore.css"), "text/css")),
             Route("/explore.js", asset(lambda: page.asset("explore.js"), "text/javascript")),
         ],

@@ -9,12 +9,12 @@ keyboard shortcuts. So browser and server share no state, and the browser's back
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import cache
-from importlib.resources import files
 from string import Template
 from urllib.parse import urlencode
 
+from linearizability.report import html_document
 from linearizability.report.formatting import escaped
+from linearizability.report.html_document import document
 from model_checks.cli.state_browser.walk import Next, StateBrowser, state_digest, write_choices
 from model_checks.counterexamples.disabled_actions import Answer, Why
 from model_checks.counterexamples.html_fragments import state_tables, status_table, step_body
@@ -33,9 +33,14 @@ DISABLED_MAX = 400
 """The most disabled actions shown; the reader can ask about any other."""
 
 
-@cache
+LINKS = (
+    '<link rel="stylesheet" href="/story.css">\n<link rel="stylesheet" href="/explore.css">\n'
+    '<script src="/explore.js" defer></script>'
+)
+
+
 def asset(name: str) -> str:
-    return (files("model_checks.cli.state_browser") / "assets" / name).read_text(encoding="utf-8")
+    return html_document.asset(name, __package__)
 
 
 def address(choices: Sequence[int], path: Path | None = None, *, page: str = "/") -> str:
@@ -61,9 +66,7 @@ def render(browser: StateBrowser, choices: Sequence[int], asked: Why | str | Non
     disabled = browser.disabled(path)
     steps = len(path.actions)
     last = story.steps[-1] if story.steps else None
-    return Template(asset("explore.html")).substitute(
-        title=escaped(f"{subject.profile}, step {steps} – Telegraft"),
-        name=escaped(subject.profile),
+    main = Template(asset("explore.html")).substitute(
         constants=constants(story),
         bar=_bar(choices, path),
         banner=banner(story) if story.violated else "",
@@ -81,6 +84,8 @@ def render(browser: StateBrowser, choices: Sequence[int], asked: Why | str | Non
         disabled=_disabled(disabled),
         example=escaped(_example(disabled, nexts)),
     )
+    title = f"{subject.profile}, step {steps} – Telegraft"
+    return document(title, f"Telegraft, explore {subject.profile}", main, links=LINKS)
 
 
 def _bar(choices: Sequence[int], path: Path) -> str:
@@ -168,12 +173,13 @@ def render_starts(browser: StateBrowser) -> str:
         f"{state_tables(narration, state)}</li>"
         for number, state in enumerate(browser.initial[:NEXT_MAX])
     )
-    count = f"{len(browser.initial):,} initial states"
-    return Template(asset("starts.html")).substitute(
-        name=escaped(browser.subject.profile), count=count, starts=f'<ol class="choices">{starts}</ol>'
-    )
+    main = f'<h1>{len(browser.initial):,} initial states: where to begin?</h1><ol class="choices">{starts}</ol>'
+    name = browser.subject.profile
+    return document(f"{name} – Telegraft", f"Telegraft, explore {name}", main, links=LINKS)
 
 
 def render_error(heading: str, words: str) -> str:
     """A page that says what went wrong, with a link to the start."""
-    return Template(asset("error.html")).substitute(heading=escaped(heading), words=escaped(words))
+    main = f'<div class="banner violated"><h1>{escaped(heading)}</h1><p>{escaped(words)}</p></div>'
+    links = '<link rel="stylesheet" href="/story.css">'
+    return document(f"{heading} – Telegraft", "Telegraft", f'{main}<p><a href="/">Start over</a></p>', links=links)

@@ -1,30 +1,196 @@
-"""The few operations that cannot all be true, drawn to true time scale.
+"""Draws the operations that contradict each other: as SVG, as a list for narrow screens, and as plain text.
 
-Theory of operation
--------------------
-Each operation has a row: on the left the client, the request and the reply, on the right its interval. All rows share
-one time axis and nothing is stretched: a gap that looks long was long. An operation too short to be seen keeps a
-visible minimum width, and its true length is written beside it.
+A violation is understood from two to four operations and their real-time order, so nothing else is shown. A ``Row``
+describes one operation; a ``Contradiction`` holds the rows, their time window and their order, and renders all three
+forms to true time scale. An operation too short to be seen keeps a minimum width.
 
-*Arrows* state real-time order, which is what the contradiction rests on: an arrow runs from the end of one operation
-to the start of another that was called only afterwards, with the time between them. If all operations overlap, their
-replies contradict each other without any order, and a bracket says so instead.
-
-The drawing is made here, as SVG inside the page: it needs no script, it prints, and it is the same bytes every time.
-Text is never measured: labels have a column of their own and are wrapped by counted characters, so they cannot collide
-with intervals whatever the font. ``narrow`` shows the same on narrow screens, ``plain_text`` in terminals.
+The SVG needs no script and is the same bytes every time. Text is never measured: labels have their own column and are
+wrapped by character count, so they cannot collide with the bars in any font.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from math import ceil, floor, log10
 
-from linearizability.report.contradiction_rows import ROWS_MAX, Row, precedences, window_of
 from linearizability.report.fault_intervals import Strip
-from linearizability.report.formatting import columns, escaped, shortened, wrapped
+from linearizability.report.formatting import NANOSECONDS, Clock, columns, escaped, shortened, visible, wrapped
 from linearizability.report.outcome_symbols import Ending
-from linearizability.report.time_format import NANOSECONDS, Clock
+
+ROWS_MAX = 12
+"""The most rows. A contradiction that the checker could shrink has at most four; a longer one is cut."""
+
+PADDING_SHARE = 0.03
+"""Share of the window shown before the first and after the last moment."""
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One operation; lists of rows are in the order of the calls. Instants are ticks of the page's clock.
+
+    ``index``   its index in the history.
+    ``name``    the caller in a word or two: ``client 3``; ``who`` says that and more.
+    ``asked``, ``answered``  the request and the reply in words; ``answered`` is "" where ``asked`` says both.
+    ``call``    when it was called.
+    ``end``     when it had certainly happened, if ever; None: it may happen at any later time.
+    ``gave_up`` when the client stopped waiting for an operation without an end, if that was recorded.
+    ``note``    a further distinction from others, such as its transaction; "" if there is none.
+    """
+
+    index: int
+    name: str
+    who: str
+    asked: str
+    answered: str
+    call: int
+    end: int | None
+    ending: Ending
+    gave_up: int | None = None
+    note: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Precedence:
+    """``before`` had ended ``gap`` ticks before ``after`` was called. Both are positions in the list of rows."""
+
+    before: int
+    after: int
+    gap: int
+
+
+def precedences(rows: Sequence[Row]) -> list[Precedence]:
+    """The real-time order among the operations, without precedences that follow from others."""
+    order = {
+        (i, j): later.call - earlier.end
+        for i, earlier in enumerate(rows)
+        for j, later in enumerate(rows)
+        if earlier.end is not None and earlier.end < later.call
+    }
+    return [
+        Precedence(i, j, gap)
+        for (i, j), gap in sorted(order.items())
+        if not any((i, k) in order and (k, j) in order for k in range(len(rows)))
+    ]
+
+
+def window_of(rows: Sequence[Row]) -> tuple[int, int]:
+    """The stretch of time that is drawn: all operations, and a little on both sides."""
+    start = min(row.call for row in rows)
+    end = max(max(row.call, row.end or 0, row.gave_up or 0) for row in rows)
+    padding = max(int((end - start) * PADDING_SHARE), 1)
+    return max(start - padding, min(start, 0)), end + padding  # not before the clock began
+
+
+TEXT_WIDTH = 60
+"""Columns of the time axis in plain text, so that it fits a 100-column terminal with its labels."""
+
+MIN_BAR_PERCENT = 1.0
+"""Minimum width of a bar on narrow screens, in percent of the axis."""
+
+OPEN_ENDED = "may happen at any later time"
+
+
+class Contradiction:
+    """The first ``ROWS_MAX`` of at least one row, with their time window and real-time order."""
+
+    def __init__(self, rows: Sequence[Row], clock: Clock = NANOSECONDS) -> None:
+        self.rows = rows[:ROWS_MAX]
+        self.omitted = len(rows) - len(self.rows)
+        self.clock = clock
+        self.start, self.until = window_of(self.rows)
+        self.decimals = clock.decimals_for(self.until - self.start)
+        self.order = precedences(self.rows)
+        self.overlap_note = ""
+        if not self.order and len(rows) > 1 and not self.omitted:  # with rows omitted, the order is not fully known
+            self.overlap_note = f"at the same time, and not {'both' if len(rows) == 2 else 'all'} true"
+
+    def instant(self, at: int) -> str:
+        return self.clock.instant(at, self.decimals)
+
+    def ending_time(self, row: Row) -> str:
+        """Format the time at which an operation ended, with its duration."""
+        return "open" if row.end is None else f"{self.instant(row.end)} ({self.clock.duration(row.end - row.call)})"
+
+    def svg(self, strips: Sequence[Strip] = ()) -> str:
+        """Render one bar per operation, with arrows for real-time order and ``strips`` for faults and leaders."""
+        return _Drawing(self, strips).svg()
+
+    def html_list(self, strips: Sequence[Strip] = ()) -> str:
+        """Render the operations for narrow screens: text above each bar, and sentences instead of arrows."""
+        items = []
+        for position, row in enumerate(self.rows):
+            gaps = [
+                f"asked {self.clock.duration(step.gap)} after #{self.rows[step.before].index} had ended"
+                for step in self.order
+                if step.after == position
+            ]
+            until = f"; {OPEN_ENDED}" if row.end is None else f" to {self.ending_time(row)}"
+            items.append(
+                f'<li class="{row.ending.value}">'
+                + _paragraphs("who", row.who)
+                + _paragraphs("asked", row.asked)
+                + _paragraphs("answered", row.answered and f"→ {row.answered}", row.note)
+                + _paragraphs("gap", *gaps)
+                + self._narrow_bar(row.call, row.end, "bar open" if row.end is None else "bar")
+                + _paragraphs("time", self.instant(row.call) + until)
+                + "</li>"
+            )
+        if self.overlap_note:
+            items.append(f"<li>{_paragraphs('gap', self.overlap_note)}</li>")
+        for strip in strips:
+            bar = self._narrow_bar(strip.start, strip.end, strip.slot_class)
+            items.append(f'<li class="strip">{_paragraphs("time", strip.words)}{bar}</li>')
+        return f'<ul class="core-list">{"".join(items)}</ul>'
+
+    def _narrow_bar(self, start: int, end: int | None, css_class: str) -> str:
+        span = self.until - self.start
+        left = max(start - self.start, 0) * 100 / span
+        right = 100.0 if end is None else min(end - self.start, span) * 100 / span
+        width = max(right - left, MIN_BAR_PERCENT)
+        bar = f'<rect x="{min(left, 100 - width):.2f}" y="0" width="{width:.2f}" height="10" class="{css_class}"/>'
+        return f'<svg viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true">{bar}</svg>'
+
+    def text_lines(self) -> list[str]:
+        """Render the bars, the operations and their order for a terminal.
+
+        ``=`` fills an interval, ``>`` is an unknown end, and a single ``|`` is an operation shorter than a column.
+        """
+        names = [f"#{row.index} {visible(row.name)}" for row in self.rows]
+        margin = max(map(len, names)) + 2
+
+        def column(at: int) -> int:
+            return min((at - self.start) * TEXT_WIDTH // (self.until - self.start), TEXT_WIDTH - 1)
+
+        first, last = self.instant(self.start), self.instant(self.until)
+        bars, details = [" " * margin + first.ljust(TEXT_WIDTH - len(last)) + last], []
+        for row, name in zip(self.rows, names, strict=True):
+            left, right = column(row.call), TEXT_WIDTH - 1 if row.end is None else column(row.end)
+            bar = "|" if left == right else "|" + "=" * (right - left - 1) + (">" if row.end is None else "|")
+            bars.append(name.ljust(margin) + " " * left + bar)
+            details += [f"{name}, {self.instant(row.call)} to {self.ending_time(row)}", f"    {visible(row.asked)}"]
+            details += [f"    {visible(text)}" for text in (row.answered and f"→ {row.answered}", row.note) if text]
+        for step in self.order:
+            before, after = self.rows[step.before].index, self.rows[step.after].index
+            details.append(f"#{before} had ended {self.clock.duration(step.gap)} before #{after} was asked.")
+        if self.overlap_note:
+            details.append("All of them overlap in time.")
+        if self.omitted:
+            details.append(f"... and {self.omitted} more operations.")
+        return [*bars, "", *details]
+
+
+def as_text(rows: Sequence[Row], clock: Clock = NANOSECONDS) -> list[str]:
+    """Render the rows for a terminal; return [] if there are none."""
+    return Contradiction(rows, clock).text_lines() if rows else []
+
+
+def _paragraphs(css_class: str, *texts: str) -> str:
+    return "".join(f'<p class="{css_class}">{escaped(text)}</p>' for text in texts if text)
+
+
+# --- SVG ------------------------------------------------------------------------------------------------------------
+
 
 WIDTH = 1080
 """Units of the drawing; the page scales it."""
@@ -73,20 +239,11 @@ def ticks_of(start: int, until: int, wanted: int) -> tuple[list[int], int]:
     return list(range(first, until + 1, step)), step
 
 
-def draw(rows: Sequence[Row], strips: Sequence[Strip] = (), clock: Clock = NANOSECONDS) -> str:
-    """The SVG of these operations; empty without any. ``strips``: faults and leaders during that time."""
-    return _Drawing(rows, strips, clock).svg() if rows else ""
-
-
 class _Drawing:
-    def __init__(self, rows: Sequence[Row], strips: Sequence[Strip], clock: Clock) -> None:
-        self.rows = rows[:ROWS_MAX]
-        self.is_whole = len(rows) <= ROWS_MAX
-        self.strips = strips
-        self.clock = clock
-        self.start, self.until = window_of(self.rows)
-        self.decimals = clock.decimals_for(self.until - self.start)
-        wider = max(self.decimals - EXPECTED_DECIMALS, 0) * SMALL_CHAR
+    def __init__(self, source: Contradiction, strips: Sequence[Strip]) -> None:
+        self.source, self.strips = source, strips
+        self.rows, self.clock, self.start, self.until = source.rows, source.clock, source.start, source.until
+        wider = max(source.decimals - EXPECTED_DECIMALS, 0) * SMALL_CHAR
         self.margins = MARGIN_LEFT + wider, MARGIN_RIGHT + wider
         self.parts: list[str] = []
 
@@ -95,9 +252,6 @@ class _Drawing:
         inside = WIDTH - PLOT_LEFT - left - right
         share = (at - self.start) / (self.until - self.start)
         return PLOT_LEFT + left + inside * min(max(share, 0.0), 1.0)
-
-    def instant(self, at: int) -> str:
-        return self.clock.instant(at, self.decimals)
 
     def text(self, x: float, y: float, words: str, kind: str, anchor: str = "start") -> None:
         self.parts.append(
@@ -156,7 +310,7 @@ class _Drawing:
 
     def bar(self, row: Row, middle: float) -> None:
         x0, y = self.x(row.call), middle - BAR / 2
-        self.text(x0 - 7, middle + 4, self.instant(row.call), "time", "end")
+        self.text(x0 - 7, middle + 4, self.source.instant(row.call), "time", "end")
         if row.end is None:
             x1 = WIDTH - 22
             gave_up = self.x(row.gave_up) if row.gave_up is not None else x1
@@ -168,7 +322,7 @@ class _Drawing:
                 self.parts.append(
                     f'<line x1="{gave_up:.1f}" x2="{gave_up:.1f}" y1="{y:.1f}" y2="{y + BAR:.1f}" class="mark"/>'
                 )
-            self.text(x1, y - 6, "may happen at any later time", "time over", "end")
+            self.text(x1, y - 6, OPEN_ENDED, "time over", "end")
             return
         width = max(self.x(row.end) - x0, MIN_BAR)
         self.parts.append(f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR}" rx="2" class="bar"/>')
@@ -176,17 +330,15 @@ class _Drawing:
             self.parts.append(
                 f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR}" rx="2" class="hatched"/>'
             )
-        lasted = self.clock.duration(row.end - row.call)
-        self.text(x0 + width + 7, middle + 4, f"{self.instant(row.end)} ({lasted})", "time")
+        self.text(x0 + width + 7, middle + 4, self.source.ending_time(row), "time")
 
     def arrows(self, middles: list[float]) -> None:
-        order = precedences(self.rows)
-        if not order and len(self.rows) > 1 and self.is_whole:  # with rows left out, the order is not fully known
+        order = self.source.order
+        if self.source.overlap_note:
             x = WIDTH - 10
             first, last = middles[0] - BAR / 2, middles[-1] + BAR / 2
             self.parts.append(f'<path d="M{x - 8} {first:.1f} H{x} V{last:.1f} H{x - 8}" class="arrow"/>')
-            which = "both" if len(self.rows) == 2 else "all"
-            self.text(x - 8, (first + last) / 2, f"at the same time, and not {which} true", "gap", "end")
+            self.text(x - 8, (first + last) / 2, self.source.overlap_note, "gap", "end")
         leaving = dict.fromkeys(range(len(self.rows)), 0)
         for arrow in order:
             before, after = self.rows[arrow.before], self.rows[arrow.after]
