@@ -170,7 +170,7 @@ def run_command(
 ) -> None:
     """Run a fault-injection test. Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown."""
     if list_systems:
-        from harness.systems.selection import listed
+        from harness.systems.registry import listed
 
         typer.echo(listed())
         return
@@ -221,7 +221,7 @@ def run_command(
     if state_machine is not None:
         params = CustomParams(**params.model_dump(), state_machine=str(state_machine.resolve()), model="kv")
     if system:
-        from harness.systems.selection import SystemUnusable, params_for
+        from harness.systems.registry import SystemUnusable, params_for
 
         if state_machine is not None or sessions or bug:
             raise typer.BadParameter(

@@ -1,32 +1,45 @@
-"""A run with a user's own state machine: real nodes that run its program, the usual faults, and clients to match.
+"""Tests a user's own state machine (``--state-machine``) on real nodes, with a key-value workload.
 
-Everything but the clients is as in every run (``harness.run.runner``). A run that kills nodes also kills processes of
-their programs, while the nodes run on. The nodes are compared, too, every few seconds and at the end: a program that is
-not deterministic makes them differ, whether clients notice or not.
+The state machine must accept the commands ``{"put": key, "value": value}`` and ``{"compare": key, "with": old, "set":
+new}``, which returns true or false, and the query ``{"get": key}``, which returns null for a missing key.
+
+A run that kills nodes also kills the state machines' processes while their nodes keep running. The nodes are compared
+every few seconds and at the end, which detects nondeterminism even if no client notices it.
 """
 
 from __future__ import annotations
 
 import os
 import signal
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
 import trio
 
 from harness.chat.cluster import Cluster
-from harness.chat.plugin_digests import Digests
 from harness.chat.run import ChatRun
-from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
-from harness.chat.workloads.key_value import KeyValueWorkload
+from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
 from harness.randomness import substream
+from harness.recorder import Recorder, Value
 from harness.run.checker_process import Judgement
+from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.node_status import Watch
 from harness.run.params import CustomParams, RunParams
+from harness.run.recorded_calls import Completion
 from harness.run.verdict import NOT_DETERMINISTIC, Findings
-from impl.cli.doctor.cluster_comparison import ask, difference
+from impl.cli.doctor.cluster_comparison import Comparison, ask, compare, difference
+from impl.client.client import Client
 from impl.client.connections import open_http
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
+from impl.http.limits import PAGE_MAX_ITEMS
+from impl.runtime.supervisor import TimeLimit
+
+REMEMBERED = 16_384
+"""Digests remembered of each node: those of 20 s at 800 commands per second, while a fault takes a node away for less
+than 4 s. They take some megabytes."""
+
 
 BETWEEN_KILLS_S = 3.0
 """The average time between two kills of programs. A node ends when its program dies three times at one command."""
@@ -37,6 +50,92 @@ keeps are new by then."""
 
 DIGESTS_TIMEOUT_S = 2.0
 """For one node to give its new digests: a healthy one takes some hundredths of a second."""
+
+
+class KeyValueCaller:
+    """The calls of one client, as ``harness.run.recorded_calls.Caller``."""
+
+    def __init__(self, client: Client, through: dict[int, Client]) -> None:
+        self._client = client
+        self._through = through
+
+    async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+        """``timeout_s`` is not used here: the clients were made with it."""
+        client = self._client if node is None else self._through[node]
+        try:
+            reply = await _ask(client, f, request["key"], request.get("value"))
+        except NotDone as error:
+            return failed("fail", request, error.reason, error.detail, error.attempts, error.node)
+        except OutcomeUnknown as error:
+            return failed("info", request, "unknown", error.detail, error.attempts, error.node)
+        except (RequestInvalid, RequestRejected) as error:
+            return failed("fail", request, "refused", str(error), error.attempts, error.node)
+        return Completion("ok", {"request": request, "reply": reply})
+
+
+async def _ask(client: Client, f: str, key: str, value: Any) -> Any:
+    if f == "get":
+        found = await client.query({"get": key})
+        return "" if found is None else found  # as the model has it
+    if f == "put":
+        return await client.command({"put": key, "value": value})
+    old, new = value
+    return await client.command({"compare": key, "with": old or None, "set": new})
+
+
+class KeyValueWorkload(KeyedWorkload):
+    """Clients of a store with the interface of ``docs/examples/kv.py``. The history is one of the model ``kv``."""
+
+    def __init__(
+        self,
+        params: RunParams,
+        recorder: Recorder,
+        service: Service,
+        move_on_after: TimeLimit = trio.move_on_after,
+    ) -> None:
+        def caller_of(lane: int) -> KeyValueCaller:
+            return KeyValueCaller(service.client(lane), service.through)
+
+        super().__init__(params, recorder, caller_of, MIXES["kv"], move_on_after)
+
+
+class Digests:
+    """Compares the digests of the commands that the nodes have applied.
+
+    A node keeps only its last 4,096 digests, a few seconds' worth, so new ones are fetched repeatedly. The first log
+    entry at which two nodes differ is the nondeterministic command; later ones may differ only because the state does.
+    """
+
+    def __init__(self, nodes: Iterable[int]) -> None:
+        self.first = Comparison(0)
+        """The first difference so far; its ``entry`` is 0 if there is none."""
+        self._known: dict[int, dict[int, tuple[str, str]]] = {node: {} for node in nodes}
+
+    async def read(self, node: int, api: NodeApi) -> None:
+        """Add the digests that this node has not given yet. Raises ``OperatorError``."""
+        is_last = False
+        while not is_last:
+            after = next(reversed(self._known[node]), 0)
+            path = f"/v1/state-machine/digests?after={after}&limit={PAGE_MAX_ITEMS}"
+            page = await api.ask("GET", path, None)
+            self.add(node, {one["index"]: (one["digest"], one["command"]) for one in page["items"]})
+            is_last = page["next"] is None
+
+    def add(self, node: int, digests: Mapping[int, tuple[str, str]]) -> None:
+        """Compare further digests of a node with those of the others. ``digests``: by entry, in ascending order, the
+        digest and the command."""
+        known = self._known[node]
+        known.update(digests)
+        self.note(
+            compare({other: {i: given[i] for i in digests if i in given} for other, given in self._known.items()})
+        )
+        while len(known) > REMEMBERED:
+            del known[next(iter(known))]
+
+    def note(self, found: Comparison) -> None:
+        """Keep the difference that was found, if none is known at an earlier entry."""
+        if found.entry and (not self.first.entry or found.entry <= self.first.entry):
+            self.first = found
 
 
 class CustomRun(ChatRun):
@@ -70,7 +169,7 @@ class CustomRun(ChatRun):
                 with suppress(ProcessLookupError):
                     os.kill(program, signal.SIGKILL)
                     self.programs_killed += 1
-                    self.told_faults.note_beside(f"kill -9 of the program of node {node_id}")
+                    self.fault_feed.note_unscheduled(f"kill -9 of the program of node {node_id}")
 
     async def _compare_nodes(self, cluster: Cluster) -> None:
         """Compare what the nodes do, until cancelled. One that does not answer has its turn again the next time."""

@@ -16,13 +16,12 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
+import httpx2
 import trio
 
 from harness.chat.cluster import Cluster
-from harness.chat.demo.fault_feed import ToldFaults
 from harness.chat.demo.guests import HOST_CREATION, TooManyAccounts, add_accounts, open_chat
-from harness.chat.demo.redirect_server import Entrance
-from harness.chat.status_observer import Observer
+from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.system import prepare
 from harness.chat.workloads.accounts import Accounts, ask_for_sessions
 from harness.chat.workloads.chat import KINDS, SET_UP_TIMEOUT_S, ChatWorkload, Person
@@ -39,15 +38,25 @@ from harness.recorder import Recorder, Tally
 from harness.run.checker_process import Judgement
 from harness.run.display import Display
 from harness.run.folder import RunFolder
+from harness.run.node_status import NodeView, Watch
 from harness.run.params import RunParams
 from harness.run.recorded_calls import Caller, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow
 from impl.cli.connection_hints import view_of_nodes, ways_in
 from impl.client.client import Client
+from impl.client.connections import open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.identity import user_header
+from impl.node.service import NodeStatus
 from impl.runtime.config import NodeConfig
+
+POLL_INTERVAL_S = 0.15
+"""A leader that leads for less may go unseen; polling faster costs the two-core machine more than it shows."""
+
+POLL_TIMEOUT_S = 0.5
+"""A healthy node answers in milliseconds."""
+
 
 TICK_MS: int = NodeConfig.model_fields["tick_ms"].default
 
@@ -63,6 +72,39 @@ CLOSED_ACCOUNTS = 3
 
 MIN_DELIVERED = 50
 """Messages delivered to subscribers: enough for each to have received some and to have changed nodes."""
+
+
+class Observer(Watch):
+    """Polls each node's status, bypassing the proxies. A status has the role and the term of the same instant."""
+
+    def __init__(self, cluster: Cluster, recorder: Recorder, time_scale: float = 1.0) -> None:
+        """``time_scale`` multiplies the interval of the polls and their timeout."""
+        super().__init__(cluster.node_ids, recorder)
+        self._time_scale = time_scale
+        self._cluster = cluster
+
+    async def run(self) -> None:
+        timeout_s = POLL_TIMEOUT_S * self._time_scale
+        async with open_http(timeout_s, tls=self._cluster.tls) as http, trio.open_nursery() as nursery:
+            for node in self._cluster.node_ids:
+                nursery.start_soon(self._poll, http, node)
+
+    async def _poll(self, http: httpx2.AsyncClient, node: int) -> None:
+        url = self._cluster.direct_url(node)
+        while True:
+            is_up = self._cluster.nodes[node].state == "up"
+            status = await status_of(http, url) if is_up else None
+            if status is None:
+                self.views[node].answers = False
+            else:
+                self.note(node, status)
+            await trio.sleep(POLL_INTERVAL_S * self._time_scale)
+
+    def note(self, node: int, status: NodeStatus) -> None:
+        """Record one answer."""
+        self.views[node] = NodeView(True, status.role, status.term, status.commit_index, status.applied_index)
+        if status.role == "leader":
+            self.leads(node, status.term)
 
 
 def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[SanityRow]:
@@ -88,7 +130,7 @@ class ChatRun(Run[Cluster]):
         self.deletions = DeletionLog()
         self.markers = MarkerLog()
         self.listeners = Listeners(())
-        self.told_faults = ToldFaults()
+        self.fault_feed = FaultFeed()
 
     async def prepare_cluster(self) -> Cluster:
         params = self.params
@@ -162,15 +204,15 @@ class ChatRun(Run[Cluster]):
             yield ""
             return
         assert self.observer is not None
-        cluster.links.answer_clients(self.told_faults.answer_to)
-        entrance = Entrance(cluster, self.observer)
+        cluster.links.answer_clients(self.fault_feed.answer_to)
+        entrance = RedirectServer(cluster, self.observer)
         host, port = await entrance.open()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(entrance.serve)
             url = f"http://{host}:{port}"
             self.view.nodes_page = view_of_nodes(url)
             yield url
-            self.told_faults.note_beside("all nodes are stopped, because the run is over", lasts=True)
+            self.fault_feed.note_unscheduled("all nodes are stopped, because the run is over", lasts=True)
             nursery.cancel_scope.cancel()
 
     @asynccontextmanager
@@ -186,7 +228,7 @@ class ChatRun(Run[Cluster]):
             yield
 
     def _announce(self, plan: FaultPlan, description: str, started: bool) -> None:
-        self.told_faults.note(plan.index, description, started=started)
+        self.fault_feed.note(plan.index, description, started=started)
         super()._announce(plan, description, started)
 
     async def after_workload(self) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, ClassVar, cast
 
 from harness.chat.cluster import SEGMENT_BYTES, Cluster, Node, node_command, prepare_node, text
-from harness.systems.node import prepare as prepare_system
+from harness.systems.cluster import prepare as prepare_system
 from harness.systems.system import HOST, Capabilities, NotDone, Site, System
 from impl.chat.out_of_process.server import address_of
 from impl.client import errors
@@ -217,7 +217,7 @@ async def prepare(
 ) -> Cluster:
     """Create a Telegraft cluster with dedicated proxies, without starting it.
 
-    See ``NodeSettings`` for the arguments; ``instruments`` are passed to ``harness.systems.node.prepare``."""
+    See ``NodeSettings`` for the arguments; ``instruments`` are passed to ``harness.systems.cluster.prepare``."""
     system = Chat()
     system.settings = NodeSettings(name, bug, options or {}, secured, apart)
     made = await prepare_system(system, directory, nodes, dedicated_proxies=True, **instruments)

@@ -52,7 +52,7 @@ LISTEN_BACKLOG = 128
 Address: TypeAlias = tuple[str, int]
 
 
-class Begun(trio.abc.HalfCloseableStream):
+class PrefixedStream(trio.abc.HalfCloseableStream):
     """A stream whose first bytes were read already. They are received again."""
 
     def __init__(self, inner: trio.abc.HalfCloseableStream, first: bytes) -> None:
@@ -88,7 +88,7 @@ class OtherRequests(trio.abc.ReceiveStream):
 
     async def wait(self) -> None:
         """Wait for something that the node has to get. Raises as ``receive_some``."""
-        self._client = Begun(self._client, await self.receive_some())
+        self._client = PrefixedStream(self._client, await self.receive_some())
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         while True:

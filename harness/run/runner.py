@@ -212,7 +212,7 @@ class Run(ABC, Generic[C]):
 
     @property
     def instruments(self) -> dict[str, Any]:
-        """The arguments of ``harness.systems.node.prepare`` that this run's faults and options call for."""
+        """The arguments of ``harness.systems.cluster.prepare`` that this run's faults and options call for."""
         return {
             "lose_unsynced": self.params.lose_unsynced,
             "step_clocks": any(FAMILIES[name].requires == "clock" for name in self.params.faults),

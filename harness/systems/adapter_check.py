@@ -1,30 +1,38 @@
-"""What a run without faults says to the author of an adapter: whether it works, what failed, and how to go on.
+"""Checks an adapter rather than its system: whether it works at all, and whether its ``set_up`` deletes data.
 
-Theory of operation
--------------------
-Such a run proves little of a system, and is not made for that: it asks whether the harness can start the nodes, and
-whether clients of each node are served. One operation of each kind that succeeds is enough for *valid*, where other
-runs need many. So the verdict and the words beside it agree.
+A run without faults only asks whether the harness can start the nodes and whether each node serves clients. One
+successful operation of each kind is then enough for ``valid``, and the verdict tells the author what to do next.
 """
 
 from __future__ import annotations
 
+import itertools
 import os
 import re
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Mapping
+from contextlib import aclosing, suppress
 from pathlib import Path
 from typing import Any
 
 import msgspec
+import trio
 
 from harness.recorder import Tally
+from harness.run.keyed_workload import MIXES
 from harness.run.params import RunParams, SystemParams
+from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S
 from harness.run.verdict import MIN_SUCCEEDED, Findings
-from harness.systems.system import System
+from harness.systems.adapter_calls import call_adapter
+from harness.systems.clients import SystemCaller
+from harness.systems.system import Site, System
+from impl.runtime.supervisor import TimeLimit
 
 NUMBER = re.compile(r"\d+")
+
+
+OPERATION_TIMEOUT_S = 5.0
 
 
 class FirstLook(msgspec.Struct, frozen=True):
@@ -109,3 +117,38 @@ def failures(history: Path, kinds: list[str]) -> list[str]:
         alike, times = errors[kind].most_common(1)[0]
         found.append(f"no {kind} succeeded: {times:,} of {errors[kind].total():,} ended with {examples[alike]}")
     return found
+
+
+async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_after: TimeLimit) -> bool:
+    """Write a canary, call ``set_up``, and return whether the canary can still be read; False on a timeout.
+
+    These operations use their own keys and stay out of the history, so a deleted canary is not a violation."""
+    mix = MIXES[system.model]
+    canary = "1" if mix.texts else 1
+    nodes = itertools.cycle(sites)
+
+    async def attempt(f: str, **request: Any) -> tuple[bool, Any]:
+        # On a new connection: an old one may have a cache, or refer to a table that was replaced.
+        async with aclosing(SystemCaller(system, sites, lane=0)) as caller:
+            done = await caller.call(f, request, node=next(nodes), timeout_s=OPERATION_TIMEOUT_S)
+        await trio.sleep(RETRY_PAUSE_S)
+        return done.outcome == "ok", done.value.get("reply")
+
+    with move_on_after(PROGRESS_TIMEOUT_S) as writing:
+        for number in itertools.count():  # a new key each time: a write that timed out may take effect after set_up
+            key = f"canary-{number}"
+            succeeded, _ = await attempt(mix.update, key=key, value=canary)
+            if succeeded:
+                break
+    if writing.cancelled_caught:
+        return False
+    with move_on_after(system.patience_s) as setting_up, suppress(Exception):  # it may refuse to replace the table
+        await call_adapter(system.set_up, sites)
+    if setting_up.cancelled_caught:
+        return False
+    with move_on_after(PROGRESS_TIMEOUT_S):
+        while True:
+            succeeded, reply = await attempt(mix.read, key=key)
+            if succeeded:
+                return reply in (canary, [canary], (canary,), {canary})
+    return False

@@ -17,9 +17,8 @@ import trio
 
 from harness.recorder import EndType, Value
 from harness.run.recorded_calls import Completion
-from harness.systems.adapter_errors import words
+from harness.systems.adapter_calls import CLOSE_TIMEOUT_S, call_adapter, describe_error
 from harness.systems.system import NotDone, Site, System
-from harness.systems.threads import CLOSE_TIMEOUT_S, answer_of
 
 READS = ("read", "get")
 
@@ -55,7 +54,7 @@ class SystemClient:
         connection, ask = self._connection, self._system.ask
         try:
             try:
-                return await answer_of(
+                return await call_adapter(
                     ask, connection, f, key, value, if_late=lambda result: self._system.close(connection)
                 )
             finally:
@@ -74,9 +73,9 @@ class SystemClient:
         self.node = site.node
         try:
             with trio.fail_after(CONNECT_TIMEOUT_S):
-                self._connection = await answer_of(self._system.connect, site, if_late=self._close_late)
+                self._connection = await call_adapter(self._system.connect, site, if_late=self._close_late)
         except Exception as error:
-            self.problem = words(error)
+            self.problem = describe_error(error)
             self._sites.append(self._sites.pop(0))
             await trio.sleep(PAUSE_S)
         else:
@@ -92,7 +91,7 @@ class SystemClient:
             return
         with trio.CancelScope(shield=True), trio.move_on_after(CLOSE_TIMEOUT_S):
             try:
-                await answer_of(self._system.close, connection)
+                await call_adapter(self._system.close, connection)
             except Exception:
                 return
 
@@ -118,7 +117,7 @@ class SystemCaller:
             is_certain = isinstance(error, NotDone) or not client.has_sent
             outcome = "fail" if is_certain or f in READS else "info"  # a read has no effect, whatever became of it
             value["error"] = "not done" if is_certain else "unknown"
-            told = words(error) if client.has_sent else f"no connection: {client.problem}"
+            told = describe_error(error) if client.has_sent else f"no connection: {client.problem}"
             value["detail"] = told[:ERROR_CHARACTERS]
         return Completion(outcome, value | {"node": client.node})
 

@@ -29,16 +29,15 @@ from harness.run.params import RunParams, SystemParams
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
-from harness.systems import contradiction, lost_writes, registry
-from harness.systems.adapter_check import FirstLook, failures, first_look, never_succeeded
-from harness.systems.adapter_errors import words
+from harness.systems import registry
+from harness.systems.adapter_calls import call_adapter, describe_error
+from harness.systems.adapter_check import FirstLook, failures, first_look, never_succeeded, set_up_keeps_data
 from harness.systems.bypasses import udp_socket
-from harness.systems.canary import set_up_keeps_data
 from harness.systems.clients import SystemCaller
-from harness.systems.node import SystemCluster, prepare
+from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.proxies import SharedProxies
 from harness.systems.system import Site, System
-from harness.systems.threads import answer_of
+from harness.systems.violation_text import contradiction_lines, lost_writes
 from linearizability.explanation import DRAWN_MOST
 
 ASKING_TIMEOUT_S = 5.0
@@ -83,14 +82,14 @@ class SystemWatch(Watch):
 async def _asked(question: Callable[[dict[int, Site]], Any], cluster: SystemCluster) -> tuple[Any, Exception | None]:
     """The answer of an adapter about all nodes, or None and its error. While nodes are down, any error may come out."""
     try:
-        return await answer_of(question, cluster.sites), None
+        return await call_adapter(question, cluster.sites), None
     except Exception as error:
         return None, error
 
 
 def _told(function: str, answer: Any, error: Exception | None) -> str:
     """The outcome of such a question in words."""
-    ended = f"returned {answer!r}" if error is None else f"failed: {words(error)}"
+    ended = f"returned {answer!r}" if error is None else f"failed: {describe_error(error)}"
     return f"`{function}` of the adapter {ended}"
 
 
@@ -143,9 +142,9 @@ class SystemRun(Run[SystemCluster]):
         """Call the adapter's ``set_up``. Raises ``SetUpFailed``."""
         with self.machine.move_on_after(self.system.patience_s) as setting_up:
             try:
-                await answer_of(self.system.set_up, cluster.sites)
+                await call_adapter(self.system.set_up, cluster.sites)
             except Exception as error:
-                raise SetUpFailed(f"`set_up` of the adapter failed: {words(error)}") from error
+                raise SetUpFailed(f"`set_up` of the adapter failed: {describe_error(error)}") from error
         if setting_up.cancelled_caught:
             raise SetUpFailed(f"what clients need was not made within {self.system.patience_s:g} s")
 
@@ -221,11 +220,11 @@ class SystemRun(Run[SystemCluster]):
             leaderless = watch.problem if isinstance(watch, SystemWatch) and not watch.leaders else ""
             self.first_look = first_look(self.params, self.system, found, leaderless, self.folder.root)
         if judgement.verdict == "invalid":
-            found.lost = lost_writes.summary(self.folder.history) if MIXES[self.params.model].grows else ""
+            found.lost = lost_writes(self.folder.history) if MIXES[self.params.model].grows else ""
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
                 found.judgement = msgspec.structs.replace(judgement, reason=f"{judgement.reason} ({note})")
-            lines = contradiction.lines_of(self.folder.history, judgement.core[:DRAWN_MOST])
+            lines = contradiction_lines(self.folder.history, judgement.core[:DRAWN_MOST])
             self._of_violation = {"lost": found.lost, "contradiction": lines}
         return found
 

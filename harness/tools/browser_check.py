@@ -19,7 +19,7 @@ from typing import Any
 import httpx2
 import trio
 
-from harness.chat.demo.fault_feed import ToldFaults
+from harness.chat.demo.web_access import FaultFeed
 from harness.chat.system import prepare
 from impl.cli.dev_cluster import node_command
 
@@ -234,7 +234,7 @@ async def main(folder: Path | None) -> int:
         cluster = await prepare(Path(home), nodes=3, name="page")
         for node in cluster.nodes.values():
             node.command = node_command(node.config_path)
-        faults = ToldFaults()
+        faults = FaultFeed()
         cluster.links.answer_clients(faults.answer_to)
 
         def kill(node_id: int) -> None:

@@ -3,12 +3,19 @@
 A run like every other (``harness.run.runner``): the same clients, the same recorder, the same judge. There are two
 differences: the script decides what happens to the cluster, and further chats are filled with data, which is audited at
 the end.
+
+Each phase also reports its longest gap between successful writes, taken from the history. Under constant load from
+several clients, a gap far above the mean is a time in which no client could write.
 """
 
 from __future__ import annotations
 
 import functools
+from bisect import bisect_left, bisect_right
 from collections import Counter
+from collections.abc import Sequence
+from itertools import pairwise
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -17,11 +24,10 @@ import trio
 from harness.chat.cluster import Cluster
 from harness.chat.day.cluster import DayCluster, prepare_day
 from harness.chat.day.filling import Filling, FillingFailed
-from harness.chat.day.gaps import longest_gap_s, successful_writes
-from harness.chat.day.operator import Operator
 from harness.chat.day.params import DayParams
 from harness.chat.day.script import MAX_WRITE_GAP_S, PHASES, Phase
-from harness.chat.day.upkeep import Upkeep
+from harness.chat.day.upkeep import Operator, Upkeep
+from harness.chat.oracle.commands import QUERIES
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ServiceCaller
 from harness.cluster.node import NodeFailed
@@ -34,9 +40,14 @@ from impl.client.client import Client
 from impl.client.connections import open_http
 from impl.client.operator import REQUEST_TIMEOUT_S
 from impl.runtime.output import leaves
+from linearizability import Outcome
+from linearizability.formats import jsonl
 
 FILLING_PROCESS = 1_000_000
 """The filling's process number, in units of clients: far beyond those that clients take after unknown outcomes."""
+
+
+NS_PER_S = 1_000_000_000
 
 
 class PhaseOutcome(msgspec.Struct):
@@ -150,3 +161,19 @@ class DayRun(ChatRun):
             return False
         self._note(f"done in {duration_s:.1f} s: {phase.name}", HEALED_COLOUR)
         return True
+
+
+def successful_writes(history: Path) -> list[float]:
+    """The times at which writes were answered, in seconds since the start of the run, ascending."""
+    return sorted(
+        op.ret / NS_PER_S
+        for op in jsonl.read(history).operations
+        if op.outcome is Outcome.OK and op.ret is not None
+        if op.input[0] not in QUERIES and op.output["type"] != "rejected"
+    )
+
+
+def longest_gap_s(writes: Sequence[float], begin_s: float, end_s: float) -> float:
+    """The longest stretch between ``begin_s`` and ``end_s`` without a write. ``writes`` are ascending."""
+    inside = writes[bisect_left(writes, begin_s) : bisect_right(writes, end_s)]
+    return max(after - before for before, after in pairwise([begin_s, *inside, end_s]))

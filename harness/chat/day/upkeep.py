@@ -7,18 +7,25 @@ that the operator got."""
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
+import httpx2
 import trio
 
 from harness.chat.day.cluster import FOUNDERS, DayCluster
 from harness.chat.day.filling import Filling
-from harness.chat.day.operator import Operator
 from harness.chat.day.params import DayParams
 from harness.cluster.disk_control import DiskState
+from impl.cli.members import Group, member_of
+from impl.client.operator import NodeApi, OperatorError
 from impl.storage.initialization import SNAPSHOTS_FOLDER
+
+PAUSE_S = 0.2
+
+Result = TypeVar("Result")
+
 
 POLL_S = 0.1
 
@@ -30,6 +37,47 @@ ROOM_BYTES = 40_000_000
 
 FULL_MAX_S = 10.0
 """Shorter than the filling's timeout for one message."""
+
+
+class Operator:
+    """Runs ``telegraft member`` and ``telegraft transfer`` on any node in ``urls()``, retrying until cancelled."""
+
+    def __init__(self, http: httpx2.AsyncClient, urls: Callable[[], Sequence[str]]) -> None:
+        self._http = http
+        self._urls = urls
+        self.last_words = "no node was up"
+        """The error of the last command that failed."""
+
+    async def group(self) -> dict[str, Any]:
+        """The group as its leader sees it."""
+        return await self._persist(lambda group: group.look())
+
+    async def add(self, url: str) -> None:
+        """Make the node at this address a voter, once it has caught up."""
+        await self._persist(lambda group: group.add(url, learner=False))
+
+    async def remove(self, node: int) -> None:
+        """Take a node out of the group."""
+
+        async def remove(group: Group) -> None:
+            if member_of(await group.look(), node) is not None:  # an earlier attempt may have removed it
+                await group.remove(node)
+
+        await self._persist(remove)
+
+    async def transfer(self, target: int) -> None:
+        """Hand leadership over until the target leads."""
+        while (await self.group())["leader_id"] != target:
+            await self._persist(lambda group: group.transfer(target))
+
+    async def _persist(self, command: Callable[[Group], Awaitable[Result]]) -> Result:
+        while True:
+            for url in self._urls():
+                try:
+                    return await command(Group(NodeApi(url, self._http), lambda words: None))
+                except OperatorError as error:
+                    self.last_words = str(error)
+            await trio.sleep(PAUSE_S)
 
 
 class Upkeep:

@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from harness.chat.cluster import Cluster, Node
-from harness.chat.status_observer import Observer
+from harness.chat.run import Observer
 from harness.cluster.links import Links, dedicated_routes
 from harness.recorder import Recorder
 from impl.api.tests.fake_service import STATUS

@@ -5,8 +5,7 @@ from __future__ import annotations
 import httpx2
 import pytest
 
-from harness.chat.plugin_digests import REMEMBERED, Digests
-from harness.chat.plugin_run import CustomRun
+from harness.chat.plugin_run import REMEMBERED, CustomRun, Digests
 from harness.run.display import Quiet
 from harness.run.params import CustomParams
 from harness.run.runner import run

@@ -14,7 +14,7 @@ import httpx2
 import pytest
 import trio
 
-from harness.chat.workloads.key_value import KeyValueWorkload
+from harness.chat.plugin_run import KeyValueWorkload
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder, Tally
 from harness.run.checker_process import Judgement, check_history

@@ -17,7 +17,7 @@ from harness.faults.clock_step import STEPS_S
 from harness.faults.family import FaultPlan, Target
 from harness.faults.registry import FAMILIES
 from harness.systems import System
-from harness.systems.node import prepare
+from harness.systems.cluster import prepare
 
 NEAR_S = 20
 """Far less than the steps below, far more than a question takes."""

@@ -18,9 +18,8 @@ from harness.recorder import Recorder
 from harness.run.params import ON_REQUEST, SYSTEM_FAULTS, RunParams
 from harness.run.tests.test_verdict import findings
 from harness.run.verdict import sanity_rows
-from harness.systems.node import prepare
-from harness.systems.registry import load
-from harness.systems.selection import params_for
+from harness.systems.cluster import prepare
+from harness.systems.registry import load, params_for
 from harness.systems.tests.test_systems import PATIENCE_S, SMALL
 
 

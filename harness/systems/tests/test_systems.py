@@ -33,15 +33,14 @@ from harness.run.summary import show
 from harness.run.verdict import verdict_record
 from harness.simulation.seed_search import seeds_from
 from harness.systems import NotDone, System, sockets
+from harness.systems.adapter_calls import call_adapter
 from harness.systems.clients import SystemCaller
-from harness.systems.lost_writes import summary
-from harness.systems.node import prepare
+from harness.systems.cluster import prepare
 from harness.systems.proxies import SharedProxies
-from harness.systems.registry import SystemUnknown, load
+from harness.systems.registry import SystemUnknown, SystemUnusable, load, params_for
 from harness.systems.run import SystemRun
-from harness.systems.selection import SystemUnusable, params_for
 from harness.systems.system import HOST, Site
-from harness.systems.threads import answer_of
+from harness.systems.violation_text import lost_writes
 from impl.chat.commands.replies import ChatCreated, Message, Messages
 from impl.client import errors
 from impl.http.limits import PAGE_MAX_ITEMS
@@ -383,7 +382,7 @@ async def test_without_a_connection_nothing_was_sent(autojump_clock):
 async def test_a_thread_that_nobody_waits_for_closes_its_connection_itself():
     may_end, closed = threading.Event(), threading.Event()
     with trio.move_on_after(0.01):
-        await answer_of(may_end.wait, if_late=lambda result: closed.set() if result else None)
+        await call_adapter(may_end.wait, if_late=lambda result: closed.set() if result else None)
     assert not closed.is_set()
     may_end.set()
     assert await trio.to_thread.run_sync(closed.wait, 10)
@@ -534,7 +533,7 @@ def test_what_was_lost_is_said_first(tmp_path):
     done("read", None, [1, 4], 2)
     history = tmp_path / "history.jsonl"
     history.write_bytes(stream.getvalue())
-    assert summary(history) == (
+    assert lost_writes(history) == (
         "2 of 4 acknowledged adds are missing; all of them were acknowledged by node 1 between 5.0 and 7.0 s, during: "
         "node 1 cut off"
     )

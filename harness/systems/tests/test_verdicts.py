@@ -17,10 +17,10 @@ from harness.run.summary import show
 from harness.run.verdict import verdict_record
 from harness.systems import registry, verdicts
 from harness.systems.clients import SystemCaller
-from harness.systems.lost_writes import summary
+from harness.systems.registry import params_for
 from harness.systems.run import SystemRun
-from harness.systems.selection import params_for
 from harness.systems.tests.test_systems import SITES, Scripted
+from harness.systems.violation_text import lost_writes
 
 
 def recorded(stream, steps):
@@ -54,7 +54,7 @@ EMPTY = ("dequeue", None, None, "ok")
 def test_only_what_is_certainly_gone_is_called_missing(steps, said, tmp_path):
     with (tmp_path / "history.jsonl").open("wb") as stream:
         recorded(stream, steps)
-    assert summary(tmp_path / "history.jsonl") == said
+    assert lost_writes(tmp_path / "history.jsonl") == said
 
 
 def test_terminal_and_report_open_with_the_loss(tmp_path):
@@ -98,7 +98,7 @@ def test_an_option_can_be_switched_off(given, is_on):
     assert registry.load("chat")("", chosen).is_on("stale-reads") is is_on
 
 
-@pytest.mark.parametrize("name", registry.IN_THE_BOX)
+@pytest.mark.parametrize("name", registry.BUILT_IN)
 def test_every_system_in_the_box_has_a_control(name):
     adapter = registry.load(name)
     assert {""} <= adapter.expected.keys() <= {"", *adapter.options}

@@ -12,13 +12,11 @@ import trio
 
 from harness.chat.day.cluster import prepare_day
 from harness.chat.day.filling import LANES, Filling
-from harness.chat.day.gaps import longest_gap_s, successful_writes
-from harness.chat.day.operator import Operator
 from harness.chat.day.params import DayParams
-from harness.chat.day.run import DayRun, PhaseOutcome
+from harness.chat.day.run import DayRun, PhaseOutcome, longest_gap_s, successful_writes
 from harness.chat.day.script import Phase
-from harness.chat.day.upkeep import Upkeep
-from harness.chat.status_observer import Observer
+from harness.chat.day.upkeep import Operator, Upkeep
+from harness.chat.run import Observer
 from harness.faults.schedule import draw_schedule
 from harness.recorder import EndType, Recorder, Value
 from harness.run.checker_process import Judgement

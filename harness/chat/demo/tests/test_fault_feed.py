@@ -9,18 +9,18 @@ import pytest
 import trio
 
 from harness.bench.tests.small_server import answer, served
-from harness.chat.demo import fault_feed
-from harness.chat.demo.fault_feed import ToldFaults
+from harness.chat.demo import web_access
 from harness.chat.demo.tests.test_demo import PATIENCE_S, chatting
+from harness.chat.demo.web_access import FaultFeed
 from harness.cluster.links import Links, dedicated_routes
 
 PATH = "/page/faults.json"
 
 
 def test_a_fault_is_told_from_its_beginning_and_the_latest_ones_alone(monkeypatch):
-    monkeypatch.setattr(fault_feed, "MAX_TOLD", 2)
+    monkeypatch.setattr(web_access, "MAX_FAULTS", 2)
     now_s = iter(range(1, 99))
-    told = ToldFaults(lambda: next(now_s))
+    told = FaultFeed(lambda: next(now_s))
     request = f"GET {PATH} HTTP/1.1\r\nHost: a\r\n\r\n".encode()
 
     def faults():
@@ -35,8 +35,8 @@ def test_a_fault_is_told_from_its_beginning_and_the_latest_ones_alone(monkeypatc
     told.note(9, "c", started=True)
     told.note(7, "kill -9 of node 1", started=False)
     assert [fault["id"] for fault in faults()] == [8, 9]
-    told.note_beside("d")
-    told.note_beside("e", lasts=True)
+    told.note_unscheduled("d")
+    told.note_unscheduled("e", lasts=True)
     assert [(fault["id"], fault["what"]) for fault in faults()] == [(-1, "d"), (-2, "e")]
     assert [fault["ended_ms"] is None for fault in faults()] == [False, True]
     assert told.answer_to(b"GET /v1/status HTTP/1.1\r\n\r\n") is None
@@ -48,7 +48,7 @@ async def test_the_harness_answers_in_place_of_a_node_that_is_cut_off_or_down():
         address = node.enter_context(served(lambda asked: answer(body=b"node")))
         links = Links(dedicated_routes({1: address}, {1: address}))
         await links.open()
-        told = ToldFaults(lambda: 1)
+        told = FaultFeed(lambda: 1)
         told.note(7, "SIGSTOP of node 1", started=True)
         links.answer_clients(told.answer_to)
         host, port = links.client_address[1]

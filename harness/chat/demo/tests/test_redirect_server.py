@@ -6,7 +6,7 @@ import httpx2
 import trio
 
 from harness.bench.tests.small_server import answer, served
-from harness.chat.demo.redirect_server import Entrance
+from harness.chat.demo.web_access import RedirectServer
 from harness.cluster.links import Links, dedicated_routes
 from harness.run.node_status import NodeView
 
@@ -18,7 +18,7 @@ async def test_a_browser_is_sent_to_a_node_that_is_up_and_programs_are_carried_t
         urls = {1: "http://one", 2: "http://two"}
         cluster = SimpleNamespace(nodes=nodes, links=links, client_urls=lambda: urls)
         watch = SimpleNamespace(views={1: NodeView(answers=True), 2: NodeView(answers=True)}, leader=lambda: 2)
-        entrance = Entrance(cluster, watch)
+        entrance = RedirectServer(cluster, watch)
         host, port = await entrance.open()
 
         async def found():

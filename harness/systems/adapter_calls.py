@@ -1,18 +1,22 @@
-"""Functions of adapters: those that wait for trio run here, those that block run in threads.
+"""Calls the functions of an adapter, async ones in trio and blocking ones in threads, and describes their errors.
 
-A thread cannot be interrupted. When nobody waits for its result any more, it goes on, and its connection must not be
-touched by anybody else until it ends: client libraries crash over that. So the thread itself then cleans up.
+A thread cannot be interrupted. It keeps running after its caller is cancelled, and client libraries crash if another
+thread touches its connection meanwhile. So an abandoned thread closes the connection itself.
 """
 
 from __future__ import annotations
 
+import traceback
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from inspect import isawaitable, iscoroutine, iscoroutinefunction
+from pathlib import Path
 from threading import Lock
 from typing import Any
 
 import trio
+
+from harness.systems.system import NotDone
 
 _LIMITER = trio.CapacityLimiter(1000)
 """None waits for another one: an abandoned thread lasts as long as its library waits."""
@@ -20,11 +24,15 @@ _LIMITER = trio.CapacityLimiter(1000)
 CLOSE_TIMEOUT_S = 0.5
 
 
+MODULE = "telegraft_system_"
+"""The names of modules that adapters in files become begin with it."""
+
+
 class AdapterCrashed(BaseException):
     """An adapter ran out of memory. Not an ``Exception``: those only mean that one call has failed."""
 
 
-async def answer_of(
+async def call_adapter(
     function: Callable[..., Any], *arguments: Any, if_late: Callable[[Any], object] = lambda result: None
 ) -> Any:
     """The result of an adapter's function.
@@ -32,12 +40,14 @@ async def answer_of(
     If the caller is cancelled while a thread is at work, the thread calls ``if_late`` with its result at its end, or
     with None after an error. ``if_late`` may return an awaitable, which then runs in trio."""
     try:
-        return await _answer_of(function, arguments, if_late)
+        return await _call_adapter(function, arguments, if_late)
     except MemoryError as error:
         raise AdapterCrashed("the adapter raised MemoryError") from error
 
 
-async def _answer_of(function: Callable[..., Any], arguments: tuple[Any, ...], if_late: Callable[[Any], object]) -> Any:
+async def _call_adapter(
+    function: Callable[..., Any], arguments: tuple[Any, ...], if_late: Callable[[Any], object]
+) -> Any:
     if iscoroutinefunction(function):
         return await function(*arguments)
     lock, token = Lock(), trio.lowlevel.current_trio_token()
@@ -80,3 +90,17 @@ async def _answer_of(function: Callable[..., Any], arguments: tuple[Any, ...], i
 async def _finish(closing: Awaitable[object]) -> None:
     with trio.move_on_after(CLOSE_TIMEOUT_S):
         await closing
+
+
+def describe_error(error: BaseException) -> str:
+    """``KeyError: 'value' (my_service.py, line 41)``. An error that the service or the network has caused, and one from
+    elsewhere, goes without the line."""
+    said = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+    if isinstance(error, NotDone | OSError):
+        return said
+    own = [
+        (frame.f_code.co_filename, line)
+        for frame, line in traceback.walk_tb(error.__traceback__)
+        if str(frame.f_globals.get("__name__")).startswith(MODULE)
+    ]
+    return f"{said} ({Path(own[-1][0]).name}, line {own[-1][1]})" if own else said

@@ -1,13 +1,11 @@
-"""Describes the acknowledged writes that a set or a queue has lost: how many, and which node acknowledged them when.
-
-``linearizability.report.violation_counts`` finds them. A register has none: its old value may have been overwritten.
-"""
+"""Describes a violation in a run with a generic workload: the lost writes and the contradicting operations."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import json
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -25,6 +23,12 @@ MODELS = {"add": "set", "enqueue": "unordered-queue"}
 """By the name of the model's write."""
 
 
+VALUE_CHARACTERS = 40
+"""Of a request or a reply: that of a set may have thousands of elements."""
+
+ENDINGS = {"fail": "not done", "info": "no answer"}
+
+
 class Write(NamedTuple):
     """An acknowledged write."""
 
@@ -33,8 +37,10 @@ class Write(NamedTuple):
     node: int | None
 
 
-def summary(history: Path) -> str:
-    """The loss in one or two sentences; empty if nothing is lost, or if the history is not one of sets or queues."""
+def lost_writes(history: Path) -> str:
+    """Describe the acknowledged writes that a set or a queue has lost; empty if there are none.
+
+    A register never counts as losing a write, because its value may have been overwritten."""
     recorded = jsonl.read(history)
     writes = [op for op in recorded.operations if op.input[0] in MODELS and op.outcome is Outcome.OK]
     if not writes:
@@ -69,3 +75,29 @@ def _episodes(history: Path, lost: Iterable[Operation]) -> list[list[Write]]:
             found.append([])
         found[-1].append(write)
     return found
+
+
+def contradiction_lines(history: Path, core: Collection[int]) -> list[str]:
+    """Return one line per operation of the contradiction, in order of completion. Pending ones come last."""
+    calls: dict[Any, Mapping[str, Any]] = {}
+    found: list[str] = []
+    with history.open("rb") as lines:
+        for record in map(msgspec.json.decode, lines):
+            if record["type"] == "invoke" and record["index"] in core:
+                calls[record["process"]] = record
+            elif record["process"] in calls:
+                call, told = calls.pop(record["process"]), record["value"]
+                ending = ENDINGS.get(record["type"]) or f"answered {_short(told['reply'])}"
+                found.append(f"{_asked(call)} to {record['time'] / 1e9:.3f} s, node {told['node']}: {ending}")
+    return found + [f"{_asked(call)} s on: no answer" for call in calls.values()]
+
+
+def _asked(call: Mapping[str, Any]) -> str:
+    request = call["value"]
+    value = f" {_short(request['value'])}" if "value" in request else ""
+    return f"#{call['index']} {call['f']}{value} of key {request['key']}, from {call['time'] / 1e9:.3f}"
+
+
+def _short(value: Any) -> str:
+    text = json.dumps(value)
+    return text if len(text) <= VALUE_CHARACTERS else f"{text[:VALUE_CHARACTERS]}..."

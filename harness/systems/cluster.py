@@ -13,7 +13,7 @@ from harness.cluster.links import Links, dedicated_routes
 from harness.cluster.node import HOST, NodeFailed, SupervisedCluster, SupervisedNode
 from harness.cluster.ports import free_ports
 from harness.cluster.preload import SteppedClock
-from harness.systems.adapter_errors import words
+from harness.systems.adapter_calls import describe_error
 from harness.systems.proxies import SharedProxies
 from harness.systems.system import Site, System
 
@@ -84,4 +84,4 @@ def _adapter_commands(node: int, commands: Callable[[], Sequence[Sequence[str]]]
     try:
         return commands()
     except Exception as error:
-        raise NodeFailed(f"node {node}: `commands` of the adapter failed: {words(error)}") from error
+        raise NodeFailed(f"node {node}: `commands` of the adapter failed: {describe_error(error)}") from error

@@ -1,0 +1,116 @@
+"""Lets people watch a run in the web UI: a stable address for the cluster, and a live list of the faults.
+
+The web UI asks its node for ``faults.json``. During a run the proxies answer in place of the nodes
+(``Link.answer_to``). TLS runs do not display faults, because the proxies cannot decrypt traffic.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import count
+from typing import Any, Final
+
+import msgspec
+import trio
+
+from harness.chat.cluster import Cluster
+from harness.cluster.proxy import CHUNK_BYTES, Link, PrefixedStream
+from harness.run.node_status import Watch
+
+REQUEST: Final = b"GET /page/faults.json HTTP/1.1\r\n"
+"""Begins the request of the page. No other request has this line: in JSON, a line break within a text is escaped."""
+
+ANSWER: Final = (
+    b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\nCache-Control: no-store\r\n\r\n%b"
+)
+
+MAX_FAULTS: Final = 50
+"""The latest faults are told: as many as the page has lines for."""
+
+
+PAGE: Final = b"GET / "
+"""Begins the request for the page."""
+
+REDIRECTED: Final = (
+    b"HTTP/1.1 307 Temporary Redirect\r\nLocation: %b/\r\nContent-Length: 0\r\nCache-Control: no-store\r\n"
+    b"Connection: close\r\n\r\n"
+)
+
+WAIT_S: Final = 0.1
+"""The pause between two looks for a node that is up."""
+
+
+class FaultFeed:
+    """The latest faults, in the order of their beginnings."""
+
+    def __init__(self, clock_s: Callable[[], float] = time.time) -> None:
+        """``clock_s`` returns the seconds since 1970."""
+        self._clock_s = clock_s
+        self._faults: dict[int, dict[str, Any]] = {}
+        self._beside = count(-1, -1)  # their ids: those of the schedule are not negative
+
+    def note(self, index: int, what: str, *, started: bool) -> None:
+        """The fault of the schedule with this index begins, or has been healed."""
+        now_ms = round(self._clock_s() * 1000)
+        if started:
+            self._faults[index] = {"what": what, "began_ms": now_ms, "ended_ms": None}
+            if len(self._faults) > MAX_FAULTS:
+                del self._faults[next(iter(self._faults))]
+        elif index in self._faults:
+            self._faults[index]["ended_ms"] = now_ms
+
+    def note_unscheduled(self, what: str, *, lasts: bool = False) -> None:
+        """Something beside the schedule has happened, or begins and ``lasts`` to the end."""
+        index = next(self._beside)
+        self.note(index, what, started=True)
+        if not lasts:
+            self.note(index, what, started=False)
+
+    def answer_to(self, request: bytes) -> bytes | None:
+        """The HTTP answer to the page; None for all other requests."""
+        if not (request.startswith(REQUEST) and request.endswith(b"\r\n\r\n")):
+            return None
+        told = msgspec.json.encode([{"id": index, **fault} for index, fault in self._faults.items()])
+        return ANSWER % (len(told), told)
+
+
+class RedirectServer(Link):
+    """One address that always leads to a node that is up; ``open`` returns it.
+
+    A browser is redirected to the node, and the web UI then finds the others itself. Other connections are proxied."""
+
+    def __init__(self, cluster: Cluster, observer: Watch) -> None:
+        super().__init__("people", ("", 0))
+        self._cluster = cluster
+        self._observer = observer
+
+    async def carry(self, near: trio.abc.HalfCloseableStream) -> None:
+        with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+            first = bytes(await near.receive_some(CHUNK_BYTES))
+            if not first.startswith(PAGE):
+                await super().carry(PrefixedStream(near, first))
+                return
+            url = self._cluster.client_urls()[await self._reachable()]
+            await near.send_all(REDIRECTED % url.encode("ascii"))
+        await trio.aclose_forcefully(near)
+
+    async def dial(self) -> trio.abc.HalfCloseableStream:
+        return await trio.open_tcp_stream(*self._cluster.nodes[await self._reachable()].http)
+
+    async def _reachable(self) -> int:
+        """A node that answers and that clients can reach, if possible the leader. Waits for one."""
+        while True:
+            links = self._cluster.links.client
+            found = [
+                node
+                for node, seen in self._observer.views.items()
+                if seen.answers
+                and self._cluster.nodes[node].state == "up"
+                and all(valve.is_open for valve in links[node].valves.values())
+            ]
+            if found:
+                leader = self._observer.leader()
+                return leader if leader in found else found[0]
+            await trio.sleep(WAIT_S)

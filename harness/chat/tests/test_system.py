@@ -1,0 +1,50 @@
+"""Telegraft as a ``System``: its capabilities, and its workload under the faults that need instrumented nodes."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness.run.params import SYSTEM_FAULTS, RunParams
+from harness.systems.registry import load, params_for
+
+PATIENCE_S = 240.0
+
+
+def harness_run(arguments: str, out: Path):
+    command = [sys.executable, "-P", "-m", "impl", "harness", "run", "--json", "--seed", "1", "--out", str(out)]
+    done = subprocess.run([*command, *arguments.split()], capture_output=True, timeout=PATIENCE_S, check=False)
+    return json.loads(done.stdout)
+
+
+def test_the_released_import_path_of_the_adapter_works():
+    from harness.systems.adapters.chat import Chat
+
+    assert Chat is load("chat")
+
+
+def test_with_a_generic_workload_disk_faults_run_on_request():
+    assert params_for(RunParams(seed=1), "chat", "", [], chose_faults=False).faults == SYSTEM_FAULTS
+    named = RunParams(seed=1, named_faults=("disk-full",))
+    assert params_for(named, "chat", "", [], chose_faults=False).faults == (*SYSTEM_FAULTS, "disk-full")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "--faults clock-step,partial-partition,slow-link",
+        "--faults kill,rolling-restart --lose-unsynced",
+        "--faults disk-slow --system chat --trace",
+    ],
+)
+def test_a_short_run_finds_nothing(arguments, tmp_path):
+    record = harness_run(f"--duration 6 {arguments}", tmp_path)
+    assert (record["history_verdict"], record["violations"]) == ("valid", {}), record["reason"]
+    assert record["crashes"] == record["problems"] == record["faults_missed"] == []
+    assert record["liveness"] == ""
+    assert ("--lose-unsynced" in record["replay"]) == ("--lose-unsynced" in arguments)
+    assert (record.get("unsynced_writes_lost", 0) > 0) == ("--lose-unsynced" in arguments)
+    assert (tmp_path / "latest" / "traces" / "node-1.jsonl").exists() == ("--trace" in arguments)
