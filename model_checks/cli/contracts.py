@@ -16,8 +16,15 @@ from impl.cli.options import JsonOption
 from linearizability.verdict import EXIT_CODES, ExitCode
 from model_checks.cli.exit_codes import NoAnswer
 from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
-from model_checks.contracts.run import BUDGET_S, check_contracts, overall_verdict
-from model_checks.contracts.table import summary, table_header, table_rows, to_json
+from model_checks.contracts.run import (
+    BUDGET_S,
+    check_contracts,
+    overall_verdict,
+    summary,
+    table_header,
+    table_rows,
+    to_json,
+)
 
 
 def contracts_command(

@@ -28,7 +28,7 @@ def cover_command(
 ) -> None:
     """Drive real cores over every edge of small models. Exit code: 0 valid, 1 violated, 2 unusable input, 3 unknown."""
     from model_checks.conformance.edge_cover import models
-    from model_checks.conformance.edge_cover.report import last_words, record, report_on, verdict, words
+    from model_checks.conformance.edge_cover.report import cover_model, report_lines, summary_lines, to_json, verdict
 
     if model == ["list"]:
         print_list({each.name: each.about for each in models.MODELS.values()}, as_json=as_json)
@@ -45,10 +45,10 @@ def cover_command(
     reports = []
     for each in chosen:
         begun = time.perf_counter()
-        reports.append(report_on(each))
+        reports.append(cover_model(each))
         typer.echo(f"{each.name}: {time.perf_counter() - begun:.1f} s", err=True)
-        typer.echo("\n".join(words(reports[-1])), err=as_json)
-    typer.echo("\n".join(last_words(reports)), err=as_json)
+        typer.echo("\n".join(report_lines(reports[-1])), err=as_json)
+    typer.echo("\n".join(summary_lines(reports)), err=as_json)
     if as_json:
-        typer.echo(json.dumps(record(reports)))
+        typer.echo(json.dumps(to_json(reports)))
     raise typer.Exit(EXIT_CODES[verdict(reports)])

@@ -38,13 +38,13 @@ def trace(
     Nodes record with `telegraft demo --trace`, `telegraft harness run --trace`, `telegraft cluster up --trace`, or the
     key `trace_file` of their configuration.
     """
-    from model_checks.conformance.traces.reader import Unreadable
+    from model_checks.conformance.traces.reader import InvalidTraceFile
     from model_checks.conformance.traces.validation import validate
 
     progress = _Progress()
     try:
         result = validate(files, progress.told)
-    except Unreadable as error:
+    except InvalidTraceFile as error:
         progress.end()
         raise NoAnswer(str(error)) from None
     progress.end()

@@ -1,1 +1,1 @@
-"""Checks the code against the specification: step by step, over every edge of small models, and by traces of nodes."""
+"""Checks the implementation against the specification: in lockstep, by edge cover, and on recorded traces."""

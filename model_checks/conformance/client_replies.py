@@ -1,20 +1,18 @@
-"""Checks that a core answers its clients, and followers that ask for a read index, as the specification does.
+"""Checks a core's responses to clients and to read-index requests against the specification.
 
-Theory of operation
--------------------
-Reads have no identity in the specification, but a core returns the token of a request with the answer. So the pending
-requests of a node are kept beside its server of the specification (``Pending``): the readers that wait for a read index
-at a leader, in the order of arrival; the reads that a follower has asked its leader about; the change of the group and
-the transfer that are under way. Reads are served in the order of arrival: the k-th read that the specification serves
-in a step belongs to the k-th waiting reader, and gives its read index.
+Reads have no identity in the specification, but a core returns each request's token. ``Pending`` therefore tracks a
+node's open requests. Reads are served in arrival order: the k-th read that the specification serves in a step belongs
+to the k-th waiting reader.
 
-``settled`` checks after every step that each answer belongs to an open request, and is the only one to it. A proposal
-is accepted at the index at which the specification has appended it. A read is ready at the index at which the
-specification serves it; at a follower, at the index that its leader has granted; by a lease, at the commit index. A
-change is complete once its final configuration is committed. And no request is forgotten: every served read is
-answered, and a leader that steps down, or a follower whose leader changes, has no pending requests left.
+After every step, ``check_responses`` verifies that each response answers an open request exactly once, and that:
 
-Any request may be refused: back-pressure, clocks and disk space are not in the specification.
+- a proposal is accepted at the index where the specification appended it;
+- a read is ready at the specification's read index, at the index that the leader granted (on a follower), or at the
+  commit index (under a lease);
+- a membership change completes when its final configuration is committed;
+- no request is forgotten: served reads are answered, and nothing stays pending when leadership changes.
+
+Any request may be refused, because the specification models no back-pressure, clocks or disk space.
 """
 
 from __future__ import annotations
@@ -31,31 +29,31 @@ from spec.raft.rules import configuration_index, configuration_of, term_at
 from spec.raft.state import Configuration, Read, Server
 
 
-class WrongAnswer(Exception):
-    """The core gives an answer that the specification does not give, or leaves one out."""
+class WrongResponse(Exception):
+    """The core gave a response that the specification does not allow, or omitted one."""
 
 
-class Question(NamedTuple):
-    """A follower's request for a read index, identified as in the answer to it."""
+class ReadIndexId(NamedTuple):
+    """Identifies a follower's read-index request and the response to it."""
 
     source: NodeId
     run_id: int
     context: int
 
 
-Reader: TypeAlias = Token | Question
+Reader: TypeAlias = Token | ReadIndexId
 
-Answer: TypeAlias = tuple[Reader, int]
-"""A reader that may read, and the index at which it may."""
+ReadResponse: TypeAlias = tuple[Reader, int]
+"""A reader and its read index."""
 
 
 class Pending(NamedTuple):
     """The requests that one node has not answered yet."""
 
-    readers: tuple[Reader, ...] = ()  # of a leader, in the order of arrival
-    question: Question | None = None  # of a follower: the last one that it has sent
-    asked: tuple[Token, ...] = ()  # the reads that wait for the answer to it
-    unasked: tuple[Token, ...] = ()  # the reads that the next question will be for
+    readers: tuple[Reader, ...] = ()  # on a leader, in arrival order
+    question: ReadIndexId | None = None  # on a follower: the last read-index request sent
+    asked: tuple[Token, ...] = ()  # reads that wait for its response
+    unasked: tuple[Token, ...] = ()  # reads that the next request will cover
     change: Token | None = None
     transfer: Token | None = None
 
@@ -66,7 +64,7 @@ class Pending(NamedTuple):
 
     @property
     def unused(self) -> Token:
-        """A free token, greater than all open ones."""
+        """Return a token greater than all pending ones."""
         return 1 + max(self.tokens, default=0)
 
 
@@ -82,18 +80,21 @@ class CoreStep(NamedTuple):
     before: Server
     after: Server
     founding: Configuration
-    heard: Collection[NodeId]  # the peers whose answers counted before the step
-    arrived: Sequence[Reader]  # those that began to wait for a read index
+    heard: Collection[NodeId]  # peers whose responses counted before the step
+    arrived: Sequence[Reader]  # readers that started waiting for a read index
     served: Sequence[Read]
-    changes: bool  # a change of the group has begun
+    changes: bool  # a membership change has started
 
     @property
-    def led(self) -> bool:
+    def was_leader(self) -> bool:
         return self.before.role == state.LEADER
 
     @property
-    def leads_on(self) -> bool:
-        return self.led and (self.after.role, self.after.current_term) == (state.LEADER, self.before.current_term)
+    def still_leader(self) -> bool:
+        return self.was_leader and (self.after.role, self.after.current_term) == (
+            state.LEADER,
+            self.before.current_term,
+        )
 
     @property
     def refused(self) -> set[Token]:
@@ -101,41 +102,41 @@ class CoreStep(NamedTuple):
 
     @property
     def committed_configuration(self) -> int:
-        """The index of the configuration in force if it is final and committed; else 0."""
+        """Return the index of the current configuration if it is final and committed, otherwise 0."""
         index = configuration_index(self.after.log)
         in_force = configuration_of(self.after.log, self.founding)
         return index if index <= self.after.commit_index and not in_force.outgoing else 0
 
 
-def settled(pending: Pending, told: CoreStep) -> Pending:
-    """Check the answers of a step, and return the requests that are pending after it. Raises ``WrongAnswer``."""
-    check_tokens(pending, told)
-    check_accepted(told)
-    pending, due = asked_of_the_leader(pending, told)
-    return after_changes(after_reads(pending, told, due), told)
+def check_responses(pending: Pending, step: CoreStep) -> Pending:
+    """Check the responses of a step and return the requests still pending. Raises ``WrongResponse``."""
+    check_tokens(pending, step)
+    check_accepted(step)
+    pending, due = check_follower_reads(pending, step)
+    return check_changes(check_reads(pending, step, due), step)
 
 
 # --- requests ------------------------------------------------------------------------------------------------------
 
 
-def check_tokens(pending: Pending, told: CoreStep) -> None:
-    """Every answer is to a request that is open, and the only one to it."""
-    effects = told.effects
+def check_tokens(pending: Pending, step: CoreStep) -> None:
+    """Check that every response answers a pending request, and only once."""
+    effects = step.effects
     found: Counter[Token] = Counter()
     for answer in (effects.accepted, effects.refused, effects.reads, effects.completed):
         found.update(one.token for one in answer)
     if not found:
         return
-    waiting = pending.tokens.union(requests(told.event))
+    waiting = pending.tokens.union(request_tokens(step.event))
     for token, count in found.items():
         if count > 1:
-            raise WrongAnswer(f"request {token} is answered {count} times")
+            raise WrongResponse(f"request {token} is answered {count} times")
         if token not in waiting:
-            raise WrongAnswer(f"request {token} is answered, and nobody waits for that")
+            raise WrongResponse(f"request {token} is answered but is not pending")
 
 
-def requests(event: Event) -> tuple[Token, ...]:
-    """The tokens of the requests that an event brings."""
+def request_tokens(event: Event) -> tuple[Token, ...]:
+    """Return the tokens of the requests in an event."""
     match event:
         case events.Propose(proposals):
             return tuple(token for token, _ in proposals)
@@ -146,168 +147,173 @@ def requests(event: Event) -> tuple[Token, ...]:
     return ()
 
 
-def check_accepted(told: CoreStep) -> None:
-    """Every proposal that is not refused is accepted, with the index and the term of its entry."""
+def check_accepted(step: CoreStep) -> None:
+    """Check that every proposal is refused, or accepted with the index and term of its entry."""
     expected: list[Accepted] = []
-    if isinstance(told.event, events.Propose):
-        first, refused = len(told.before.log) + 1, told.refused
-        taken = [token for token, _ in told.event.proposals if token not in refused]
-        expected = [Accepted(token, first + offset, told.before.current_term) for offset, token in enumerate(taken)]
-    if told.effects.accepted != expected:
-        raise WrongAnswer(f"accepted is {told.effects.accepted}, and {expected} in the specification")
+    if isinstance(step.event, events.Propose):
+        first, refused = len(step.before.log) + 1, step.refused
+        taken = [token for token, _ in step.event.proposals if token not in refused]
+        expected = [Accepted(token, first + offset, step.before.current_term) for offset, token in enumerate(taken)]
+    if step.effects.accepted != expected:
+        raise WrongResponse(f"accepted is {step.effects.accepted}, and {expected} in the specification")
 
 
 # --- reads ---------------------------------------------------------------------------------------------------------
 
 
-def asked_of_the_leader(pending: Pending, told: CoreStep) -> tuple[Pending, list[Answer]]:
-    """Check a follower's reads. At most one question to the leader is under way; its answer is for the reads for which
-    it was asked. Returns the reads that may be answered now."""
-    event, refused = told.event, told.refused
-    due: list[Answer] = []
+def check_follower_reads(pending: Pending, step: CoreStep) -> tuple[Pending, list[ReadResponse]]:
+    """Check a follower's reads, and return the pending requests and the reads that may be served now.
+
+    At most one read-index request is in flight, and its response covers only the reads that it was sent for.
+    """
+    event, refused = step.event, step.refused
+    due: list[ReadResponse] = []
     if isinstance(event, events.Receive) and isinstance(event.message, ReadIndexResponse):
-        said = event.message
-        answered = Question(said.target, said.run_id, said.context)
-        if said.source in told.heard and said.target == told.node_id and answered == pending.question:
-            if said.granted:
-                due = [(token, said.index) for token in pending.asked]
+        response = event.message
+        answered = ReadIndexId(response.target, response.run_id, response.context)
+        if response.source in step.heard and response.target == step.node_id and answered == pending.question:
+            if response.granted:
+                due = [(token, response.index) for token in pending.asked]
             elif not refused.issuperset(pending.asked):
-                raise WrongAnswer(f"the leader grants no read, and {list(pending.asked)} are not told")
+                raise WrongResponse(
+                    f"the leader denied the read index, but reads {list(pending.asked)} are not refused"
+                )
             pending = pending._replace(asked=())
-    unasked = (*pending.unasked, *event.tokens) if isinstance(event, events.Read) and not told.led else pending.unasked
+    unasked = (
+        (*pending.unasked, *event.tokens) if isinstance(event, events.Read) and not step.was_leader else pending.unasked
+    )
     pending = pending._replace(asked=_without(pending.asked, refused), unasked=_without(unasked, refused))
-    for sent in told.effects.send:
+    for sent in step.effects.send:
         if isinstance(sent, ReadIndex):
-            question = Question(told.node_id, sent.run_id, sent.context)
+            question = ReadIndexId(step.node_id, sent.run_id, sent.context)
             if pending.asked or not pending.unasked or not _is_new(question, pending.question):
-                raise WrongAnswer(
-                    f"{sent} is asked, after {pending.question} for {list(pending.asked)}, for {list(pending.unasked)}"
+                raise WrongResponse(
+                    f"unexpected {sent} after {pending.question}; in flight {pending.asked}, queued {pending.unasked}"
                 )
             pending = pending._replace(question=question, asked=pending.unasked, unasked=())
-    settles = told.after.leader in (state.NOBODY, told.node_id) or told.after.leader != told.before.leader
-    if settles and (pending.asked or pending.unasked):
-        raise WrongAnswer(f"reads {[*pending.asked, *pending.unasked]} wait for a leader that is none any more")
+    leader_changed = step.after.leader in (state.NOBODY, step.node_id) or step.after.leader != step.before.leader
+    if leader_changed and (pending.asked or pending.unasked):
+        raise WrongResponse(f"reads {[*pending.asked, *pending.unasked]} still wait for a former leader")
     return pending, due
 
 
-def after_reads(pending: Pending, told: CoreStep, due_at_follower: list[Answer]) -> Pending:
-    """Check the answers to reads, of clients and of followers that have asked."""
-    readers = (*pending.readers, *told.arrived)
-    due: list[Answer] = [(reader, read.read_index) for reader, read in zip(readers, told.served, strict=False)]
-    given = Counter(answers(told))
-    expected = Counter((*due, *due_at_follower, *by_the_clock(told)))
+def check_reads(pending: Pending, step: CoreStep, due_at_follower: list[ReadResponse]) -> Pending:
+    """Check the read responses to clients and followers, and return the requests still pending."""
+    readers = (*pending.readers, *step.arrived)
+    due: list[ReadResponse] = [(reader, read.read_index) for reader, read in zip(readers, step.served, strict=False)]
+    given = Counter(read_responses(step))
+    expected = Counter((*due, *due_at_follower, *lease_reads(step)))
     if wrong := given - expected:
-        raise WrongAnswer(f"reads are answered, {_in_words(wrong)}, and in the specification {_in_words(expected)}")
+        raise WrongResponse(f"reads are answered, {_describe(wrong)}, and in the specification {_describe(expected)}")
     missing = expected - given
-    if missing and (told.leads_on or due_at_follower):
-        raise WrongAnswer(f"reads are served, {_in_words(missing)}, and nobody is told")
+    if missing and (step.still_leader or due_at_follower):
+        raise WrongResponse(f"reads are served, {_describe(missing)}, but get no response")
     waiting = readers[len(due) :]
-    if told.leads_on:
-        check_denied(told, ())
-        there = len(told.after.waiting) + len(told.after.reads)
-        if len(waiting) != there:
-            raise WrongAnswer(f"{len(waiting)} reads wait, and {there} in the specification")
+    if step.still_leader:
+        check_denied(step, ())
+        specified = len(step.after.waiting) + len(step.after.reads)
+        if len(waiting) != specified:
+            raise WrongResponse(f"{len(waiting)} reads wait, and {specified} in the specification")
         return pending._replace(readers=waiting)
     left = (*(reader for reader, _ in missing.elements()), *waiting)
-    if not told.refused.issuperset(_tokens(left)):
-        raise WrongAnswer(f"a leader steps down, and reads {list(_tokens(left))} are not all refused")
-    check_denied(told, left)
+    if not step.refused.issuperset(_tokens(left)):
+        raise WrongResponse(f"a leader steps down, and reads {list(_tokens(left))} are not all refused")
+    check_denied(step, left)
     return pending._replace(readers=())
 
 
-def answers(told: CoreStep) -> list[Answer]:
-    """All answers to reads in a step, to clients and to followers."""
-    granted = [said for said in told.effects.send if isinstance(said, ReadIndexResponse) and said.granted]
+def read_responses(step: CoreStep) -> list[ReadResponse]:
+    """Return all successful read responses of a step, to clients and followers."""
+    granted = [
+        response for response in step.effects.send if isinstance(response, ReadIndexResponse) and response.granted
+    ]
     return [
-        *((one.token, one.index) for one in told.effects.reads),
-        *((Question(said.target, said.run_id, said.context), said.index) for said in granted),
+        *((one.token, one.index) for one in step.effects.reads),
+        *((ReadIndexId(response.target, response.run_id, response.context), response.index) for response in granted),
     ]
 
 
-def by_the_clock(told: CoreStep) -> list[Answer]:
-    """Reads that a leader answers at once by its lease. Whether it has a lease is not observed, so any such answer
-    counts. A leader that is a quorum by itself also answers at once."""
-    event, after = told.event, told.after
-    if not (isinstance(event, events.Read) and event.lease and told.led):
+def lease_reads(step: CoreStep) -> list[ReadResponse]:
+    """Return the reads that a leader served at once, under its lease or as a quorum by itself.
+
+    The lease is not observable, so any such response is accepted.
+    """
+    event, after = step.event, step.after
+    if not (isinstance(event, events.Read) and event.lease and step.was_leader):
         return []
     if term_at(after.log, after.commit_index) != after.current_term:
         return []
-    return [(one.token, after.commit_index) for one in told.effects.reads if one.token in event.tokens]
+    return [(one.token, after.commit_index) for one in step.effects.reads if one.token in event.tokens]
 
 
-def check_denied(told: CoreStep, left: Iterable[Reader]) -> None:
-    """A follower is refused a read if it asks a node that takes no reads, or if its question was pending when the
-    leader stepped down."""
-    expected = Counter(reader for reader in left if isinstance(reader, Question))
-    event = told.event
+def check_denied(step: CoreStep, left: Iterable[Reader]) -> None:
+    """Check that a read index is denied exactly if the node takes no reads, or stepped down with it pending."""
+    expected = Counter(reader for reader in left if isinstance(reader, ReadIndexId))
+    event = step.event
     if isinstance(event, events.Receive) and isinstance(event.message, ReadIndex):
         asks = event.message
-        question = Question(asks.source, asks.run_id, asks.context)
-        if asks.target == told.node_id != asks.source and question not in told.arrived:
+        question = ReadIndexId(asks.source, asks.run_id, asks.context)
+        if asks.target == step.node_id != asks.source and question not in step.arrived:
             expected[question] += 1
     denied = Counter(
-        Question(said.target, said.run_id, said.context)
-        for said in told.effects.send
-        if isinstance(said, ReadIndexResponse) and not said.granted
+        ReadIndexId(response.target, response.run_id, response.context)
+        for response in step.effects.send
+        if isinstance(response, ReadIndexResponse) and not response.granted
     )
     if denied != expected:
-        raise WrongAnswer(
-            f"{list(denied.elements())} are granted no read, and {list(expected.elements())} wait in vain"
-        )
+        raise WrongResponse(f"{list(denied.elements())} are denied a read index; expected {list(expected.elements())}")
 
 
-# --- changes of the group, transfers -------------------------------------------------------------------------------
+# --- membership changes and leadership transfers ---
 
 
-def after_changes(pending: Pending, told: CoreStep) -> Pending:
-    """A change ends with its final configuration, a transfer with an election, and both when the leader steps down."""
-    event, effects, refused = told.event, told.effects, told.refused
+def check_changes(pending: Pending, step: CoreStep) -> Pending:
+    """Check that a change ends with its final configuration, a transfer with an election, and both on step-down."""
+    event, effects, refused = step.event, step.effects, step.refused
     if isinstance(event, events.Reconfigure):
-        if told.changes is (event.token in refused):
-            raise WrongAnswer(
-                f"the change {event.token} is {'refused, and begun' if told.changes else 'left unanswered'}"
+        if step.changes is (event.token in refused):
+            raise WrongResponse(
+                f"the change {event.token} is {'refused, and begun' if step.changes else 'left unanswered'}"
             )
-        if told.changes:
+        if step.changes:
             pending = pending._replace(change=event.token)
     elif isinstance(event, events.Transfer) and event.token not in refused:
         pending = pending._replace(transfer=event.token)
-    done = told.committed_configuration if pending.change is not None or effects.completed else 0
+    done = step.committed_configuration if pending.change is not None or effects.completed else 0
     for one in effects.completed:
         if one.token == pending.change and done and one.index == done:
             pending = pending._replace(change=None)
-        elif one.token == pending.transfer and told.after.current_term > told.before.current_term and not one.index:
+        elif one.token == pending.transfer and step.after.current_term > step.before.current_term and not one.index:
             pending = pending._replace(transfer=None)
         else:
-            raise WrongAnswer(f"{one} is told; committed is the final configuration at {done}, the term {_terms(told)}")
+            raise WrongResponse(f"unexpected {one}; committed final configuration: {done}, term: {_terms(step)}")
     if pending.change is not None:
-        if pending.change in refused and not told.leads_on:
+        if pending.change in refused and not step.still_leader:
             pending = pending._replace(change=None)
-        elif pending.change in refused or done or not told.leads_on:
-            raise WrongAnswer(
-                f"the change {pending.change} goes on or is done, and that is not what the client is told"
-            )
+        elif pending.change in refused or done or not step.still_leader:
+            raise WrongResponse(f"the response to change {pending.change} does not match its state")
     if pending.transfer is not None and pending.transfer in refused:
         pending = pending._replace(transfer=None)
-    if pending.transfer is not None and not told.leads_on:
-        raise WrongAnswer(f"the transfer {pending.transfer} is over, and the client is not told")
+    if pending.transfer is not None and not step.still_leader:
+        raise WrongResponse(f"the transfer {pending.transfer} has ended without a response")
     return pending
 
 
-def _terms(told: CoreStep) -> str:
-    return f"{told.after.current_term} after {told.before.current_term}"
+def _terms(step: CoreStep) -> str:
+    return f"{step.after.current_term} after {step.before.current_term}"
 
 
-def _is_new(question: Question, last: Question | None) -> bool:
+def _is_new(question: ReadIndexId, last: ReadIndexId | None) -> bool:
     return last is None or question.run_id != last.run_id or question.context > last.context
 
 
 def _tokens(readers: Iterable[Reader]) -> Iterable[Token]:
-    return (reader for reader in readers if not isinstance(reader, Question))
+    return (reader for reader in readers if not isinstance(reader, ReadIndexId))
 
 
 def _without(tokens: tuple[Token, ...], gone: set[Token]) -> tuple[Token, ...]:
     return tuple(token for token in tokens if token not in gone) if gone else tokens
 
 
-def _in_words(found: Counter[Answer]) -> str:
+def _describe(found: Counter[ReadResponse]) -> str:
     return ", ".join(f"{reader} at {index}" for reader, index in sorted(found.elements(), key=str)) or "none"

@@ -1,18 +1,11 @@
-"""Checks at every step of a core that the specification allows it.
+"""Checks that the specification allows every step that a core takes.
 
-Theory of operation
--------------------
-``Lockstep`` runs beside the cores of a cluster and gets every step: which event went into which core, which effects
-came out, and what can be observed of the core afterwards (``refinement.Observed``). It finds *the* action of the
-specification that the step must have been (``step_check``), takes it in the state of the specification that corresponds
-to what has happened so far (``counterpart``), and compares. The check takes as long as the run, and can always be on.
+``Lockstep`` receives each step of each core: the event, the effects and the observable state afterward. It derives the
+matching action (``step_check``), takes it in a shadow state of the specification (``shadow_state``) and compares the
+observable state, disk writes, sent messages, entries released for applying, and client responses (``client_replies``).
+It also evaluates the specification's properties. Its cost is linear in the run, so it can always be on.
 
-After every step, core and specification have to agree in all that is observed, in the writes to the disk, in the
-messages sent, in the committed entries that are handed out to be applied, and in the answers to clients
-(``model_checks.conformance.client_replies``). The properties of the specification are evaluated along the way.
-
-A step without a counterpart raises ``NotRefined``, which names the event, the expected action, and the guard that
-failed or the first difference.
+A mismatch raises ``NotRefined``, which names the event, the expected action, and the failed guard or first difference.
 """
 
 from __future__ import annotations
@@ -23,27 +16,26 @@ from dataclasses import dataclass, field
 from impl.raft import events
 from impl.raft.messages import Entry, HardState, NodeId
 from impl.raft.observation import HiddenState, Observed
-from model_checks.conformance import client_replies as answers
-from model_checks.conformance import refinement
-from model_checks.conformance.shadow_state import FEATURES, Counterpart, NotRefined, dense, piece
+from model_checks.conformance import client_replies, refinement
+from model_checks.conformance.shadow_state import FEATURES, NotRefined, ShadowState, chunk_message, is_contiguous
 from model_checks.conformance.step_check import StepCheck
 from spec.language import Disabled
 from spec.raft import state as values
 from spec.raft.state import Action
 
-__all__ = ["FEATURES", "Lockstep", "NotRefined", "piece"]
+__all__ = ["FEATURES", "Lockstep", "NotRefined", "chunk_message"]
 
 
 @dataclass(slots=True)
-class Lockstep(Counterpart):
-    """The specification, run beside a cluster founded by ``voters``, with node ids up to ``servers``."""
+class Lockstep(ShadowState):
+    """Runs the specification alongside a cluster with initial members ``voters`` and node ids up to ``servers``."""
 
     hidden: dict[NodeId, HiddenState] = field(init=False, default_factory=dict)  # of each core, after its last step
 
     def step(
         self, node_id: NodeId, event: events.Event, effects: events.Effects, after: Observed, hidden: HiddenState
     ) -> None:
-        """A core has processed an event. If this raises ``NotRefined``, the lockstep is unchanged."""
+        """Check one step of a core. On ``NotRefined``, the shadow state is left unchanged."""
         if not self.features.reads:
             after, hidden = refinement.without_rounds(after, hidden)
         step = StepCheck(self, node_id, event, effects, after, self.hidden.get(node_id, HiddenState()))
@@ -51,18 +43,18 @@ class Lockstep(Counterpart):
         self.path = []
         try:
             step.run()
-            self.judge(node_id, event, before.state)
+            self.check_properties(node_id, event, before.state)
         except Disabled as guard:
             self.restore(node_id, before)
-            raise NotRefined(node_id, event, f"{step.doing} is not enabled: {guard}") from guard
+            raise NotRefined(node_id, event, f"{step.current_action} is not enabled: {guard}") from guard
         except NotRefined:
             self.restore(node_id, before)
             raise
         self.hidden[node_id] = hidden
-        self.sent.update(step.said)
+        self.sent.update(step.sent)
         self.taken.update(step.taken)
 
-    def instead(
+    def why_not(
         self,
         node_id: NodeId,
         event: events.Event,
@@ -70,17 +62,16 @@ class Lockstep(Counterpart):
         after: Observed,
         action: Action | None,
     ) -> str:
-        """Why a step cannot have been this action (None: a stutter): the first guard that failed, or the first
-        difference; empty if it can. The lockstep is unchanged."""
+        """Return why a step cannot be this action (None means a stutter), or "" if it can. Changes nothing."""
         step = StepCheck(self, node_id, event, effects, after, self.hidden.get(node_id, HiddenState()))
         before = self.saved(node_id)
         try:
             step.run((action,))
-            self.judge(node_id, event, before.state)
+            self.check_properties(node_id, event, before.state)
         except Disabled as guard:
             return str(guard)
         except NotRefined as difference:
-            return difference.problem.removeprefix(f"{step.doing}: ")
+            return difference.problem.removeprefix(f"{step.current_action}: ")
         finally:
             self.restore(node_id, before)
         return ""
@@ -88,16 +79,15 @@ class Lockstep(Counterpart):
     def restarted(
         self, node_id: NodeId, hard_state: HardState, entries: Sequence[Entry], after: Observed, hidden: HiddenState
     ) -> None:
-        """A node has restarted from its disk: the hard state, and the entries after its base. If this raises
-        ``NotRefined``, the lockstep is unchanged."""
+        """Check a restart from the given disk contents. On ``NotRefined``, the shadow state is left unchanged."""
         before = self.saved(node_id)
         self.path = []
         try:
-            if not dense(entries, after.base_index):
+            if not is_contiguous(entries, after.base_index):
                 raise NotRefined(node_id, "restart", f"what is on its disk does not follow entry {after.base_index}")
             self._restart(node_id, hard_state, refinement.log(entries), after)
             self.compare(node_id, "restart", after)
-            self.judge(node_id, "restart", before.state)
+            self.check_properties(node_id, "restart", before.state)
         except Disabled as guard:
             self.restore(node_id, before)
             raise NotRefined(node_id, "restart", f"it is not enabled: {guard}") from guard
@@ -108,13 +98,13 @@ class Lockstep(Counterpart):
         self.hidden[node_id] = hidden
         self.durable[node_id] = 0
         self.released[node_id] = after.commit_index
-        self.pending[node_id] = answers.NOTHING  # clients of the process that has ended ask again
+        self.pending[node_id] = client_replies.NOTHING  # clients of the old process retry
         self.taken.update(action.name for action in self.path)
 
     def _restart(self, node_id: NodeId, hard_state: HardState, suffix: values.Log, after: Observed) -> None:
         disk = self.server(node_id).disk
         if after.snapshot_index > self.server(node_id).snapshot_index:
-            self.receive_again(node_id, after.snapshot_index, None)
+            self.select_snapshot(node_id, after.snapshot_index, None)
             self.take(node_id, Action("Store", node_id))
         for number, image in enumerate(disk):
             if (
@@ -130,23 +120,27 @@ class Lockstep(Counterpart):
                 self._begin_at_snapshot(node_id, number, after.base_index)
                 return
         raise NotRefined(
-            node_id, "restart", f"no image of its disk is {hard_state} with {len(suffix)} entries: {_told(disk)}"
+            node_id,
+            "restart",
+            f"no image of its disk is {hard_state} with {len(suffix)} entries: {_describe_disk(disk)}",
         )
 
     def _begin_at_snapshot(self, node_id: NodeId, number: int, index: int) -> None:
-        """The snapshot was complete before the crash, but the log did not begin at it yet: it was shorter, or had
-        other entries. The driver makes up for that before it starts the core. (By then the disk has the snapshot's
-        term: its sender got an answer in that term or a later one.)"""
+        """Model a crash after a snapshot was stored but before the log was reset to it.
+
+        The driver resets the log before it starts the core. By then the disk has the snapshot's term, because the
+        sender got a response in that term or a later one.
+        """
         arrived = self.arrived.get(node_id, [])
         base_index = self.server(node_id).disk[number].base_index
         self.take(node_id, Action("Restart", node_id, (number, base_index)))
         self.arrived[node_id] = arrived
-        self.receive_again(node_id, index, None)
+        self.select_snapshot(node_id, index, None)
         self.take(node_id, Action("Install", node_id))
         self.take(node_id, Action("Fsync", node_id, (len(self.server(node_id).disk) - 1,)))
 
 
-def _told(disk: Sequence[values.Image]) -> str:
+def _describe_disk(disk: Sequence[values.Image]) -> str:
     return "; ".join(
         f"term {image.current_term}, vote {image.voted_for}, entries {image.base_index + 1} to {len(image.log)}"
         for image in disk

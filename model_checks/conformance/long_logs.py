@@ -1,17 +1,10 @@
-"""Logs for long runs of a cluster: with the interface of a tuple, at a cost that does not grow with their length.
+"""A log type for long runs: behaves like a tuple of entries, at a cost independent of its length.
 
-Theory of operation
--------------------
-The logs of a cluster share nearly all entries. So entries are kept in *branches*. A branch is a list that grows at its
-end; where logs differ, a new branch forks from its parent. A ``LongLog`` is a prefix of a branch. A prefix that ends
-before the fork belongs to the parent. So each sequence of entries has exactly one branch and length, and two logs are
-equal if these are.
+The logs of a cluster share nearly all entries, so entries are stored in append-only *branches* that fork where logs
+differ. A ``LongLog`` is a prefix of a branch, and a prefix that ends before a fork belongs to the parent. Each sequence
+of entries thus has one (branch, length) pair, which makes appends, prefixes, equality and hashing cheap.
 
-    append to the end      one list append; if the branch continues already, a comparison with its next entry
-    log[:n], equality, hash, the configuration in force     a few comparisons
-    log[m:n], log[i]                                        as for a list
-
-``log[:n]`` is a ``LongLog`` again; any other slice, such as ``log[m:]``, is a tuple, as in messages.
+``log[:n]`` is a ``LongLog``; any other slice is a tuple, as in messages.
 """
 
 from __future__ import annotations
@@ -22,13 +15,12 @@ from typing import Any, overload
 
 from spec.raft.state import Configuration, Entry
 
-SHOWN = 3
-"""The number of entries that are printed, from the end."""
+REPR_ENTRIES = 3
+"""Number of trailing entries in the ``repr``."""
 
 
 class _Branch:
-    """A branch that leaves ``parent`` after the entry at ``length``. It has the earlier entries, too, for quick
-    access."""
+    """A branch that forks from ``parent`` after ``length`` entries, which it copies for fast access."""
 
     __slots__ = ("configurations", "entries", "forks", "length", "parent")
 
@@ -39,7 +31,7 @@ class _Branch:
         self.configurations: list[int] = (  # their indexes, ascending
             [index for index in parent.configurations if index <= length] if parent is not None else []
         )
-        self.forks: dict[tuple[int, Entry], _Branch] = {}  # by the length at which they leave, and their first entry
+        self.forks: dict[tuple[int, Entry], _Branch] = {}  # by fork position and first entry
 
     def append(self, entry: Entry) -> None:
         self.entries.append(entry)
@@ -48,7 +40,7 @@ class _Branch:
 
 
 class LongLog:
-    """A log; the entry of index 1 first. Only logs that derive from the same ``empty()`` can be compared."""
+    """An immutable log. Only logs derived from the same ``empty_log()`` can be compared."""
 
     __slots__ = ("_branch", "_length")
 
@@ -60,7 +52,7 @@ class LongLog:
 
     @property
     def configuration_index(self) -> int:
-        """The index of the latest configuration; 0: there is none."""
+        """Return the index of the latest configuration, or 0 if there is none."""
         configurations = self._branch.configurations
         position = bisect_right(configurations, self._length)
         return configurations[position - 1] if position else 0
@@ -110,7 +102,7 @@ class LongLog:
         return hash((id(self._branch), self._length))
 
     def __repr__(self) -> str:
-        shown = self._branch.entries[max(self._length - SHOWN, 0) : self._length]
+        shown = self._branch.entries[max(self._length - REPR_ENTRIES, 0) : self._length]
         return f"<{self._length} entries{', the last: ' if shown else ''}{', '.join(map(repr, shown))}>"
 
 
@@ -118,6 +110,6 @@ def _same(one: Entry, other: Entry) -> bool:
     return one is other or one == other
 
 
-def empty() -> LongLog:
-    """A log without entries, from which others derive."""
+def empty_log() -> LongLog:
+    """Return a new empty log from which others can be derived."""
     return LongLog(_Branch(None, 0), 0)

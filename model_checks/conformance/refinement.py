@@ -1,17 +1,11 @@
-"""Translates values of the running core into values of the specification.
+"""The refinement mapping: converts values of the Raft core to values of the specification.
 
-Theory of operation
--------------------
-An ``impl.raft.observation.Observed`` is what can be observed of a core after a step; ``seen`` makes one of a server of
-the specification. It covers the whole ``spec.raft.state.Server`` except what follows only from the past (the log before
-its end, the images on its disk, the messages held back): ``model_checks.conformance.lockstep`` keeps that.
+``Observed`` covers all of ``spec.raft.state.Server`` except what follows from history (earlier log entries, disk
+images, held messages), which ``lockstep`` tracks. ``client_replies`` tracks tokens and read-index requests.
 
-These are left out: timers and clocks (in the specification a timeout may happen at any time), windows and progress
-states (a leader may send from anywhere), back-pressure (any request may be refused), and pieces of snapshots (each
-stands for the whole). ``model_checks.conformance.client_replies`` follows tokens, and followers' questions for a read
-index.
-
-Incarnations are assumed to be those that the group knows: a node that lost its disk is another server.
+Not mapped: timers and clocks (a timeout may happen at any time), flow control (a leader may send from any index),
+back-pressure (any request may be refused) and snapshot chunks (each stands for the full snapshot). A node that lost its
+disk counts as a different server.
 """
 
 from __future__ import annotations
@@ -31,7 +25,7 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.raft.messages import Configuration as Group
+from impl.raft.messages import Configuration as CoreConfiguration
 from impl.raft.messages import Entry as CoreEntry
 from impl.raft.messages import Message as CoreMessage
 from impl.raft.observation import HiddenState, Observed, numbers, stable
@@ -39,16 +33,16 @@ from spec.raft import state
 from spec.raft.state import Log
 
 
-def configuration(group: Group) -> state.Configuration:
-    """Learners are the members without a vote in the new configuration that are not about to leave."""
-    staying = {member.node_id for member in group.members} - set(group.leaving)
-    return state.Configuration(group.voters, group.outgoing, tuple(sorted(staying - set(group.voters))))
+def configuration(config: CoreConfiguration) -> state.Configuration:
+    """Convert a configuration. Learners are the non-voting members that are not leaving."""
+    staying = {member.node_id for member in config.members} - set(config.leaving)
+    return state.Configuration(config.voters, config.outgoing, tuple(sorted(staying - set(config.voters))))
 
 
 def entry(one: CoreEntry) -> state.Entry:
-    group = configuration_of(one)
-    if group is not None:
-        return state.Entry(one.term, configuration(group))
+    config = configuration_of(one)
+    if config is not None:
+        return state.Entry(one.term, configuration(config))
     return state.Entry(one.term, state.NO_OP if one.payload == NO_OP else one.payload)
 
 
@@ -56,54 +50,56 @@ def log(entries: Iterable[CoreEntry]) -> Log:
     return tuple(entry(one) for one in entries)
 
 
-def message(said: CoreMessage, committed: Log) -> state.Message | None:
-    """The message as the specification has it; None for messages that it does not have. ``committed``: the log of the
-    whole cluster, of which a snapshot is a prefix."""
-    match said:
+def message(sent: CoreMessage, committed: Log) -> state.Message | None:
+    """Convert a message, or return None if the specification has no such message.
+
+    ``committed`` is the cluster's committed log, of which a snapshot is a prefix.
+    """
+    match sent:
         case RequestVote():
             return state.RequestVoteRequest(
-                said.source,
-                said.target,
-                said.term,
-                said.last_log_term,
-                said.last_log_index,
-                said.pre_vote,
-                said.transfer,
+                sent.source,
+                sent.target,
+                sent.term,
+                sent.last_log_term,
+                sent.last_log_index,
+                sent.pre_vote,
+                sent.transfer,
             )
         case RequestVoteResponse():
             return state.RequestVoteResponse(
-                said.source, said.target, said.term, said.granted, said.round, said.pre_vote
+                sent.source, sent.target, sent.term, sent.granted, sent.round, sent.pre_vote
             )
         case AppendEntries():
             return state.AppendEntriesRequest(
-                said.source,
-                said.target,
-                said.term,
-                said.prev_log_index,
-                said.prev_log_term,
-                log(said.entries),
-                min(said.leader_commit, said.prev_log_index + len(said.entries)),
-                said.round,
+                sent.source,
+                sent.target,
+                sent.term,
+                sent.prev_log_index,
+                sent.prev_log_term,
+                log(sent.entries),
+                min(sent.leader_commit, sent.prev_log_index + len(sent.entries)),
+                sent.round,
             )
         case AppendEntriesResponse():
-            match_index = said.index if said.success else 0
+            match_index = sent.index if sent.success else 0
             return state.AppendEntriesResponse(
-                said.source, said.target, said.term, said.success, match_index, said.round
+                sent.source, sent.target, sent.term, sent.success, match_index, sent.round
             )
         case InstallSnapshot():
             return state.InstallSnapshot(
-                said.source, said.target, said.term, said.base.index, committed[: said.base.index], None, said.round
+                sent.source, sent.target, sent.term, sent.base.index, committed[: sent.base.index], None, sent.round
             )
         case InstallSnapshotResponse():
-            match_index = said.index if said.done else 0
-            return state.InstallSnapshotResponse(said.source, said.target, said.term, match_index, said.round)
+            match_index = sent.index if sent.done else 0
+            return state.InstallSnapshotResponse(sent.source, sent.target, sent.term, match_index, sent.round)
         case TimeoutNow():
-            return state.TimeoutNow(said.source, said.target, said.term)
+            return state.TimeoutNow(sent.source, sent.target, sent.term)
     return None
 
 
-def seen(server: state.Server, stable_index: int) -> Observed:
-    """What would be observed of a server of the specification."""
+def observe(server: state.Server, stable_index: int) -> Observed:
+    """Return the observable state of a specification server."""
     leads = server.role == state.LEADER
     return Observed(
         current_term=server.current_term,
@@ -126,21 +122,21 @@ def seen(server: state.Server, stable_index: int) -> Observed:
     )
 
 
-def without_round(said: state.Message | None) -> state.Message | None:
-    """A message as in models without reads, where rounds are not counted."""
-    match said:
+def without_round(sent: state.Message | None) -> state.Message | None:
+    """Clear a message's round number, for models without reads."""
+    match sent:
         case (
             state.AppendEntriesRequest()
             | state.AppendEntriesResponse()
             | state.InstallSnapshot()
             | state.InstallSnapshotResponse()
         ):
-            return said._replace(round=0)
-    return said
+            return sent._replace(round=0)
+    return sent
 
 
 def without_rounds(after: Observed, hidden: HiddenState) -> tuple[Observed, HiddenState]:
-    """What is observed, as in models without reads."""
+    """Clear the round numbers in an observation, for models without reads."""
     receiving = hidden.receiving
     return (
         replace(after, acked=(), round=0, waiting=0, reads=()),

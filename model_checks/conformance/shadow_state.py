@@ -1,10 +1,7 @@
-"""The specification's side of lockstep: its state, which follows the cores of a cluster step by step.
+"""The specification state that shadows a running cluster in lockstep.
 
-Theory of operation
--------------------
-``Counterpart`` holds the state of the specification that corresponds to what has happened to the cores so far. It takes
-actions there, compares the result with what is observed of a core, and evaluates the properties of the specification on
-the way. Which action a step of a core was is decided by ``step_check``.
+``ShadowState`` takes actions, compares the result with what a core shows and evaluates the properties. ``step_check``
+decides which action each step of a core corresponds to.
 """
 
 from __future__ import annotations
@@ -18,7 +15,7 @@ from impl.raft import events
 from impl.raft.messages import Entry, InstallSnapshot, Message, NodeId
 from impl.raft.observation import Observed
 from model_checks.conformance import client_replies, refinement
-from model_checks.conformance.long_logs import LongLog, empty
+from model_checks.conformance.long_logs import LongLog, empty_log
 from spec import raft
 from spec.language import Always, EachPair, EachServer, EachServerStep, Property
 from spec.raft import state as values
@@ -45,11 +42,11 @@ FEATURES = Features(
     reads=True,
     transfer=True,
 )
-"""The features of a running core. Leases depend on clocks, which are not observed: they are left to the simulator."""
+"""The features of a running core. Leases depend on unobserved clocks and are left to the simulator."""
 
 
 class NotRefined(AssertionError):
-    """A step of a core that the specification does not have."""
+    """A core took a step that the specification does not allow."""
 
     def __init__(self, node_id: NodeId, event: object, problem: str) -> None:
         super().__init__(f"node {node_id}, {event!r}: {problem}")
@@ -57,7 +54,7 @@ class NotRefined(AssertionError):
 
 
 class Saved(NamedTuple):
-    """The values that a step of one node changes."""
+    """The values that one node's step may change, saved for rollback."""
 
     state: State
     committed: LongLog
@@ -68,32 +65,31 @@ class Saved(NamedTuple):
 
 
 @dataclass(slots=True)
-class Counterpart:
-    """The state of the specification beside a cluster founded by ``voters``, with node ids up to ``servers``."""
+class ShadowState:
+    """The specification state of a cluster with initial members ``voters`` and node ids up to ``servers``."""
 
     servers: int
     voters: tuple[NodeId, ...]
     thinning: float = 0.0
-    """The time to evaluate a property of the whole state grows with the committed log. So there are ``thinning`` steps
-    for each committed entry between two evaluations. These properties are about the past, so a violation is still
-    visible then."""
+    """Steps between evaluations of global properties, per committed entry, because their cost grows with the log.
+
+    These properties are about history, so a violation is still visible later.
+    """
     features: Features = FEATURES
-    judging: bool = True  # whether the properties of the specification are evaluated, too
+    checks_properties: bool = True  # whether to evaluate the specification's properties
     constants: Constants = field(init=False)
     state: State = field(init=False)
     sent: set[values.Message] = field(init=False, default_factory=set)
     arrived: dict[NodeId, list[values.InstallSnapshot]] = field(init=False, default_factory=dict)
-    durable: Counter[NodeId] = field(init=False, default_factory=Counter)  # batches reported since the last start
-    released: Counter[NodeId] = field(init=False, default_factory=Counter)  # index of the last entry handed out
-    pending: dict[NodeId, client_replies.Pending] = field(
-        init=False, default_factory=dict
-    )  # requests without an answer yet
-    committed: LongLog = field(init=False)  # the log of the whole cluster
+    durable: Counter[NodeId] = field(init=False, default_factory=Counter)  # batches synced since the last start
+    released: Counter[NodeId] = field(init=False, default_factory=Counter)  # last index released for applying
+    pending: dict[NodeId, client_replies.Pending] = field(init=False, default_factory=dict)
+    committed: LongLog = field(init=False)  # the cluster's committed log
     taken: Counter[str] = field(init=False, default_factory=Counter)  # actions, by name; "stutter" for none
     path: list[Action] = field(init=False, default_factory=list)  # the actions of the last step, in order
     properties: tuple[Property, ...] = field(init=False)
-    judged: int = field(init=False, default=0)  # evaluations of the properties of the whole state
-    _unjudged: int = field(init=False, default=0)  # steps since
+    global_checks: int = field(init=False, default=0)  # number of evaluations of the global properties
+    _steps_unchecked: int = field(init=False, default=0)  # steps since the last one
 
     def __post_init__(self) -> None:
         self.constants = Constants(
@@ -104,18 +100,18 @@ class Counterpart:
             max_entries=1 << 30,
         )
         (state,) = raft.initial(self.constants)
-        self.committed = empty()
+        self.committed = empty_log()
         self.state = state._replace(servers=tuple(_with_long_log(server, self.committed) for server in state.servers))
         self.properties = tuple(raft.properties(self.constants))
 
     def sends(self, message: Message) -> None:
-        """A driver has sent a piece of a snapshot. Raises ``NotRefined`` if the specification does not allow it."""
-        said = self.translated(message)
-        assert isinstance(said, values.InstallSnapshot)
-        held = self.server(said.source).snapshot_index
-        if len(said.log) < said.last_included_index or said.last_included_index > held:
-            raise NotRefined(said.source, message, f"its newest snapshot is of entry {held}")
-        self.sent.add(said)
+        """Record a snapshot chunk that a driver sent. Raises ``NotRefined`` if the specification does not allow it."""
+        sent = self.translated(message)
+        assert isinstance(sent, values.InstallSnapshot)
+        held = self.server(sent.source).snapshot_index
+        if len(sent.log) < sent.last_included_index or sent.last_included_index > held:
+            raise NotRefined(sent.source, message, f"its newest snapshot is of entry {held}")
+        self.sent.add(sent)
         self.taken["SendSnapshot"] += 1
 
     # --- actions ----------------------------------------------------------------------------------------------------
@@ -124,8 +120,8 @@ class Counterpart:
         return self.state.servers[node_id - 1]
 
     def translated(self, message: Message) -> values.Message | None:
-        said = refinement.message(message, self.committed)  # type: ignore[arg-type]
-        return said if self.features.reads else refinement.without_round(said)
+        sent = refinement.message(message, self.committed)  # type: ignore[arg-type]
+        return sent if self.features.reads else refinement.without_round(sent)
 
     def take(self, node_id: NodeId, action: Action) -> StepResult:
         """Take an action, and return its result. Raises ``Disabled``."""
@@ -143,17 +139,20 @@ class Counterpart:
         servers = (*self.state.servers[: node_id - 1], server, *self.state.servers[node_id:])
         self.state = self.state._replace(servers=servers)
 
-    def receive_again(self, node_id: NodeId, index: int, said: tuple[int, int, int, int] | None) -> None:
-        """Pieces of several snapshots may have arrived: choose the one that is processed now. ``said`` identifies the
-        message that the core answers; with None any snapshot of this index will do, and no answer is sent."""
+    def select_snapshot(self, node_id: NodeId, index: int, sent: tuple[int, int, int, int] | None) -> None:
+        """Select which of the received snapshots is being processed.
+
+        ``sent`` identifies the message that the core responds to. If it is None, any snapshot at this index matches and
+        no response is sent.
+        """
         arrived = [
             one
             for one in self.arrived.get(node_id, [])
             if one.last_included_index == index
-            and (said is None or said == (one.source, one.term, one.last_included_index, one.round))
+            and (sent is None or sent == (one.source, one.term, one.last_included_index, one.round))
         ]
         receiving = arrived[-1] if arrived else None
-        if receiving is not None and said is None:
+        if receiving is not None and sent is None:
             receiving = receiving._replace(term=-1)
         self.replace(node_id, self.server(node_id)._replace(receiving=receiving))
 
@@ -161,7 +160,7 @@ class Counterpart:
 
     def compare(self, node_id: NodeId, event: object, after: Observed) -> None:
         server = self.server(node_id)
-        expected = refinement.seen(server, stable_index(server.disk))
+        expected = refinement.observe(server, stable_index(server.disk))
         if after == expected:
             return
         for name in Observed.__struct_fields__:
@@ -169,19 +168,19 @@ class Counterpart:
             if theirs != ours:
                 raise NotRefined(node_id, event, f"{name} is {theirs!r}, and {ours!r} in the specification")
 
-    def judge(self, node_id: NodeId, event: object, before: State) -> None:
-        """Evaluate the properties of the specification on the new state and on the step that led there."""
+    def check_properties(self, node_id: NodeId, event: object, before: State) -> None:
+        """Evaluate the specification's properties on the new state and the step that led to it."""
         after, constants = self.state, self.constants
-        if before is after or not self.judging:
+        if before is after or not self.checks_properties:
             return
         step = Action("Restart" if event == "restart" else "Step", node_id)
         was, now = before.servers[node_id - 1], self.server(node_id)
-        self._unjudged += 1
-        whole = self._unjudged > len(self.committed) * self.thinning
+        self._steps_unchecked += 1
+        check_global = self._steps_unchecked > len(self.committed) * self.thinning
         for property_ in self.properties:
             holds = True
             match property_:
-                case Always() if whole:
+                case Always() if check_global:
                     holds = property_.holds(constants, after)
                 case EachServer():
                     holds = property_.holds(constants, node_id, now)
@@ -194,13 +193,13 @@ class Counterpart:
                 case EachServerStep():
                     holds = property_.holds(constants, node_id, was, step, now)
             if not holds:
-                raise NotRefined(node_id, event, f"{property_.name} ({property_.source}) does not hold any more")
-        if whole:
-            self._unjudged = 0
-            self.judged += 1
+                raise NotRefined(node_id, event, f"{property_.name} ({property_.source}) no longer holds")
+        if check_global:
+            self._steps_unchecked = 0
+            self.global_checks += 1
 
-    def judge_whole(self, node_id: NodeId) -> None:
-        """Evaluate the properties of the whole state now. Raises ``NotRefined``."""
+    def check_global_properties(self, node_id: NodeId) -> None:
+        """Evaluate the global properties now. Raises ``NotRefined``."""
         for property_ in self.properties:
             if isinstance(property_, Always) and not property_.holds(self.constants, self.state):
                 raise NotRefined(node_id, "the end", f"{property_.name} ({property_.source}) does not hold")
@@ -220,17 +219,16 @@ class Counterpart:
 
 
 def _with_long_log(server: Server, log: LongLog) -> Server:
-    """The server, with a ``LongLog`` as its log."""
+    """Return the server with a ``LongLog`` as its log."""
     disk = tuple(image._replace(log=log) for image in server.disk)  # type: ignore[arg-type]
     return server._replace(log=log, disk=disk)  # type: ignore[arg-type]
 
 
-def piece(node_id: NodeId, asked: events.SendChunk) -> InstallSnapshot:
-    """The message that a driver sends when the core asks for a piece of a snapshot; without its bytes, which are not
-    compared."""
+def chunk_message(node_id: NodeId, asked: events.SendChunk) -> InstallSnapshot:
+    """Return the message that a driver sends for a snapshot chunk, without the data, which is not compared."""
     return InstallSnapshot(0, node_id, asked.target, asked.term, asked.base, asked.offset, b"", 0, asked.round)
 
 
-def dense(entries: Sequence[Entry], after: int) -> bool:
-    """Whether the entries have consecutive indexes, beginning directly after ``after``."""
+def is_contiguous(entries: Sequence[Entry], after: int) -> bool:
+    """Return whether the entries have consecutive indexes starting at ``after + 1``."""
     return all(one.index == index for index, one in enumerate(entries, after + 1))

@@ -1,11 +1,8 @@
-"""Finds the actions of the specification that one step of a core was, and compares the two.
+"""Derives the specification actions for one step of a core, and compares their results.
 
-Theory of operation
--------------------
-There is no search: the event and the effects determine the action. One step of a core is one action of the
-specification, or none (a *stutter*), followed by actions that a server may take at any time and that the effects show:
-send entries, begin a round, ask another server to stand for election, step down after it was removed. Late, lost,
-repeated and overtaken messages need no actions here: a message may arrive if it was ever sent.
+The event and effects determine the action, so there is no search. A step is one action or none (a *stutter*), followed
+by spontaneous actions that its effects reveal: sending entries, starting a round, transferring leadership, stepping
+down. Delay, loss, duplication and reordering need no actions, because any message ever sent may arrive.
 """
 
 from __future__ import annotations
@@ -30,9 +27,8 @@ from impl.raft.messages import (
     TimeoutNow,
 )
 from impl.raft.observation import HiddenState, Observed
-from model_checks.conformance import client_replies as answers
-from model_checks.conformance import refinement
-from model_checks.conformance.shadow_state import Counterpart, NotRefined, dense, piece
+from model_checks.conformance import client_replies, refinement
+from model_checks.conformance.shadow_state import NotRefined, ShadowState, chunk_message, is_contiguous
 from spec.raft import state
 from spec.raft.rules import stable_index
 from spec.raft.state import Action, Read, Server
@@ -42,55 +38,55 @@ from spec.raft.state import Action, Read, Server
 class StepCheck:
     """One step of one core, and the same step in the specification."""
 
-    counterpart: Counterpart
+    shadow: ShadowState
     node_id: NodeId
     event: events.Event
     effects: events.Effects
     after: Observed
     hidden_before: HiddenState
-    doing: str = "stutter"
+    current_action: str = "stutter"
     synced: int = 0  # writes that this step has made durable
-    said: Counter[state.Message] = field(default_factory=Counter)  # messages sent by the specification in this step
+    sent: Counter[state.Message] = field(default_factory=Counter)  # messages sent by the specification in this step
     served: list[Read] = field(default_factory=list)  # reads served by the specification in this step
     taken: Counter[str] = field(default_factory=Counter)  # actions, by name
-    begun: int = 0  # the newest round before ``own_accord``
+    begun: int = 0  # the latest round before ``spontaneous_actions``
 
     @property
     def server(self) -> Server:
-        return self.counterpart.server(self.node_id)
+        return self.shadow.server(self.node_id)
 
     def problem(self, text: str) -> NotRefined:
-        return NotRefined(self.node_id, self.event, f"{self.doing}: {text}")
+        return NotRefined(self.node_id, self.event, f"{self.current_action}: {text}")
 
     def take(self, name: str, *arguments: Hashable) -> None:
         action = Action(name, self.node_id, arguments)
-        self.doing = repr(action)
-        outcome = self.counterpart.take(self.node_id, action)
-        self.said.update(outcome.sent)
+        self.current_action = repr(action)
+        outcome = self.shadow.take(self.node_id, action)
+        self.sent.update(outcome.sent)
         self.served += outcome.served
         self.taken[name] += 1
 
     def run(self, instead: tuple[Action | None, ...] = ()) -> None:
-        """Take the action that the event names, or another one instead, and compare."""
+        """Take the action that the event implies, or the one in ``instead``, and compare the results."""
         before = self.server
         for action in instead:
             if action is not None:
                 self.take(action.name, *action.arguments)
         if not instead:
-            self.main()
-        if self.doing == "stutter":
+            self.event_action()
+        if self.current_action == "stutter":
             self.taken["stutter"] += 1
-        self.own_accord()
+        self.spontaneous_actions()
         self.check_persist(before.disk)
         self.check_sent()
         self.check_applied()
-        self.counterpart.compare(self.node_id, self.event, self.after)
-        self.check_numbers()
-        self.check_answers(before)
+        self.shadow.compare(self.node_id, self.event, self.after)
+        self.check_indexes()
+        self.check_responses(before)
 
     # --- the action that the event names ---------------------------------------------------------------------------
 
-    def main(self) -> None:
+    def event_action(self) -> None:
         match self.event:
             case events.Receive(message):
                 self.receive(message)
@@ -102,9 +98,9 @@ class StepCheck:
             case events.Persisted(sequence):
                 if sequence < 1:
                     raise self.problem(f"no batch has the number {sequence}: they are counted from 1")
-                self.synced = max(sequence - self.counterpart.durable[self.node_id], 0)
+                self.synced = max(sequence - self.shadow.durable[self.node_id], 0)
                 if self.synced:
-                    self.counterpart.durable[self.node_id] = sequence
+                    self.shadow.durable[self.node_id] = sequence
                     self.take("Fsync", self.synced)
             case events.Read():
                 if self.server.role == state.LEADER:
@@ -128,25 +124,25 @@ class StepCheck:
         server, after = self.server, self.after
         if server.role == state.LEADER:
             return  # what a leader does on a tick shows in its messages
-        asks = any(isinstance(said, RequestVote) for said in self.effects.send) or after.held > len(server.held)
+        asks = any(isinstance(sent, RequestVote) for sent in self.effects.send) or after.held > len(server.held)
         if asks or after.current_term != server.current_term or after.role not in (server.role, state.FOLLOWER):
             self.take("Timeout")
         elif (after.leader, after.role) != (server.leader, server.role):
             self.take("Abandon")
 
     def receive(self, message: Message) -> None:
-        counterpart, server = self.counterpart, self.server
+        shadow, server = self.shadow, self.server
         if message.target != self.node_id or message.source == self.node_id:
             return
         if isinstance(message, ReadIndex):
             if server.role == state.LEADER and message.term <= server.current_term and not self._refuses(message):
                 self.take("ReadRequest")
             return
-        said = counterpart.translated(message)
-        if said is None:
+        sent = shadow.translated(message)
+        if sent is None:
             return
-        if said not in counterpart.sent:
-            raise self.problem(f"{said} was never sent")
+        if sent not in shadow.sent:
+            raise self.problem(f"{sent} was never sent")
         if isinstance(message, RequestVoteResponse | AppendEntriesResponse | InstallSnapshotResponse):
             if message.source not in self.hidden_before.heard:
                 return  # ignored, as if it were lost
@@ -154,15 +150,15 @@ class StepCheck:
             if self.after.current_term == server.current_term:
                 return  # ignored
         elif isinstance(message, InstallSnapshot):
-            assert isinstance(said, state.InstallSnapshot)
-            counterpart.arrived.setdefault(self.node_id, []).append(said)
+            assert isinstance(sent, state.InstallSnapshot)
+            shadow.arrived.setdefault(self.node_id, []).append(sent)
         elif isinstance(message, RequestVote) and self._disregards(message):
-            self.take("Disregard", said)
+            self.take("Disregard", sent)
             return
-        self.take("Receive", said)
+        self.take("Receive", sent)
 
-    def readers(self) -> Sequence[answers.Reader]:
-        """The readers that begin to wait for a read index with this event, if the node is a leader."""
+    def readers(self) -> Sequence[client_replies.Reader]:
+        """Return the readers that this event makes wait for a read index, if the node is a leader."""
         match self.event:
             case events.Read(tokens, lease):
                 done = {one.token for one in self.effects.refused}
@@ -170,32 +166,35 @@ class StepCheck:
                     done |= {one.token for one in self.effects.reads}  # answered by the lease
                 return [token for token in tokens if token not in done]
             case events.Receive(ReadIndex() as asked):
-                return [answers.Question(asked.source, asked.run_id, asked.context)]
+                return [client_replies.ReadIndexId(asked.source, asked.run_id, asked.context)]
         return []
 
     def _refuses(self, question: ReadIndex) -> bool:
         return any(
-            isinstance(said, ReadIndexResponse)
-            and (said.target, said.run_id, said.context) == (question.source, question.run_id, question.context)
-            and not said.granted
-            for said in self.effects.send
+            isinstance(sent, ReadIndexResponse)
+            and (sent.target, sent.run_id, sent.context) == (question.source, question.run_id, question.context)
+            and not sent.granted
+            for sent in self.effects.send
         )
 
     def _disregards(self, message: RequestVote) -> bool:
-        """Whether the core ignores a request for a vote because it has heard from a leader."""
+        """Return whether the core ignores a vote request because it recently heard from a leader."""
         current_term = self.server.current_term
         newer = message.term > current_term if message.pre_vote else message.term >= current_term
         return newer and not message.transfer and self.hidden_before.promised
 
     def stored(self, index: int, *, complete: bool) -> None:
-        """A piece of a snapshot is on the disk. The core answers the leader that sent the last received piece, if that
-        piece is of the same snapshot. It installs a complete snapshot, whichever member sent it."""
-        server, said = self.server, self.hidden_before.receiving
+        """Take the action for a stored snapshot chunk.
+
+        The core responds to the sender of the last chunk if that belongs to the same snapshot. It installs a complete
+        snapshot regardless of the sender.
+        """
+        server, sent = self.server, self.hidden_before.receiving
         answers = (
-            said is not None and said[2] == index and said[1] == server.current_term and server.role != state.LEADER
+            sent is not None and sent[2] == index and sent[1] == server.current_term and server.role != state.LEADER
         )
         installs = complete and index > server.commit_index and server.role != state.LEADER
-        self.counterpart.receive_again(self.node_id, index, said if answers else None)
+        self.shadow.select_snapshot(self.node_id, index, sent if answers else None)
         if installs or (answers and index <= server.commit_index):
             self.take("Install")
         elif answers:
@@ -203,28 +202,27 @@ class StepCheck:
 
     # --- actions without an event ----------------------------------------------------------------------------------
 
-    def own_accord(self) -> None:
-        """Take the other actions that the effects show: entries sent, rounds begun, leadership transferred or given
-        up."""
+    def spontaneous_actions(self) -> None:
+        """Take the actions that the effects reveal: appends, rounds, leadership transfer and stepping down."""
         self.begun = self.server.round
-        for said in self.effects.send:
-            if isinstance(said, AppendEntries):
-                self.rounds(said.round)
-                commit_index = min(said.leader_commit, self.server.commit_index)
-                self.take("AppendEntries", said.target, said.prev_log_index, len(said.entries), commit_index)
-            elif isinstance(said, TimeoutNow):
-                self.take("Transfer", said.target)
+        for sent in self.effects.send:
+            if isinstance(sent, AppendEntries):
+                self.rounds(sent.round)
+                commit_index = min(sent.leader_commit, self.server.commit_index)
+                self.take("AppendEntries", sent.target, sent.prev_log_index, len(sent.entries), commit_index)
+            elif isinstance(sent, TimeoutNow):
+                self.take("Transfer", sent.target)
         for asked in self.effects.chunks:
-            self.counterpart.sends(piece(self.node_id, asked))
+            self.shadow.sends(chunk_message(self.node_id, asked))
         if self.server.role == state.LEADER and self.after.role != state.LEADER:
             self.take("StepDown")
         self.rounds(self.after.round)
 
     def rounds(self, number: int) -> None:
-        most = self.begun + 1 + sum(isinstance(said, AppendEntries) for said in self.effects.send)
-        if number > most and self.server.role == state.LEADER and self.counterpart.features.reads:
-            raise self.problem(f"round {number}: a step goes no further than to {most}, each round sends appends")
-        while self.counterpart.features.reads and self.server.role == state.LEADER and self.server.round < number:
+        most = self.begun + 1 + sum(isinstance(sent, AppendEntries) for sent in self.effects.send)
+        if number > most and self.server.role == state.LEADER and self.shadow.features.reads:
+            raise self.problem(f"round {number} is beyond {most}, although each round must send appends")
+        while self.shadow.features.reads and self.server.role == state.LEADER and self.server.round < number:
             self.take("BeginRound")
 
     # --- comparisons -----------------------------------------------------------------------------------------------
@@ -239,7 +237,7 @@ class StepCheck:
             return
         if len(disk) != pending + 1:
             raise self.problem(f"the core writes {batch}, the specification writes nothing")
-        sequence = self.counterpart.durable[self.node_id] + pending
+        sequence = self.shadow.durable[self.node_id] + pending
         if batch.sequence != sequence:
             raise self.problem(
                 f"the core writes batch {batch.sequence}, and it is number {sequence} since the last start"
@@ -255,60 +253,61 @@ class StepCheck:
 
     def check_sent(self) -> None:
         """Check that the core sends the same messages as the specification."""
-        translated = [self.counterpart.translated(said) for said in self.effects.send]
-        difference = Counter(self.said)
-        difference.subtract(said for said in translated if said is not None)
-        for said, count in difference.items():
+        translated = [self.shadow.translated(sent) for sent in self.effects.send]
+        difference = Counter(self.sent)
+        difference.subtract(sent for sent in translated if sent is not None)
+        for sent, count in difference.items():
             if count > 0:
-                raise self.problem(f"the specification sends {said}, the core does not")
+                raise self.problem(f"the specification sends {sent}, the core does not")
             if count < 0:
-                raise self.problem(f"the core sends {said}, the specification does not")
+                raise self.problem(f"the core sends {sent}, the specification does not")
 
-    def check_numbers(self) -> None:
-        """Check the indexes that entries carry: in the specification they follow from the positions."""
+    def check_indexes(self) -> None:
+        """Check the indexes that entries carry; in the specification they are implied by position."""
         messages = [self.event.message] if isinstance(self.event, events.Receive) else []
-        for said in (*messages, *self.effects.send):
-            if isinstance(said, AppendEntries) and not dense(said.entries, said.prev_log_index):
-                raise self.problem(f"the entries of {said} do not follow entry {said.prev_log_index} one by one")
+        for sent in (*messages, *self.effects.send):
+            if isinstance(sent, AppendEntries) and not is_contiguous(sent.entries, sent.prev_log_index):
+                raise self.problem(f"the entries of {sent} do not follow entry {sent.prev_log_index} one by one")
         batch = self.effects.persist
-        if batch is not None and batch.entries and not dense(batch.entries, batch.entries[0].index - 1):
+        if batch is not None and batch.entries and not is_contiguous(batch.entries, batch.entries[0].index - 1):
             raise self.problem(f"the entries of {batch} do not follow each other")
 
     def check_applied(self) -> None:
-        """Check that the core hands out all entries that are committed and durable here, in order and once."""
-        counterpart, node_id = self.counterpart, self.node_id
-        server, committed = self.server, counterpart.committed
+        """Check that the core releases every committed, locally durable entry exactly once and in order."""
+        shadow, node_id = self.shadow, self.node_id
+        server, committed = self.server, shadow.committed
         stable = stable_index(server.disk)
         durable = min(server.commit_index, stable)
-        released = counterpart.released[node_id]
+        released = shadow.released[node_id]
         if self.effects.restore is not None:
             released = self.effects.restore.index
         for one in self.effects.apply:
             if one.index > durable or committed[one.index - 1] != refinement.entry(one):
-                raise self.problem(f"{one} is handed out, with {durable} entries committed and durable")
+                raise self.problem(f"{one} is released, but only {durable} entries are committed and durable")
             if one.index != released + 1:
-                raise self.problem(f"{one} is handed out after entry {released}")
+                raise self.problem(f"{one} is released after entry {released}")
             released = one.index
         if released < durable and stable >= server.base_index:
-            raise self.problem(f"entries up to {durable} are committed and durable, those up to {released} handed out")
-        counterpart.released[node_id] = released
+            raise self.problem(f"entries up to {durable} are committed and durable, only {released} released")
+        shadow.released[node_id] = released
 
-    def check_answers(self, before: Server) -> None:
-        """Check the answers to clients, and to followers that ask for a read index, against the specification."""
-        counterpart, node_id = self.counterpart, self.node_id
-        told = answers.CoreStep(
+    def check_responses(self, before: Server) -> None:
+        """Check the responses to clients and read-index requests."""
+        shadow, node_id = self.shadow, self.node_id
+        step = client_replies.CoreStep(
             node_id,
             self.event,
             self.effects,
             before,
             self.server,
-            counterpart.constants.configuration,
+            shadow.constants.configuration,
             self.hidden_before.heard,
             self.readers()[: self.taken["ReadRequest"]],
             self.served,
             self.taken["Reconfigure"] > 0,
         )
         try:
-            counterpart.pending[node_id] = answers.settled(counterpart.pending.get(node_id, answers.NOTHING), told)
-        except answers.WrongAnswer as difference:
+            pending = shadow.pending.get(node_id, client_replies.NOTHING)
+            shadow.pending[node_id] = client_replies.check_responses(pending, step)
+        except client_replies.WrongResponse as difference:
             raise self.problem(str(difference)) from difference

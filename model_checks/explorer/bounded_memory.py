@@ -15,13 +15,19 @@ from __future__ import annotations
 import os
 from array import array
 
-from model_checks.explorer.fingerprint import FINGERPRINT_BYTES, canonical_bytes
 from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback, ignore_progress
 from model_checks.explorer.paths import walk
 from model_checks.explorer.property_checker import PropertyChecker
 from model_checks.explorer.result import Path
 from model_checks.explorer.search import Search
-from model_checks.explorer.transition_system import ExplorerError, Key, System, name_of
+from model_checks.explorer.transition_system import (
+    FINGERPRINT_BYTES,
+    ExplorerError,
+    Key,
+    System,
+    canonical_bytes,
+    name_of,
+)
 
 BYTES_PER_SLOT = FINGERPRINT_BYTES + 4
 

@@ -24,16 +24,17 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from hashlib import blake2b
 from typing import Any, NamedTuple
 
-from model_checks.explorer.fingerprint import FINGERPRINT_BYTES, canonical_bytes
 from model_checks.explorer.specification import Group, Part, State
 from model_checks.explorer.symmetry import Orbits
 from model_checks.explorer.transition_system import (
+    FINGERPRINT_BYTES,
     Agree,
     DeadlineCheck,
     ExplorerError,
     Successor,
     Tally,
     agree_locally,
+    canonical_bytes,
     initial_states,
     name_of,
     no_deadline,

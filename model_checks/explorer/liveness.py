@@ -22,11 +22,10 @@ from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from model_checks.explorer.fingerprint import canonical_bytes
 from model_checks.explorer.limits import Clock
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
-from model_checks.explorer.transition_system import Key, System
+from model_checks.explorer.transition_system import Key, System, canonical_bytes
 from spec.language import Eventually
 
 

@@ -12,10 +12,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
-from model_checks.explorer.fingerprint import canonical_bytes
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
-from model_checks.explorer.transition_system import Key, System
+from model_checks.explorer.transition_system import Key, System, canonical_bytes
 
 StepPredicate = Callable[[Any, Any, Any], bool]
 """Tests whether a step (state, action, next state) demonstrates the violation or witness."""

@@ -15,10 +15,9 @@ from itertools import combinations
 from typing import Any, NamedTuple
 
 from model_checks.explorer.compiled_steps import ID, WIDTH, GroupedSystem
-from model_checks.explorer.fingerprint import canonical_bytes
 from model_checks.explorer.paths import StepPredicate
 from model_checks.explorer.specification import Action, Property
-from model_checks.explorer.transition_system import Key, System
+from model_checks.explorer.transition_system import Key, System, canonical_bytes
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Sometimes, SometimesStep
 
 

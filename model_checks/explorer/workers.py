@@ -28,10 +28,9 @@ from typing import Any, NoReturn
 
 from impl.runtime.shutdown import end_with_parent
 from model_checks.explorer.breadth_first import BreadthFirst, Level
-from model_checks.explorer.fingerprint import canonical_bytes
 from model_checks.explorer.limits import ignore_progress
 from model_checks.explorer.property_checker import Occurrence
-from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerLost
+from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerLost, canonical_bytes
 
 FORK_THRESHOLD = 50_000
 """States seen before forking. With fewer, synchronization costs more than it saves."""

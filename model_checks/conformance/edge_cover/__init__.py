@@ -1,1 +1,1 @@
-"""Edge cover: the real core is driven over every edge of the specification's state graph."""
+"""Edge cover: drives real Raft cores over every edge of the specification's state graph."""

@@ -1,14 +1,8 @@
-"""Real cores that correspond to a state of the specification, and the events that one of them can be given.
+"""Immutable clusters of real cores that match a specification state, and trials that feed events to one core.
 
-Theory of operation
--------------------
-A ``Cluster`` is never changed. To give a node an event, make a ``Trial`` of it, which works on a copy of its core.
-Every event goes through ``model_checks.conformance.lockstep``, which finds the actions of the specification that the
-step must have been, and raises ``NotRefined`` where there are none.
-
-The driver is simulated as simply as possible. A snapshot is a single piece, and is stored when the specification says
-so. A disk holds what the specification says it holds: lockstep compares that at every step with the writes that the
-core asks for.
+A ``Trial`` works on a copy of the core and checks every step in lockstep. The driver is simulated minimally: a snapshot
+is one chunk, stored when the specification stores it, and a disk holds what the specification says, which lockstep
+compares with the core's writes.
 """
 
 from __future__ import annotations
@@ -19,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
 
-from impl.raft.configuration import founding
+from impl.raft.configuration import founding as initial_configuration
 from impl.raft.core import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Receive, Token
 from impl.raft.messages import Base, HardState, InstallSnapshot, Message
@@ -34,7 +28,7 @@ from spec.raft.state import Action, Id, State
 
 ELECTION_TICKS = 3
 HEARTBEAT_TICKS = 2
-"""The quorum is checked soon after a heartbeat, so that little else happens between the two."""
+"""CheckQuorum follows soon after a heartbeat, so little else happens between the two."""
 
 SNAPSHOT = b"snapshot"
 """The content does not matter: the core only passes it on."""
@@ -48,26 +42,26 @@ class Node:
     hidden: HiddenState
     bases: Mapping[int, Base]  # by index: of snapshots taken or received, and of compacted logs
     durable: int = 0  # batches reported as written since the last start
-    released: int = 0  # index of the last entry handed out to be applied
-    pending: client_replies.Pending = client_replies.NOTHING  # requests that are not answered yet
+    released: int = 0  # last index released for applying
+    pending: client_replies.Pending = client_replies.NOTHING
     incoming: Base | None = None  # of the last received snapshot, until it is stored
 
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
     nodes: tuple[Node, ...]
-    messages: Mapping[values.Message, Message] = field(default_factory=dict)  # those under way
-    unsent: Mapping[values.Message, Message] = field(default_factory=dict)  # of leaders, that may still leave
+    messages: Mapping[values.Message, Message] = field(default_factory=dict)  # in flight
+    unsent: Mapping[values.Message, Message] = field(default_factory=dict)  # produced by leaders; may still be sent
 
 
-class Founding:
-    """The constants and entries that all clusters of one model share."""
+class ClusterSetup:
+    """The constants and entries shared by all clusters of one model."""
 
     def __init__(self, constants: Constants, core_class: type[Core]) -> None:
         self.constants = constants
         self.core_class = core_class
         self.voters = constants.configuration.voters
-        self.base = Base(configuration=founding(self.voters))
+        self.base = Base(configuration=initial_configuration(self.voters))
         self.entries: dict[tuple[int, values.Entry], CoreEntry] = {}  # all that were ever written
 
     def settings(self, i: Id) -> Settings:
@@ -86,7 +80,9 @@ class Founding:
         return Cluster(tuple(Node(core, hidden_state(core), {0: self.base}) for core in cores))
 
     def lockstep(self) -> Lockstep:
-        lockstep = Lockstep(self.constants.servers, self.voters, features=self.constants.features, judging=False)
+        lockstep = Lockstep(
+            self.constants.servers, self.voters, features=self.constants.features, checks_properties=False
+        )
         lockstep.constants = self.constants
         return lockstep
 
@@ -98,25 +94,25 @@ class TrialResult:
     node: Node
     server: values.Server
     path: tuple[Action, ...]  # of the specification, in order
-    said: Mapping[values.Message, Message]
+    sent: Mapping[values.Message, Message]
     refusals: tuple[str, ...]
     crashed: bool
     has_received: bool
 
 
 class Trial:
-    """A copy of one node of a cluster, in a state of the specification, that is given events. Raises ``NotRefined``."""
+    """Feeds events to a copy of one node and checks them in lockstep. Its methods raise ``NotRefined``."""
 
-    def __init__(self, founding: Founding, state: State, node: Node, i: Id) -> None:
-        self.founding = founding
+    def __init__(self, setup: ClusterSetup, state: State, node: Node, i: Id) -> None:
+        self.setup = setup
         self.id = i
-        self.node = replace(node, core=copied(node.core))
+        self.node = replace(node, core=copy_core(node.core))
         self.path: list[Action] = []  # of the specification, in order
-        self.said: dict[values.Message, Message] = {}
+        self.sent: dict[values.Message, Message] = {}
         self.refusals: list[str] = []
         self.crashed = False
         self.has_received = False
-        self.lockstep = founding.lockstep()
+        self.lockstep = setup.lockstep()
         self.lockstep.state = state
         self.lockstep.committed = tuple(one.entry for one in state.history.committed)  # type: ignore[assignment]
         self.lockstep.sent = set(state.messages)
@@ -137,7 +133,7 @@ class Trial:
 
     @property
     def token(self) -> Token:
-        """The token for the next request."""
+        """Return a token for the next request."""
         return self.node.pending.unused
 
     def result(self) -> TrialResult:
@@ -145,14 +141,14 @@ class Trial:
             self.node,
             self.server,
             tuple(self.path),
-            self.said,
+            self.sent,
             tuple(self.refusals),
             self.crashed,
             self.has_received,
         )
 
     def do(self, event: Event) -> bool:
-        """Give the core an event. Returns whether its step was an action of the specification."""
+        """Feed the core an event. Return whether the step was a specification action rather than a stutter."""
         if isinstance(event, ChunkStored):
             self.node = replace(self.node, incoming=None if event.complete else self.node.incoming)
         if isinstance(event, Compact):
@@ -163,13 +159,13 @@ class Trial:
         core = self.core
         effects = core.step(event)
         self.lockstep.step(self.id, event, effects, observed(core), hidden_state(core))
-        self._carry_out(effects)
+        self._apply_effects(effects)
         return bool(self.lockstep.path)
 
     def _remember(self, *bases: Base) -> None:
         self.node = replace(self.node, bases={**self.node.bases, **{base.index: base for base in bases}})
 
-    def _carry_out(self, effects: Effects) -> None:
+    def _apply_effects(self, effects: Effects) -> None:
         lockstep = self.lockstep
         self.path += lockstep.path
         self.node = replace(
@@ -181,35 +177,33 @@ class Trial:
         )
         if effects.persist is not None:
             for entry in effects.persist.entries:
-                self.founding.entries[entry.index, refinement.entry(entry)] = entry
+                self.setup.entries[entry.index, refinement.entry(entry)] = entry
         self.refusals += [one.reason for one in effects.refused]
         for message in effects.send:
-            self._say(message)
+            self._send(message)
         for asked in effects.chunks:
-            if asked.base.index == self.server.snapshot_index:  # an older one is not in the specification any more
+            if asked.base.index == self.server.snapshot_index:  # the specification no longer has older snapshots
                 self.path.append(Action("SendSnapshot", self.id, (asked.target,)))
-                self._say(
+                self._send(
                     InstallSnapshot(
                         0, self.id, asked.target, asked.term, asked.base, 0, SNAPSHOT, len(SNAPSHOT), asked.round
                     )
                 )
-        for piece in effects.store:
-            self.node = replace(self.node, incoming=piece.base)
+        for chunk in effects.store:
+            self.node = replace(self.node, incoming=chunk.base)
 
-    def _say(self, message: Message) -> None:
-        said = self.lockstep.translated(message)
-        if said is not None:
-            self.said[said] = message
+    def _send(self, message: Message) -> None:
+        sent = self.lockstep.translated(message)
+        if sent is not None:
+            self.sent[sent] = message
 
     def restart(self, image: int, commit_index: int, *, stored: bool) -> None:
-        """Crash the node, and restart it from an image of its disk. ``stored``: the snapshot that was being received
-        was complete on the disk before the crash."""
+        """Crash the node and restart it from a disk image. If ``stored``, the incoming snapshot survived the crash."""
         self.crashed = True
-        founding, server, node = self.founding, self.server, self.node
+        setup, server, node = self.setup, self.server, self.node
         kept = server.disk[image]
         entries = [
-            founding.entries[index, entry]
-            for index, entry in enumerate(kept.log[kept.base_index :], kept.base_index + 1)
+            setup.entries[index, entry] for index, entry in enumerate(kept.log[kept.base_index :], kept.base_index + 1)
         ]
         if stored and node.incoming is not None:
             self._remember(node.incoming)
@@ -218,18 +212,18 @@ class Trial:
             snapshot = self.node.bases[server.snapshot_index] if server.snapshot_index else None
         hard_state = HardState(kept.current_term, kept.voted_for)
         base = self.node.bases[kept.base_index]
-        core = founding.core_class(founding.settings(self.id), hard_state, entries, commit_index, base, snapshot)
+        core = setup.core_class(setup.settings(self.id), hard_state, entries, commit_index, base, snapshot)
         self.lockstep.restarted(self.id, hard_state, entries, observed(core), hidden_state(core))
         self.path += self.lockstep.path
         self.node = Node(core, hidden_state(core), self.node.bases, released=self.lockstep.released[self.id])
 
 
-def copied(core: Core) -> Core:
-    """An independent copy of a core: mutable values are copied, immutable ones are shared."""
-    return _copied(core, {})  # type: ignore[no-any-return]
+def copy_core(core: Core) -> Core:
+    """Return a deep copy of a core that shares its immutable values."""
+    return _copy(core, {})  # type: ignore[no-any-return]
 
 
-def _copied(value: Any, known: dict[int, Any]) -> Any:
+def _copy(value: Any, known: dict[int, Any]) -> Any:
     kind: Any = type(value)
     if _is_frozen(kind):
         return value
@@ -238,16 +232,16 @@ def _copied(value: Any, known: dict[int, Any]) -> Any:
     copy: Any
     if kind in (list, set):
         copy = known[id(value)] = kind()
-        copy.extend(_copied(each, known) for each in value) if kind is list else copy.update(value)
+        copy.extend(_copy(each, known) for each in value) if kind is list else copy.update(value)
     elif kind is deque:
-        copy = known[id(value)] = deque((_copied(each, known) for each in value), value.maxlen)
+        copy = known[id(value)] = deque((_copy(each, known) for each in value), value.maxlen)
     elif kind is dict:
-        copy = known[id(value)] = {key: _copied(each, known) for key, each in value.items()}
+        copy = known[id(value)] = {key: _copy(each, known) for key, each in value.items()}
     else:
-        is_struct = hasattr(kind, "__struct_fields__")  # made by its own constructor alone
+        is_struct = hasattr(kind, "__struct_fields__")  # msgspec structs cannot be created with __new__
         copy = known[id(value)] = value.__copy__() if is_struct else kind.__new__(kind)
         for name in (*getattr(value, "__dict__", ()), *_slots(kind)):
-            setattr(copy, name, _copied(getattr(value, name), known))
+            setattr(copy, name, _copy(getattr(value, name), known))
     return copy
 
 
@@ -258,7 +252,7 @@ def _slots(kind: type) -> tuple[str, ...]:
 
 @cache
 def _is_frozen(kind: type) -> bool:
-    """Whether values of this class never change: plain values, tuples, frozen structs and dataclasses."""
+    """Return whether instances are immutable: scalars, tuples, frozen structs and frozen dataclasses."""
     if kind in (int, str, bytes, bool, float, type(None), frozenset) or issubclass(kind, tuple):
         return True
     parameters = getattr(kind, "__dataclass_params__", None)

@@ -1,56 +1,187 @@
-"""Real cores, driven over every edge of a model of the specification.
+"""Drives real cores over the edges of a specification's state graph.
 
-Theory of operation
--------------------
-For each state of the graph that cores have reached, a cluster in that state is kept (or several that differ in what the
-specification does not have, such as the progress that a leader assumes of its followers). From there every enabled
-action is tried (``realisation``), and lockstep says which actions of the specification the core's step was. This path
-is followed in the graph: every edge on it is covered, and the state at its end gets the cluster.
+Each reached state keeps a few clusters that differ only in unspecified state, such as a leader's view of follower
+progress. Every enabled action is attempted from each, lockstep reports which actions the core
+took, and that path is marked as covered.
 
-*Each trial once.* A node sees only the messages of the others, and many states of a cluster differ only in the other
-nodes. So the result of a trial is cached (``_Run.result``). Two nodes are considered equal if they agree in their
-server of the specification, in ``_unspecified`` and in their pending requests.
+An edge is a state, an action name and the next state. Steps out of the bounds are not edges, and network actions need
+no core and are not counted. An uncovered edge is recorded with what happened instead and whether that is intended
+(``excluded_edges``) for every cluster in that state.
 
-*Additional sends.* The specification leaves open when a leader sends entries, and the core sends some in nearly every
-step. Such sends end a path, and each of them is an edge by itself. By the contract of ``impl.raft.events`` they may
-leave at once or later. So the path is also followed with only some of them, and with none. That is how cores reach
-states in which a leader has not sent anything yet. A message that is left out may be sent in a later state, if the
-specification would send the same message there.
+A node sees only messages, so trial results are cached per node. Nodes are equivalent if their specification server,
+``_unspecified`` state and pending requests match.
 
-*Covered edges.* An edge is a state, the name of an action, and the state that follows. It is covered if some step of a
-core took it. Steps that lead out of the bounds are not edges. The network's own actions (losses, duplicates) need no
-core, and are not counted.
-
-*Uncovered edges* are reported with what happened instead when they were tried (``instead``), and whether that is
-intended (``design``) for every cluster in that state.
+The core sends entries in nearly every step, and each send is an edge of its own. Sends may be delayed (see
+``impl.raft.events``), so a path is also followed with any subset of them, which reaches states where a leader has sent
+nothing yet. An omitted message may be sent later, wherever the specification would send it.
 """
 
 from __future__ import annotations
 
 from collections import Counter, deque
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 from impl.raft.core import Core
-from impl.raft.messages import AppendEntries, InstallSnapshot
-from model_checks.conformance.edge_cover.action_mapping import Way, ways
-from model_checks.conformance.edge_cover.cluster import Cluster, Founding, Node, Trial, TrialResult
-from model_checks.conformance.edge_cover.excluded_edges import NO_WAY, NOTHING, OTHER_ENTRIES, Tried, meant
-from model_checks.conformance.edge_cover.graph import Graph, StateId
+from impl.raft.events import (
+    ChunkStored,
+    Compact,
+    DiskSpace,
+    Persisted,
+    Propose,
+    Read,
+    Receive,
+    Reconfigure,
+    Tick,
+    Transfer,
+    Unreachable,
+)
+from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
+from impl.raft.messages import AppendEntries, InstallSnapshot, Member, RequestVote
+from model_checks.conformance.edge_cover.cluster import (
+    ELECTION_TICKS,
+    SNAPSHOT,
+    Cluster,
+    ClusterSetup,
+    Node,
+    Trial,
+    TrialResult,
+)
+from model_checks.conformance.edge_cover.excluded_edges import NO_WAY, NOTHING, OTHER_ENTRIES, MissedEdge, is_intended
+from model_checks.conformance.edge_cover.models import Graph, StateId
 from model_checks.conformance.lockstep import NotRefined
+from spec.raft.constants import Features
 from spec.raft.state import Action, Id, Message, State
+
+Attempt: TypeAlias = tuple[str, Callable[[Trial], object]]
+"""A description, unique among the attempts from one state, and the function that executes it."""
+
+MAX_ENTROPY = ELECTION_TICKS - 1
+"""The entropy value that gives the longest election timeout."""
+
+MAX_WAIT_TICKS = 4 * ELECTION_TICKS
+"""Longer than any timeout."""
+
+STALLED_TICKS = (STALLED_ELECTION_TIMEOUTS + 2) * ELECTION_TICKS
+"""Enough for even a leader with a stalled disk to step down."""
+
+
+def attempts(features: Features, state: State, cluster: Cluster, action: Action) -> Iterator[Attempt]:
+    """Yield the event sequences that may make a core take an action, simplest first.
+
+    An attempt that leads elsewhere is not an error, because its steps are edges too.
+    """
+    i, node = action.server, cluster.nodes[action.server - 1]
+    server = state.servers[i - 1]
+    arguments: tuple[Any, ...] = action.arguments
+    match action.name, arguments:
+        case "Timeout", ():
+            yield "time passes", wait
+        case ("Receive" | "Disregard") as name, (sent,):
+            message = cluster.messages[sent]
+            if name == "Receive" and isinstance(message, RequestVote):
+                yield (
+                    f"{sent} after the pre-vote lease",
+                    lambda trial: expire_lease(trial) and trial.do(Receive(message)),
+                )
+            yield f"{sent}", lambda trial: trial.do(Receive(message))
+        case "ClientRequest", asked:
+            yield f"proposals {asked}", lambda trial: trial.do(Propose(tuple(enumerate(asked, trial.token))))
+        case (("AppendEntries" | "SendSnapshot"), (j, *_)):
+            yield "a heartbeat", wait
+            yield f"a heartbeat after {j} was unreachable", lambda trial: trial.do(Unreachable(j)) or wait(trial)
+        case "BeginRound", ():
+            yield "a heartbeat", wait
+        case "StepDown", ():
+            yield "a quorum is silent", isolate_leader
+        case "Abandon", ():
+            yield "the disk is full", fill_disk
+        case "ReadRequest", ():
+            yield "a read", lambda trial: trial.do(Read((trial.token,)))
+        case "Transfer", (j,):
+            yield f"a transfer to {j}", lambda trial: trial.do(Transfer(trial.token, j))
+        case "Reconfigure", (voters, learners):
+            yield f"voters {voters}, learners {learners}", lambda trial: reconfigure(trial, voters, learners)
+        case "Fsync", (writes,):
+            yield f"{writes} writes", lambda trial: trial.do(Persisted(trial.node.durable + writes))
+        case "Compact", (index, base_index):
+            yield f"a snapshot at {index}, base {base_index}", lambda trial: compact(trial, index, base_index)
+        case ("Install" | "Acknowledge") as name, () if node.incoming is not None:
+            base, complete = node.incoming, name == "Install"
+            size = len(SNAPSHOT) if complete else 1
+            yield f"{size} bytes of the snapshot", lambda trial: trial.do(ChunkStored(base, size, complete))
+        case "Restart", (image, commit_index):
+            yield (
+                f"a restart from image {image}, {commit_index} applied",
+                lambda trial: trial.restart(image, commit_index, stored=False),
+            )
+        case "Store", () if features.restarts:  # the core finds the snapshot on restart
+            for image, kept in enumerate(server.disk):
+                yield (
+                    f"the snapshot is there, a restart from image {image}",
+                    restart_with_snapshot(image, kept.base_index),
+                )
+
+
+def wait(trial: Trial) -> bool:
+    """Tick until the core takes an action. Return whether it did."""
+    return any(trial.do(Tick(0)) for _ in range(MAX_WAIT_TICKS))
+
+
+def isolate_leader(trial: Trial) -> None:
+    """Tick without responses until the leader steps down."""
+    for _ in range(STALLED_TICKS):
+        trial.do(Tick(0))
+        if trial.core.leader is None:
+            return
+
+
+def expire_lease(trial: Trial) -> bool:
+    """Tick until the core accepts vote requests again. Return False if it already did, or took another action."""
+    if not trial.core.hears_leader or trial.core.leader is not None:
+        return False
+    while trial.core.hears_leader:
+        if trial.do(Tick(MAX_ENTROPY)):
+            return False
+    return True
+
+
+def fill_disk(trial: Trial) -> None:
+    """Make a node abandon its election by filling its disk, then free the space."""
+    trial.do(DiskSpace(True))
+    wait(trial)
+    trial.do(DiskSpace(False))
+
+
+def compact(trial: Trial, index: int, base_index: int) -> None:
+    """Compact the log, unless it has no configuration yet."""
+    base = trial.core.base_at(index)
+    if base.configuration.voters:
+        trial.do(Compact(base, base_index))
+
+
+def restart_with_snapshot(image: int, commit_index: int) -> Callable[[Trial], None]:
+    """Return an attempt that restarts a node after a snapshot was stored but before the core was notified."""
+    return lambda trial: trial.restart(image, commit_index, stored=True)
+
+
+def reconfigure(trial: Trial, voters: tuple[int, ...], learners: tuple[int, ...]) -> None:
+    members = tuple(Member(i) for i in sorted({*voters, *learners}))
+    trial.do(Reconfigure(trial.token, trial.core.configuration_index, members, voters))
+
 
 T = TypeVar("T")
 
 SENDS = ("AppendEntries", "SendSnapshot")
-"""Actions that only add a message to the network. The message may leave in a later state, or never."""
+"""Actions that only add a message to the network; it may be sent later, or never."""
 
 Edge = tuple[StateId, str, StateId]
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A step of a core that is no edge."""
+    """A core step that is not an edge of the graph."""
 
     path: tuple[Action, ...]  # of the specification, to the state before
     action: Action  # that was tried
@@ -60,19 +191,19 @@ class Failure:
 
 @dataclass(slots=True)
 class Cover:
-    """The result of a run. A ``failure`` ends it."""
+    """The edges covered by a run, which stops at the first ``failure``."""
 
     graph: Graph
     covered: set[Edge] = field(default_factory=set)
-    instead: dict[tuple[StateId, Action], str] = field(default_factory=dict)  # outcomes of edges tried in vain
-    unmeant: set[tuple[StateId, Action]] = field(default_factory=set)  # those without a reason in ``design``
+    instead: dict[tuple[StateId, Action], str] = field(default_factory=dict)  # what happened instead of an edge
+    unintended: set[tuple[StateId, Action]] = field(default_factory=set)  # uncovered edges without an accepted reason
     clusters: dict[StateId, list[Cluster]] = field(default_factory=dict)
     steps: int = 0  # of cores
     failure: Failure | None = None
 
 
 def cover(graph: Graph, core_class: type[Core] = Core, variants: int = 2) -> Cover:
-    """Drive cores over the graph. ``variants``: the most clusters that are kept for a state."""
+    """Drive cores over the graph, keeping at most ``variants`` clusters per state."""
     run = _Run(graph, core_class, variants)
     run.drive()
     return run.cover
@@ -81,22 +212,22 @@ def cover(graph: Graph, core_class: type[Core] = Core, variants: int = 2) -> Cov
 class _Run:
     def __init__(self, graph: Graph, core_class: type[Core], variants: int) -> None:
         self.graph = graph
-        self.founding = Founding(graph.constants, core_class)
+        self.setup = ClusterSetup(graph.constants, core_class)
         self.variants = variants
         self.cover = Cover(graph)
         self.queue: deque[tuple[StateId, Cluster]] = deque()
         self.unspecified: dict[StateId, set[object]] = {}
-        self.nodes: dict[object, Node] = {}  # one node for all that are considered equal
+        self.nodes: dict[object, Node] = {}  # one representative per class of equivalent nodes
         self.results: dict[object, TrialResult] = {}  # the cache of trials
 
     def drive(self) -> None:
-        self.stands(0, self.founding.cluster())
+        self.enqueue(0, self.setup.cluster())
         while self.queue and self.cover.failure is None:
             s, cluster = self.queue.popleft()
-            self.leave(s, cluster)
+            self.try_actions(s, cluster)
 
-    def stands(self, s: StateId, cluster: Cluster) -> None:
-        """A cluster has reached a state: keep it, unless there are enough for this state."""
+    def enqueue(self, s: StateId, cluster: Cluster) -> None:
+        """Queue a cluster that reached a state, unless that state has enough variants."""
         unspecified = tuple(map(_unspecified, cluster.nodes))
         known = self.unspecified.setdefault(s, set())
         if unspecified not in known and len(known) < self.variants:
@@ -104,77 +235,76 @@ class _Run:
             self.cover.clusters.setdefault(s, []).append(cluster)
             self.queue.append((s, cluster))
 
-    def leave(self, s: StateId, cluster: Cluster) -> None:
+    def try_actions(self, s: StateId, cluster: Cluster) -> None:
         """Try every action that is enabled in a state."""
         state = self.graph.state(s)
         tried: dict[tuple[int, str], str] = {}
         for action, t in self.graph.edges[s].items():
             if not action.server:
                 self.cover.covered.add((s, action.name, t))
-                messages = {said: cluster.messages[said] for said in self.graph.state(t).messages}
-                self.stands(t, Cluster(cluster.nodes, messages, cluster.unsent))
+                messages = {sent: cluster.messages[sent] for sent in self.graph.state(t).messages}
+                self.enqueue(t, Cluster(cluster.nodes, messages, cluster.unsent))
                 continue
             edge, reason = (s, action.name, t), ""
             if action.name in SENDS and edge not in self.cover.covered:
                 self.send_late(s, cluster, action, t)
-            for way in ways(self.graph.constants.features, state, cluster, action):
-                key = (action.server, way[0])
+            for attempt in attempts(self.graph.constants.features, state, cluster, action):
+                key = (action.server, attempt[0])
                 if key not in tried:
-                    tried[key] = self.go(s, state, cluster, action, way)
+                    tried[key] = self.try_attempt(s, state, cluster, action, attempt)
                     if self.cover.failure is not None:
                         return
                 reason = tried[key] if reason in ("", NOTHING) else reason
                 if edge in self.cover.covered:
                     break
             if edge not in self.cover.covered:
-                self.in_vain(s, state, cluster, action, reason or NO_WAY)
+                self.record_miss(s, state, cluster, action, reason or NO_WAY)
 
-    def in_vain(self, s: StateId, state: State, cluster: Cluster, action: Action, instead: str) -> None:
-        """An action was tried, and something else happened. A single unintended outcome makes the edge unexplained."""
+    def record_miss(self, s: StateId, state: State, cluster: Cluster, action: Action, instead: str) -> None:
+        """Record that an action was attempted but not taken. One unintended outcome makes the edge unexplained."""
         i = action.server
-        if meant(Tried(self.graph.constants, state.servers[i - 1], cluster.nodes[i - 1], action), instead):
+        if is_intended(MissedEdge(self.graph.constants, state.servers[i - 1], cluster.nodes[i - 1], action), instead):
             self.cover.instead.setdefault((s, action), instead)
-        elif (s, action) not in self.cover.unmeant:
-            self.cover.unmeant.add((s, action))
+        elif (s, action) not in self.cover.unintended:
+            self.cover.unintended.add((s, action))
             self.cover.instead[s, action] = instead
 
     def send_late(self, s: StateId, cluster: Cluster, action: Action, t: StateId) -> None:
-        """Send a message that a leader has left out in an earlier state."""
-        said = self.leaves(s, t)
-        if said in cluster.unsent:
+        """Send a message that a leader omitted in an earlier state."""
+        sent = self.new_message(s, t)
+        if sent in cluster.unsent:
             self.cover.covered.add((s, action.name, t))
-            unsent = {other: message for other, message in cluster.unsent.items() if other != said}
-            messages = {**cluster.messages, said: cluster.unsent[said]}
-            self.stands(t, Cluster(cluster.nodes, messages, unsent))
+            unsent = {other: message for other, message in cluster.unsent.items() if other != sent}
+            messages = {**cluster.messages, sent: cluster.unsent[sent]}
+            self.enqueue(t, Cluster(cluster.nodes, messages, unsent))
 
-    def go(self, s: StateId, state: State, cluster: Cluster, action: Action, way: Way) -> str:
-        """Try one way to take an action. Returns the outcome in a few words."""
-        name = way[0]
+    def try_attempt(self, s: StateId, state: State, cluster: Cluster, action: Action, attempt: Attempt) -> str:
+        """Make one attempt at an action and return a short description of the outcome."""
+        name = attempt[0]
         try:
-            result = self.result(state, cluster, action, way)
+            result = self.result(state, cluster, action, attempt)
             self.follow(s, cluster, action.server, result)
             if result.has_received and not result.path:
-                self.nothing_comes_of_it(s, state, cluster, result, action)
+                self.cover_ignored_message(s, state, cluster, result, action)
         except (NotRefined, AssertionError, ArithmeticError, LookupError, TypeError, ValueError, RuntimeError) as error:
             problem = str(error) if isinstance(error, NotRefined) else f"{type(error).__name__}: {error}"
             self.cover.failure = Failure(tuple(self.graph.path(s)), action, name, problem)
             return ""
-        return _in_a_word(result)
+        return _describe(result)
 
-    def result(self, state: State, cluster: Cluster, action: Action, way: Way) -> TrialResult:
-        """The result of this way for its node. It is tried once, since it does not depend on the state of the other
-        nodes."""
-        name, happen = way
+    def result(self, state: State, cluster: Cluster, action: Action, attempt: Attempt) -> TrialResult:
+        """Return the cached or newly computed result of an attempt, which depends on its node only."""
+        name, execute = attempt
         i, node = action.server, cluster.nodes[action.server - 1]
         message = cluster.messages[action.arguments[0]] if action.name in ("Receive", "Disregard") else None  # type: ignore[index]
         key = (i, id(node), state.history.committed, name, message)
         if key not in self.results:
-            trial = Trial(self.founding, state, node, i)
-            happen(trial)
+            trial = Trial(self.setup, state, node, i)
+            execute(trial)
             self.cover.steps += 1
             after = trial.node
-            alike = (i, trial.server, _unspecified(after), after.hidden, after.pending, after.incoming)
-            self.results[key] = replace(trial.result(), node=self.nodes.setdefault(alike, after))
+            signature = (i, trial.server, _unspecified(after), after.hidden, after.pending, after.incoming)
+            self.results[key] = replace(trial.result(), node=self.nodes.setdefault(signature, after))
         return self.results[key]
 
     def follow(self, s: StateId, cluster: Cluster, i: Id, result: TrialResult) -> None:
@@ -186,49 +316,50 @@ class _Run:
             following: dict[StateId, None] = dict(reached) if action.name in SENDS else {}
             for r in reached:
                 t = self.graph.edges[r].get(action)
-                if t is not None and (action.name not in SENDS or self.leaves(r, t) in result.said):
+                if t is not None and (action.name not in SENDS or self.new_message(r, t) in result.sent):
                     self.cover.covered.add((r, action.name, t))
                     following[t] = None
             reached = following
         nodes = _with(cluster.nodes, i, result.node)
         servers = _with(self.graph.state(s).servers, i, result.server)
         unsent = {
-            said: message
-            for said, message in (*cluster.unsent.items(), *result.said.items())
+            sent: message
+            for sent, message in (*cluster.unsent.items(), *result.sent.items())
             if isinstance(message, AppendEntries | InstallSnapshot) and not (result.crashed and message.source == i)
         }
         for t in reached:
             state = self.graph.state(t)
             if state.servers != servers:
                 raise NotRefined(i, result.path, "in the graph this path leads elsewhere")
-            messages = {said: result.said.get(said) or cluster.messages[said] for said in state.messages}
-            self.stands(t, Cluster(nodes, messages, {m: unsent[m] for m in unsent if m not in messages}))
+            messages = {sent: result.sent.get(sent) or cluster.messages[sent] for sent in state.messages}
+            self.enqueue(t, Cluster(nodes, messages, {m: unsent[m] for m in unsent if m not in messages}))
 
-    def nothing_comes_of_it(
+    def cover_ignored_message(
         self, s: StateId, state: State, cluster: Cluster, result: TrialResult, action: Action
     ) -> None:
-        """A message has arrived and changed no server. That is no step for lockstep, but in the graph the message is
-        gone."""
+        """Cover a receipt that changed no server: a stutter for lockstep, but the graph drops the message."""
         t = self.graph.edges[s][action]
         after = self.graph.state(t)
-        if after.servers == state.servers and not result.said:
+        if after.servers == state.servers and not result.sent:
             self.cover.covered.add((s, action.name, t))
-            messages = {said: cluster.messages[said] for said in after.messages}
-            self.stands(t, Cluster(_with(cluster.nodes, action.server, result.node), messages, cluster.unsent))
+            messages = {sent: cluster.messages[sent] for sent in after.messages}
+            self.enqueue(t, Cluster(_with(cluster.nodes, action.server, result.node), messages, cluster.unsent))
 
-    def leaves(self, s: StateId, t: StateId) -> Message:
-        """The message that is under way in ``t`` and not yet in ``s``. (The specification lists only appends with the
-        leader's full commit index. A lower one is allowed, but is on no edge.)"""
-        (said,) = (Counter(self.graph.state(t).messages) - Counter(self.graph.state(s).messages)).elements()
-        return said
+    def new_message(self, s: StateId, t: StateId) -> Message:
+        """Return the message that is in flight in ``t`` but not in ``s``.
+
+        The graph lists only appends with the leader's full commit index; a lower one is allowed but is on no edge.
+        """
+        (sent,) = (Counter(self.graph.state(t).messages) - Counter(self.graph.state(s).messages)).elements()
+        return sent
 
 
 def _with(values: tuple[T, ...], i: Id, value: T) -> tuple[T, ...]:
-    """The tuple with the element of server ``i`` replaced."""
+    """Return the tuple with the element of server ``i`` replaced."""
     return (*values[: i - 1], value, *values[i:])
 
 
-def _in_a_word(result: TrialResult) -> str:
+def _describe(result: TrialResult) -> str:
     done = next((action.name for action in result.path if action.name not in SENDS), "")
     if done:
         return f"{done} instead"
@@ -238,7 +369,7 @@ def _in_a_word(result: TrialResult) -> str:
 
 
 def _unspecified(node: Node) -> object:
-    """State of a core that decides its next steps and is not in the specification."""
+    """Return the state that affects a core's next steps but is not in the specification."""
     core = node.core
     return (
         core.hears_leader,

@@ -1,15 +1,9 @@
-"""The edges of the specification that the core never takes by design, each with its reason.
+"""Specification edges that the core deliberately never takes, each with its reason.
 
-Theory of operation
--------------------
-The specification allows more than a good implementation does. An edge that was tried in vain is recorded with what
-happened instead. ``BY_DESIGN`` lists the intended outcomes, each with its reason and the condition *when* the reason
-holds. (No request is refused because of a transfer while none is under way.) A reason that is about time has no
-condition, and always holds.
-
-An outcome without a reason that holds where the edge was tried is *unexplained*: the core lacks something, or the
-driver lacks a way to make the core do it. Edges from states that no core reaches are a consequence of these, and are
-counted separately.
+The specification allows more than a good implementation does. ``BY_DESIGN`` lists the intended outcomes of attempted
+edges, each with a condition under which its reason applies; reasons about timing always apply. Any other outcome is
+*unexplained*: either the core or the driver is missing something. Edges from states that no core reaches are counted
+separately.
 """
 
 from __future__ import annotations
@@ -28,11 +22,11 @@ from spec.raft.state import Action, Configuration, Server
 NOTHING = "nothing happens"
 OTHER_ENTRIES = "other entries instead"
 NO_WAY = "no way to try it"
-"""Outcomes of an edge that was tried in vain, besides other actions and refusals."""
+"""Outcomes of a failed attempt, other than a different action or a refusal."""
 
 
-class Tried(NamedTuple):
-    """An action that was tried in vain, with the server of the specification and the node that corresponds to it."""
+class MissedEdge(NamedTuple):
+    """An action that was attempted but not taken, with the specification server and the matching node."""
 
     constants: Constants
     server: Server
@@ -53,68 +47,69 @@ class Tried(NamedTuple):
 
 
 class Reason(NamedTuple):
-    why: str
-    holds: Callable[[Tried], bool] = lambda tried: True
+    text: str
+    holds: Callable[[MissedEdge], bool] = lambda tried: True
 
 
 # --- conditions of the reasons, on the specification's state where possible ------------------------------------------
 
 
-def has_left(tried: Tried) -> bool:
+def has_left(tried: MissedEdge) -> bool:
     return tried.arguments[0] not in tried.core.progress
 
 
-def is_not_next(tried: Tried) -> bool:
-    """Whether another append is due than this one. The core sends from where the follower's log is known, or assumed,
-    to end: the entries that fit, or none while a probe is unanswered. While a member gets a snapshot, no particular
-    append is due."""
+def is_not_next(tried: MissedEdge) -> bool:
+    """Return whether a different append is due.
+
+    The core sends from the known or assumed end of the follower's log: as many entries as fit, or none while a probe is
+    pending. No append is due during a snapshot transfer.
+    """
     j, prev_log_index, count = tried.arguments
     progress = tried.core.progress.get(j)
     if progress is None or progress.snapshot is not None:
         return True
     base_index, last_index = tried.server.base_index, len(tried.server.log)
-    places = {progress.next - 1, progress.match} if progress.replicating else {progress.next - 1}
+    starts = {progress.next - 1, progress.match} if progress.replicating else {progress.next - 1}
     sends = progress.replicating or not progress.probe_pending
     due = {
-        (place, min(last_index - place, tried.constants.max_entries) if sends else 0)
-        for place in places
-        if place >= base_index
+        (start, min(last_index - start, tried.constants.max_entries) if sends else 0)
+        for start in starts
+        if start >= base_index
     }
     return (prev_log_index, count) not in (due or {(base_index, 0)})
 
 
-def needs_no_snapshot(tried: Tried) -> bool:
-    """Whether no snapshot is due: the follower has, or is assumed to have, the entries that the log has dropped; or a
-    piece is under way; or the last piece was lost, and the next one waits for an answer."""
+def needs_no_snapshot(tried: MissedEdge) -> bool:
+    """Return whether no chunk is due: the follower needs none, one is in flight, or the last one was lost."""
     progress = tried.core.progress.get(tried.arguments[0])
     if progress is None or progress.snapshot is not None or not progress.reachable:
         return True
     return progress.next > tried.server.base_index
 
 
-def counts_rounds(tried: Tried) -> bool:
+def counts_rounds(tried: MissedEdge) -> bool:
     return tried.constants.has_rounds
 
 
-def is_a_quorum(tried: Tried) -> bool:
+def is_a_quorum(tried: MissedEdge) -> bool:
     return is_quorum(tried.configuration, (tried.action.server,))
 
 
-def hears_no_leader(tried: Tried) -> bool:
+def hears_no_leader(tried: MissedEdge) -> bool:
     return not tried.core.hears_leader
 
 
-def promises(tried: Tried) -> bool:
+def hears_leader(tried: MissedEdge) -> bool:
     return tried.core.hears_leader
 
 
-def hands_over(tried: Tried) -> bool:
+def is_transferring(tried: MissedEdge) -> bool:
     leader = tried.core.leader
     return leader is not None and leader.transferring_to != NOBODY
 
 
-def lags(tried: Tried) -> bool:
-    """Whether some new voter is no learner yet, or is not known to have the whole log."""
+def new_voter_lags(tried: MissedEdge) -> bool:
+    """Return whether a new voter is not yet a learner, or is not known to have the full log."""
     voters, _ = tried.arguments
     current = tried.configuration
     return any(
@@ -123,104 +118,96 @@ def lags(tried: Tried) -> bool:
     )
 
 
-def target_lags(tried: Tried) -> bool:
+def target_lags(tried: MissedEdge) -> bool:
     match_index: int = tried.server.match_index[tried.arguments[0] - 1]
     return match_index < len(tried.server.log)
 
 
-def group_changes(tried: Tried) -> bool:
+def change_in_progress(tried: MissedEdge) -> bool:
     index = configuration_index(tried.server.log)
     return bool(tried.configuration.outgoing) or index > tried.server.commit_index
 
 
-def target_leaves(tried: Tried) -> bool:
+def target_leaves(tried: MissedEdge) -> bool:
     return tried.arguments[0] not in tried.configuration.voters
 
 
-def is_committed_here(tried: Tried) -> bool:
+def is_committed_here(tried: MissedEdge) -> bool:
     incoming = tried.node.incoming
     return incoming is not None and incoming.index <= tried.server.commit_index
 
 
-def names_no_group(tried: Tried) -> bool:
+def has_no_configuration(tried: MissedEdge) -> bool:
     index: int = tried.arguments[0]
     return not tried.core.base_at(index).configuration.voters
 
 
-def vote_is_under_way(tried: Tried) -> bool:
+def vote_not_durable(tried: MissedEdge) -> bool:
     return tried.server.role == state.CANDIDATE and len(tried.server.disk) > 1
 
 
-def nobody_crashes(tried: Tried) -> bool:
+def has_no_restarts(tried: MissedEdge) -> bool:
     return not tried.constants.features.restarts
 
 
 # --- the table -----------------------------------------------------------------------------------------------------
 
-FROM_ITS_PROGRESS = (
+SENDS_FROM_PROGRESS = (
     "a leader sends from where it knows, or guesses, that a follower's log ends (impl.raft.progress); "
     "the specification lets it send from anywhere in its log, at any time"
 )
-QUORUM = Reason(
-    "a leader that is a quorum by itself has nothing to give up for; the specification lets it", is_a_quorum
-)
+QUORUM = Reason("a leader that is a quorum by itself never steps down; the specification allows it", is_a_quorum)
 TRANSFERRING = Reason(
-    "a leader that hands over takes no requests; the specification does not remember that it does", hands_over
+    "a leader rejects requests during a transfer; the specification does not track transfers", is_transferring
 )
 
 BY_DESIGN: dict[tuple[str, str], Reason] = {
-    ("AppendEntries", OTHER_ENTRIES): Reason(FROM_ITS_PROGRESS, is_not_next),
+    ("AppendEntries", OTHER_ENTRIES): Reason(SENDS_FROM_PROGRESS, is_not_next),
     ("AppendEntries", NOTHING): Reason("a removed member is sent nothing once its removal is committed", has_left),
-    ("AppendEntries", "BeginRound instead"): Reason(
-        "time, which brings the next heartbeat, brings the next round as well", counts_rounds
-    ),
-    ("AppendEntries", "StepDown instead"): Reason(FROM_ITS_PROGRESS),
-    ("SendSnapshot", OTHER_ENTRIES): Reason(FROM_ITS_PROGRESS, needs_no_snapshot),
-    ("SendSnapshot", NOTHING): Reason(FROM_ITS_PROGRESS, needs_no_snapshot),
-    ("SendSnapshot", "StepDown instead"): Reason(FROM_ITS_PROGRESS),
+    ("AppendEntries", "BeginRound instead"): Reason("the next heartbeat also starts the next round", counts_rounds),
+    ("AppendEntries", "StepDown instead"): Reason(SENDS_FROM_PROGRESS),
+    ("SendSnapshot", OTHER_ENTRIES): Reason(SENDS_FROM_PROGRESS, needs_no_snapshot),
+    ("SendSnapshot", NOTHING): Reason(SENDS_FROM_PROGRESS, needs_no_snapshot),
+    ("SendSnapshot", "StepDown instead"): Reason(SENDS_FROM_PROGRESS),
     ("BeginRound", "StepDown instead"): Reason("the leader stepped down before the next heartbeat was due"),
     ("StepDown", NOTHING): QUORUM,
     ("StepDown", OTHER_ENTRIES): QUORUM,
     ("StepDown", "BeginRound instead"): Reason(
-        "time had to pass for that, and a heartbeat, which begins a round, was due first",
+        "a heartbeat, which starts a round, was due first",
         counts_rounds,
     ),
     ("Disregard", "Receive instead"): Reason(
-        "a core ignores requests for votes for a limited time; the specification has no time and allows it for ever",
+        "a core ignores requests for votes for a limited time; the specification has no time and allows it forever",
         hears_no_leader,
     ),
     ("Receive", "Disregard instead"): Reason(
         "a leader, and a core that has heard from one, ignores requests for votes; the specification lets it answer",
-        promises,
+        hears_leader,
     ),
     ("ClientRequest", "refused: transferring"): TRANSFERRING,
     ("Reconfigure", "refused: transferring"): TRANSFERRING,
     ("Reconfigure", "refused: not-caught-up"): Reason(
-        "a new voter has to be a learner that has nearly all of the log", lags
+        "a new voter has to be a learner that has nearly all of the log", new_voter_lags
     ),
-    ("Transfer", NOTHING): Reason("the target is asked to stand once it has the whole log", target_lags),
+    ("Transfer", NOTHING): Reason("TimeoutNow is sent only once the target has the full log", target_lags),
     ("Transfer", "refused: transferring"): TRANSFERRING,
     ("Transfer", "refused: change-in-progress"): Reason(
-        "nothing is handed over while the group changes", group_changes
+        "leadership is not transferred during a membership change", change_in_progress
     ),
     ("Transfer", "refused: unknown-member"): Reason(
-        "only to voters of the new group, not to those who are about to leave it", target_leaves
+        "the target must be a voter in the new configuration", target_leaves
     ),
     ("Acknowledge", "Install instead"): Reason(
-        "a snapshot of what is committed here already is answered as done", is_committed_here
+        "a snapshot of already committed entries is acknowledged as complete", is_committed_here
     ),
-    ("Compact", NOTHING): Reason("a log that does not say yet what the group is is not compacted", names_no_group),
-    ("Abandon", NOTHING): Reason(
-        "an election is not over before it began: a candidate waits until its vote is durable", vote_is_under_way
-    ),
-    ("Store", NO_WAY): Reason(
-        "that a snapshot was complete, and not reported yet, shows only after a crash", nobody_crashes
-    ),
+    ("Compact", NOTHING): Reason("a log without a configuration is not compacted", has_no_configuration),
+    ("Abandon", NOTHING): Reason("a candidate waits until its vote is durable", vote_not_durable),
+    ("Store", NO_WAY): Reason("a stored but unreported snapshot is visible only after a crash", has_no_restarts),
 }
-"""By action and outcome."""
+"""Keyed by action name and outcome."""
 
 
-def meant(tried: Tried, instead: str) -> bool:
-    """Whether the outcome has a reason that holds here."""
+def is_intended(tried: MissedEdge, instead: str) -> bool:
+    """Return whether the outcome has a reason that applies here."""
     reason = BY_DESIGN.get((tried.action.name, instead))
     return reason is not None and reason.holds(tried)

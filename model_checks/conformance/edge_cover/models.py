@@ -1,25 +1,115 @@
-"""The models over whose edges the core is driven, each about one topic, with bounds that keep it small.
+"""The small models used for edge cover, one per topic.
 
-Theory of operation
--------------------
-Features are those of the running core (``model_checks.conformance.lockstep.FEATURES``); a model leaves out those that
-it is not about, so that its graph stays small. A core always asks for pre-votes, syncs its disk, opens its term with an
-empty entry, sends from anywhere in its log and gives up without a quorum; links lose nothing unless a bound lets them,
-and messages overtake each other. Models with more than one term have the feature ``restarts``, even if their bounds
-allow no crash: only with it may a server of the specification ignore requests for votes when it knows no leader any
-more, as the core does for a while.
-
-Groups that grow begin with one voter. A new member gets the log, or a snapshot, as a learner.
+Each model has the features of the running core (``lockstep.FEATURES``) minus those that it does not need. Models with
+several terms keep the ``restarts`` feature even without crashes, because only then may a leaderless server ignore vote
+requests, as the core does for a while. Growing clusters start with one voter and add a learner.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
 
-from model_checks.conformance.edge_cover.graph import Change
 from model_checks.conformance.lockstep import FEATURES
+from model_checks.explorer.compiled_steps import GroupedSystem
+from spec import raft
+from spec.language import Disabled, Group
+from spec.raft.cluster import server_step
 from spec.raft.constants import Constants, Features
+from spec.raft.state import Action, Id, State
+
+StateId: TypeAlias = int
+
+Change: TypeAlias = tuple[tuple[Id, ...], tuple[Id, ...]]
+"""Voters and learners."""
+
+
+class TooLarge(Exception):
+    """The model has more states than allowed."""
+
+
+@dataclass(slots=True)
+class Graph:
+    """A state graph in breadth-first order, with the initial state at 0.
+
+    ``edges[s]`` maps each enabled, in-bounds action to its target; ``parents[s]`` is the last edge of a shortest path.
+    """
+
+    constants: Constants
+    system: GroupedSystem
+    keys: list[int]  # of the states, as the model checker encodes them
+    edges: list[dict[Action, StateId]] = field(default_factory=list)
+    parents: list[tuple[StateId, Action] | None] = field(default_factory=lambda: [None])
+    cut: int = 0  # steps that lead out of the bounds
+
+    def state(self, s: StateId) -> State:
+        return self.system.decode(self.keys[s])  # type: ignore[return-value]
+
+    def path(self, s: StateId) -> list[Action]:
+        """Return the actions of a shortest path to a state."""
+        actions: list[Action] = []
+        while (parent := self.parents[s]) is not None:
+            s, action = parent
+            actions.append(action)
+        return actions[::-1]
+
+
+def build_graph(constants: Constants, changes: tuple[Change, ...] = (), max_states: int = 1_000_000) -> Graph:
+    """Return the graph of a model in which these membership ``changes`` may be requested. Raises ``TooLarge``."""
+    system = GroupedSystem(RaftForCores(changes), constants)
+    graph = Graph(constants, system, system.initial())
+    index = {graph.keys[0]: 0}
+    for s, key in enumerate(graph.keys):  # grows while it is read
+        outgoing: dict[Action, StateId] = {}
+        for step in system.steps(key):
+            if step.key is None:
+                graph.cut += 1
+                continue
+            action: Any = step.action
+            t = outgoing[action] = index.setdefault(step.key, len(index))
+            if t == len(graph.keys):
+                if t == max_states:
+                    raise TooLarge(f"more than {max_states:,} states")
+                graph.keys.append(step.key)
+                graph.parents.append((s, action))
+        graph.edges.append(outgoing)
+    return graph
+
+
+class RaftForCores:
+    """Adapts ``spec.raft`` to a core's requests: byte payloads, and membership changes with learners."""
+
+    def __init__(self, changes: tuple[Change, ...]) -> None:
+        self._changes = changes
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(raft, name)
+
+    def group_steps(
+        self, constants: Constants, group: Group, parts: tuple[Any, ...]
+    ) -> Iterator[tuple[Action, tuple[Any, ...]]]:
+        for action, after in raft.group_steps(constants, group, parts):
+            if action.name == "ClientRequest":
+                action = Action(action.name, action.server, payloads(action))
+                server, messages, history = parts
+                yield action, server_step(constants, action.server, server, messages, history, action)
+            elif action.name != "Reconfigure":
+                yield action, after
+        if len(parts) == 3:  # a server, not the network alone
+            i = group.parts[0] + 1
+            server, messages, history = parts
+            for change in self._changes:
+                action = Action("Reconfigure", i, change)
+                with suppress(Disabled):
+                    yield action, server_step(constants, i, server, messages, history, action)
+
+
+def payloads(action: Action) -> tuple[bytes, ...]:
+    """Return the values of a ``ClientRequest`` as bytes, such as ``b"1"`` for 1."""
+    return tuple(str(value).encode() for value in action.arguments)
+
 
 CORE = FEATURES._replace(
     losses=False,
@@ -43,17 +133,17 @@ class Model:
     name: str
     about: str
     constants: Constants
-    changes: tuple[Change, ...] = ()  # of the group, that may be asked for
+    changes: tuple[Change, ...] = ()  # membership changes that may be requested
     never: tuple[tuple[str, str], ...] = ()  # actions that no core takes in this model, and why
 
 
-VOTER_AT_ONCE = "here only where the new voter was no learner before; the core accepts only voters that have the log"
+VOTER_AT_ONCE = "needs a voter that was never a learner; the core only promotes learners that have the log"
 
-NO_CRASH = ("Store", "that a snapshot was complete, and not reported yet, shows only after a crash")
+NO_CRASH = ("Store", "a stored but unreported snapshot is visible only after a crash")
 
 
 def bounded(features: Features, **bounds: Any) -> Constants:
-    """Constants without restarts, losses and requests, unless a bound allows them."""
+    """Return constants that allow no restarts, losses or requests unless ``bounds`` says so."""
     rare = {"max_restarts": 0, "max_losses": 0, "max_requests": 0}
     return Constants(initial_term=0, features=features, **{**rare, **bounds})
 
@@ -61,17 +151,17 @@ def bounded(features: Features, **bounds: Any) -> Constants:
 CI: tuple[Model, ...] = (
     Model(
         "elections",
-        "two servers, two terms, a message may be lost, a leader may give up",
+        "two servers, two terms, a message may be lost, a leader may step down",
         bounded(TERMS._replace(losses=True), servers=2, max_term=2, max_log=1, max_requests=1, max_losses=1),
     ),
     Model(
         "elections-of-3",
-        "three servers, anybody stands, up to the vote that makes a leader",
+        "three servers, any candidate, up to the deciding vote",
         bounded(CORE, servers=3, max_term=1, max_log=0, max_messages=2),
     ),
     Model(
         "replication",
-        "two servers, one leader, three entries, two writes under way",
+        "two servers, one leader, three entries, two writes in flight",
         bounded(CORE, servers=2, max_term=1, max_log=3, max_writes=2, standing=(1,)),
     ),
     Model(
@@ -102,12 +192,12 @@ CI: tuple[Model, ...] = (
     ),
     Model(
         "handing-over",
-        "two servers, the leader asks the other one to stand",
+        "two servers, the leader transfers its leadership",
         bounded(TERMS._replace(transfer=True), servers=2, max_term=2, max_log=2, max_requests=1, standing=(1,)),
     ),
     Model(
         "snapshots",
-        "a group of one that has forgotten its log gets a learner",
+        "a single node with a compacted log gets a learner",
         bounded(
             CHANGING._replace(snapshots=True, chunks=True),
             servers=2,
@@ -129,7 +219,7 @@ CI: tuple[Model, ...] = (
     ),
     Model(
         "growing",
-        "a group of one gets a learner, which gets a vote",
+        "a single node gets a learner, which is promoted",
         bounded(CHANGING, servers=2, values=0, voters=(1,), max_term=1, max_log=4, max_requests=2, standing=(1,)),
         GROWTH,
         never=(
@@ -142,17 +232,17 @@ CI: tuple[Model, ...] = (
 DEEP: tuple[Model, ...] = (
     Model(
         "replication-of-3",
-        "three servers, one leader, two entries, two messages under way",
+        "three servers, one leader, two entries, two messages in flight",
         bounded(CORE, servers=3, values=0, max_term=1, max_log=1, max_messages=2, standing=(1,)),
     ),
     Model(
         "restarts-of-both",
-        "two servers that both stand, two terms, a crash, two writes under way",
+        "two candidates, two terms, a crash, two writes in flight",
         bounded(TERMS, servers=2, max_term=2, max_log=2, max_restarts=1, max_writes=2),
     ),
     Model(
         "snapshots-and-crashes",
-        "a group of one that has forgotten its log gets a learner; a crash",
+        "a single node with a compacted log gets a learner; a crash",
         bounded(
             CHANGING._replace(snapshots=True, chunks=True, restarts=True),
             servers=2,
@@ -168,7 +258,7 @@ DEEP: tuple[Model, ...] = (
     ),
     Model(
         "leaving",
-        "two servers, the leader leaves and hands over",
+        "two servers, the leader leaves and transfers its leadership",
         bounded(CHANGING, servers=2, max_term=1, max_log=3, max_requests=3, standing=(1,)),
         (((1,), ()), ((2,), ())),
     ),

@@ -1,14 +1,8 @@
-"""The results of edge cover: counts for each model and action, and why some edges are never taken.
+"""Edge-cover reports: coverage per model and action, and the reasons for uncovered edges.
 
-Theory of operation
--------------------
-There are three numbers for each action: its *edges* in the graph; the edges *in reach*, which leave a state that cores
-have reached; and the *covered* edges. An edge that is in reach and not covered was tried in vain. Such edges are
-grouped by what happened instead; each group has its reason in ``design``, or is unexplained.
-
-The verdict is *invalid* if a step of a core was no edge. It is *unknown* if an uncovered edge is unexplained, if an
-action of the model is never taken and the model does not say why, or if fewer than half of the edges in reach are
-covered. Otherwise it is *valid*.
+An edge is *in reach* if cores reached its source state. The verdict is *invalid* if a core took a step that is not an
+edge. It is *unknown* if an uncovered edge is unexplained, an action is never taken without a stated reason, or fewer
+than half of the edges in reach are covered. Otherwise it is *valid*.
 """
 
 from __future__ import annotations
@@ -21,39 +15,37 @@ from typing import Any
 from impl.raft.core import Core
 from model_checks.conformance.edge_cover.driver import Failure, cover
 from model_checks.conformance.edge_cover.excluded_edges import BY_DESIGN
-from model_checks.conformance.edge_cover.graph import walk
-from model_checks.conformance.edge_cover.models import Model
+from model_checks.conformance.edge_cover.models import Model, build_graph
 from spec.raft.server import RULES
 
 NETWORK = ("DropMessage", "DuplicateMessage")
-"""Actions of the network alone: they are carried out and not counted."""
+"""Network actions, which are executed but not counted."""
 
 UNEXPLAINED = "UNEXPLAINED"
 
-LEAST_SHARE = 0.5
-"""The share of the edges in reach that has to be covered. Any single edge may be uncovered for a reason, but not
-most."""
+MIN_COVERAGE = 0.5
+"""Minimum covered fraction of the edges in reach. Single edges may be excused, but not most of them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One action in one model."""
+    """Coverage of one action in one model."""
 
     action: str
     edges: int
     in_reach: int
     covered: int
-    instead: tuple[tuple[str, int], ...]  # what happened when an edge was tried in vain, and how often
-    unexplained: tuple[tuple[str, int], ...] = ()  # those of them that have no reason
+    instead: tuple[tuple[str, int], ...]  # what happened instead of uncovered edges, with counts
+    unexplained: tuple[tuple[str, int], ...] = ()  # the subset without a reason
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """One model."""
+    """Coverage of one model."""
 
     model: Model
     states: int
-    stood: int  # states that cores have reached
+    reached_states: int  # states that cores have reached
     cut: int  # steps that lead out of the bounds
     steps: int  # of cores
     rows: tuple[Row, ...]
@@ -77,14 +69,14 @@ class Report:
 
     @property
     def untaken(self) -> tuple[str, ...]:
-        """Actions that no core takes in this model, without a reason in ``Model.never``."""
+        """Return the actions that no core took and that ``Model.never`` does not excuse."""
         exempt = dict(self.model.never)
         return tuple(row.action for row in self.rows if not row.covered and row.action not in exempt)
 
     @property
     def below(self) -> tuple[tuple[str, int, int], ...]:
-        """Empty if enough edges are covered; else ("all", covered edges, required edges)."""
-        floor = int(self.in_reach * LEAST_SHARE)
+        """Return ("all", covered, required) if too few edges are covered, otherwise nothing."""
+        floor = int(self.in_reach * MIN_COVERAGE)
         return (("all", self.covered, floor),) if self.covered < floor else ()
 
     @property
@@ -94,9 +86,9 @@ class Report:
         return "unknown" if self.unexplained or self.untaken or self.below else "valid"
 
 
-def report_on(model: Model, core_class: type[Core] = Core) -> Report:
-    """Drive cores over the edges of a model."""
-    graph = walk(model.constants, model.changes)
+def cover_model(model: Model, core_class: type[Core] = Core) -> Report:
+    """Run edge cover on a model and return its report."""
+    graph = build_graph(model.constants, model.changes)
     reached = cover(graph, core_class)
     edges: Counter[str] = Counter()
     in_reach: Counter[str] = Counter()
@@ -116,7 +108,7 @@ def report_on(model: Model, core_class: type[Core] = Core) -> Report:
             if edge not in reached.covered and (s, action) in reached.instead:
                 happened = reached.instead[s, action]
                 instead.setdefault(action.name, Counter())[happened] += 1
-                if (s, action) in reached.unmeant:
+                if (s, action) in reached.unintended:
                     unexplained.setdefault(action.name, Counter())[happened] += 1
     rows = tuple(
         Row(name, edges[name], in_reach[name], covered[name], _sorted(instead, name), _sorted(unexplained, name))
@@ -130,37 +122,39 @@ def _sorted(counts: dict[str, Counter[str]], name: str) -> tuple[tuple[str, int]
     return tuple(sorted(counts.get(name, Counter()).items()))
 
 
-def why(action: str, instead: str) -> str:
-    """The reason for an outcome."""
+def _reason_for(action: str, instead: str) -> str:
+    """Return the reason for an outcome, or ``UNEXPLAINED``."""
     reason = BY_DESIGN.get((action, instead))
-    return UNEXPLAINED if reason is None else reason.why
+    return UNEXPLAINED if reason is None else reason.text
 
 
 def verdict(reports: Sequence[Report]) -> str:
-    """The verdict on all models together."""
+    """Return the worst verdict of all models."""
     found = {report.verdict for report in reports}
     return next((word for word in ("invalid", "unknown") if word in found), "valid")
 
 
 def never_taken(reports: Sequence[Report]) -> dict[str, str]:
-    """Actions of the specification that no core took in any of these models, and why."""
+    """Return the actions that no core took in any of these models, with the reasons."""
     taken = {row.action for report in reports for row in report.rows if row.covered}
-    there = {row.action for report in reports for row in report.rows}
+    present = {row.action for report in reports for row in report.rows}
     reasons = {
-        row.action: UNEXPLAINED if instead in dict(row.unexplained) else why(row.action, instead)
+        row.action: UNEXPLAINED if instead in dict(row.unexplained) else _reason_for(row.action, instead)
         for report in reports
         for row in report.rows
         for instead, _ in row.instead
     }
     return {
-        name: reasons.get(name, "no core comes to where it is enabled") if name in there else "not in these models"
+        name: reasons.get(name, "no core reaches a state where it is enabled")
+        if name in present
+        else "not in these models"
         for name in RULES
         if name not in taken
     }
 
 
-def record(reports: Sequence[Report]) -> dict[str, Any]:
-    """The object of ``--json``."""
+def to_json(reports: Sequence[Report]) -> dict[str, Any]:
+    """Return the object that ``--json`` prints."""
     return {
         "verdict": verdict(reports),
         "models": [
@@ -168,7 +162,7 @@ def record(reports: Sequence[Report]) -> dict[str, Any]:
                 "model": report.model.name,
                 "verdict": report.verdict,
                 "states": report.states,
-                "stood": report.stood,
+                "stood": report.reached_states,
                 "cut": report.cut,
                 "edges": report.edges,
                 "in_reach": report.in_reach,
@@ -186,7 +180,7 @@ def record(reports: Sequence[Report]) -> dict[str, Any]:
                 },
                 "untaken": list(report.untaken),
                 "below": {action: {"covered": now, "floor": floor} for action, now, floor in report.below},
-                "failure": None if report.failure is None else failed(report.failure),
+                "failure": None if report.failure is None else _failure_json(report.failure),
             }
             for report in reports
         ],
@@ -194,7 +188,7 @@ def record(reports: Sequence[Report]) -> dict[str, Any]:
     }
 
 
-def failed(failure: Failure) -> dict[str, Any]:
+def _failure_json(failure: Failure) -> dict[str, Any]:
     return {
         "path": [repr(action) for action in failure.path],
         "action": repr(failure.action),
@@ -203,14 +197,14 @@ def failed(failure: Failure) -> dict[str, Any]:
     }
 
 
-def words(report: Report) -> list[str]:
-    """The report on one model as lines of text."""
+def report_lines(report: Report) -> list[str]:
+    """Return the report on one model as lines of text."""
     model = report.model
     lines = [
         f"{model.name}: {model.about}",
-        f"  {report.verdict}: {report.states:,} states, cores stood in {report.stood:,}; "
-        f"{report.edges:,} edges, {report.covered:,} covered ({share(report.covered, report.edges)}), "
-        f"of {report.in_reach:,} in reach {share(report.covered, report.in_reach)}; {report.steps:,} trials",
+        f"  {report.verdict}: {report.states:,} states, cores reached {report.reached_states:,}; "
+        f"{report.edges:,} edges, {report.covered:,} covered ({percent(report.covered, report.edges)}), "
+        f"of {report.in_reach:,} in reach {percent(report.covered, report.in_reach)}; {report.steps:,} trials",
         f"  {'action':15}{'edges':>8}{'in reach':>10}{'covered':>9}",
     ]
     for row in report.rows:
@@ -220,14 +214,16 @@ def words(report: Report) -> list[str]:
         unexplained = dict(row.unexplained)
         for instead, count in row.instead:
             if count > unexplained.get(instead, 0):
-                lines.append(f"      {count - unexplained.get(instead, 0):,}: {instead}: {why(row.action, instead)}")
+                lines.append(
+                    f"      {count - unexplained.get(instead, 0):,}: {instead}: {_reason_for(row.action, instead)}"
+                )
             if instead in unexplained:
                 lines.append(
                     f"      {unexplained[instead]:,}: {instead}: {UNEXPLAINED}{_not_here(row.action, instead)}"
                 )
-    lines += [f"  only {now:,} edges are covered, and have to be {floor:,} at least" for _, now, floor in report.below]
+    lines += [f"  only {now:,} edges are covered, but {floor:,} are required" for _, now, floor in report.below]
     if report.failure is not None:
-        lines += ["  A step of the core is no edge. After:"]
+        lines += ["  A step of the core is not an edge. After:"]
         lines += [f"  {number:4}  {action!r}" for number, action in enumerate(report.failure.path, 1)]
         lines += [
             f"  for {report.failure.action!r} the core was driven by: {report.failure.way}",
@@ -238,20 +234,20 @@ def words(report: Report) -> list[str]:
 
 def _not_here(action: str, instead: str) -> str:
     reason = BY_DESIGN.get((action, instead))
-    return "" if reason is None else f", for this is not so here: {reason.why}"
+    return "" if reason is None else f"; this reason does not apply here: {reason.text}"
 
 
-def last_words(reports: Sequence[Report]) -> list[str]:
-    """The summary of all models."""
+def summary_lines(reports: Sequence[Report]) -> list[str]:
+    """Return the summary of all models as lines of text."""
     edges, covered = sum(report.edges for report in reports), sum(report.covered for report in reports)
     in_reach = sum(report.in_reach for report in reports)
     lines = [
-        f"{verdict(reports)}: {covered:,} of {edges:,} edges covered ({share(covered, edges)}; "
-        f"{share(covered, in_reach)} of those in reach)"
+        f"{verdict(reports)}: {covered:,} of {edges:,} edges covered ({percent(covered, edges)}; "
+        f"{percent(covered, in_reach)} of those in reach)"
     ]
-    lines += [f"never taken: {name}: {why}" for name, why in never_taken(reports).items()]
+    lines += [f"never taken: {name}: {_reason_for}" for name, _reason_for in never_taken(reports).items()]
     return lines
 
 
-def share(part: int, whole: int) -> str:
+def percent(part: int, whole: int) -> str:
     return f"{100 * part / whole:.1f} %" if whole else "none"

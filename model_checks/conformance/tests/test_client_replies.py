@@ -8,7 +8,14 @@ import pytest
 
 from impl.raft.events import Effects, Event, Read, ReadReady, Receive, Refused, Tick
 from impl.raft.messages import ReadIndex, ReadIndexResponse
-from model_checks.conformance.client_replies import CoreStep, Pending, Question, Reader, WrongAnswer, settled
+from model_checks.conformance.client_replies import (
+    CoreStep,
+    Pending,
+    Reader,
+    ReadIndexId,
+    WrongResponse,
+    check_responses,
+)
 from spec.raft import state
 from spec.raft.constants import Constants
 from spec.raft.server import new_server
@@ -18,7 +25,7 @@ CONSTANTS = Constants(servers=3)
 FOLLOWER = new_server(CONSTANTS)._replace(leader=1)
 LEADER = new_server(CONSTANTS)._replace(role=state.LEADER, leader=2)
 
-ASKED = Pending(question=Question(2, 77, 5), asked=(8, 9))
+ASKED = Pending(question=ReadIndexId(2, 77, 5), asked=(8, 9))
 
 
 def told(
@@ -47,37 +54,37 @@ def question(context: int) -> ReadIndex:
 
 
 def test_the_answer_to_the_question_under_way() -> None:
-    pending = settled(ASKED, told(answer(5), ready((8, 4), (9, 4))))
+    pending = check_responses(ASKED, told(answer(5), ready((8, 4), (9, 4))))
     assert pending == ASKED._replace(asked=())
 
 
 @pytest.mark.parametrize("late", [answer(4), answer(5, run_id=76), answer(5, source=7)])
 def test_no_other_answer_is_for_them(late: Event) -> None:
     """Of an earlier question, of an earlier process, of somebody who does not count."""
-    assert settled(ASKED, told(late, Effects())) == ASKED
-    with pytest.raises(WrongAnswer, match="reads are answered, 8 at 4, 9 at 4, and in the specification none"):
-        settled(ASKED, told(late, ready((8, 4), (9, 4))))
+    assert check_responses(ASKED, told(late, Effects())) == ASKED
+    with pytest.raises(WrongResponse, match="reads are answered, 8 at 4, 9 at 4, and in the specification none"):
+        check_responses(ASKED, told(late, ready((8, 4), (9, 4))))
 
 
 def test_a_refusal_of_the_leader_is_told_to_all() -> None:
-    with pytest.raises(WrongAnswer, match=r"the leader grants no read, and \[8, 9\] are not told"):
-        settled(ASKED, told(answer(5, granted=False), Effects(refused=[Refused(8, "not-leader")])))
+    with pytest.raises(WrongResponse, match=r"the leader denied the read index, but reads \[8, 9\] are not refused"):
+        check_responses(ASKED, told(answer(5, granted=False), Effects(refused=[Refused(8, "not-leader")])))
 
 
 def test_one_question_is_under_way_at_a_time() -> None:
     asks = Effects(send=[question(6)])
-    with pytest.raises(WrongAnswer, match=r"for \[8, 9\], for \[10\]"):
-        settled(ASKED, told(Read((10,)), asks))
-    with pytest.raises(WrongAnswer, match="is asked, after"):
-        settled(ASKED._replace(asked=()), told(Read((10,)), Effects(send=[question(5)])))
-    pending = settled(ASKED._replace(asked=()), told(Read((10,)), asks))
-    assert pending == Pending(question=Question(2, 77, 6), asked=(10,))
+    with pytest.raises(WrongResponse, match=r"in flight \(8, 9\), queued \(10,\)"):
+        check_responses(ASKED, told(Read((10,)), asks))
+    with pytest.raises(WrongResponse, match=r"unexpected ReadIndex.* after"):
+        check_responses(ASKED._replace(asked=()), told(Read((10,)), Effects(send=[question(5)])))
+    pending = check_responses(ASKED._replace(asked=()), told(Read((10,)), asks))
+    assert pending == Pending(question=ReadIndexId(2, 77, 6), asked=(10,))
 
 
 def test_who_asked_a_leader_that_is_none_any_more_is_told() -> None:
     after = FOLLOWER._replace(leader=3)
-    with pytest.raises(WrongAnswer, match=r"reads \[8, 9\] wait for a leader that is none any more"):
-        settled(ASKED, told(Tick(0), Effects(), after=after))
+    with pytest.raises(WrongResponse, match=r"reads \[8, 9\] still wait for a former leader"):
+        check_responses(ASKED, told(Tick(0), Effects(), after=after))
 
 
 def test_reads_are_served_in_the_order_of_their_arrival() -> None:
@@ -85,16 +92,16 @@ def test_reads_are_served_in_the_order_of_their_arrival() -> None:
     waits = LEADER._replace(reads=(state.Read(2, 6, 0),))
     pending = Pending(readers=(8, 9))
     served = (state.Read(1, 5, 0),)
-    assert settled(pending, told(Tick(0), ready((8, 5)), LEADER, waits, served=served)) == Pending(readers=(9,))
-    with pytest.raises(WrongAnswer, match="reads are answered, 9 at 5, and in the specification 8 at 5"):
-        settled(pending, told(Tick(0), ready((9, 5)), LEADER, waits, served=served))
+    assert check_responses(pending, told(Tick(0), ready((8, 5)), LEADER, waits, served=served)) == Pending(readers=(9,))
+    with pytest.raises(WrongResponse, match="reads are answered, 9 at 5, and in the specification 8 at 5"):
+        check_responses(pending, told(Tick(0), ready((9, 5)), LEADER, waits, served=served))
 
 
 def test_a_follower_that_asks_is_answered_once() -> None:
     asks = Receive(ReadIndex(0, 3, 2, 1, 7, 1))
-    with pytest.raises(WrongAnswer, match=r"are granted no read, and .* wait in vain"):
-        settled(Pending(), told(asks, Effects()))
+    with pytest.raises(WrongResponse, match=r"are denied a read index; expected"):
+        check_responses(Pending(), told(asks, Effects()))
     denied = ReadIndexResponse(0, 2, 3, 1, 7, 1, False, 0)
-    assert settled(Pending(), told(asks, Effects(send=[denied]))) == Pending()
-    with pytest.raises(WrongAnswer, match="are granted no read"):
-        settled(Pending(), told(asks, Effects(send=[denied, denied])))
+    assert check_responses(Pending(), told(asks, Effects(send=[denied]))) == Pending()
+    with pytest.raises(WrongResponse, match="are denied a read index"):
+        check_responses(Pending(), told(asks, Effects(send=[denied, denied])))

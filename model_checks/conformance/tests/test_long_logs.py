@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from model_checks.conformance.long_logs import LongLog, empty
+from model_checks.conformance.long_logs import LongLog, empty_log
 from spec.raft.rules import configuration_index
 from spec.raft.state import Configuration, Entry, Log
 
@@ -20,7 +20,7 @@ def entry(chance: random.Random) -> Entry:
 def test_as_a_tuple(seed: int) -> None:
     """Random logs are cut and go on; each is compared with all the others."""
     chance = random.Random(seed)
-    begin: LongLog = empty()
+    begin: LongLog = empty_log()
     known: list[tuple[LongLog, Log]] = [(begin, ())]
     for _ in range(60):
         log, plain = chance.choice(known)
@@ -43,7 +43,7 @@ def test_as_a_tuple(seed: int) -> None:
 
 
 def test_beyond_the_end() -> None:
-    log = empty()
+    log = empty_log()
     log += (Entry(1, "a"),)
     longer = log
     longer += (Entry(1, "b"),)

@@ -1,1 +1,1 @@
-"""Checks traces, in which real processes record their steps, against the specification."""
+"""Validates traces recorded by real nodes against the specification."""

@@ -1,13 +1,11 @@
-"""Reads trace files: each line becomes a record with values of the core.
+"""Reads trace files and decodes their records into core events, effects and observations.
 
-Theory of operation
--------------------
-A file holds the records of one node, from all its processes one after the other (``impl.raft.step_record`` writes
-them). A record becomes the event that the core took, its effects, and what was observed afterwards. Digests stand in
-place of payloads, so equal entries are still equal.
+A file holds the records of all runs of one node (see ``impl.raft.step_record``). Payloads are replaced by digests. A
+killed process may leave a torn line, which is skipped if the file ends or a restart follows. Anything else that cannot
+be parsed raises ``InvalidTraceFile``.
 
-A process that is killed while it writes leaves an incomplete line. Such a line is skipped and counted, if nothing or
-the start of another process follows. Everything else that cannot be read raises ``Unreadable`` with file and line.
+All files are scanned once before validation, so an unreadable trace gets no verdict. The second pass streams the
+records, so a trace may be larger than memory.
 """
 
 from __future__ import annotations
@@ -20,14 +18,16 @@ from typing import Any, TypeVar
 import msgspec
 
 from impl.raft import events
-from impl.raft.configuration import encode_configuration
+from impl.raft.configuration import configuration_of, encode_configuration
 from impl.raft.events import Effects, Event
-from impl.raft.messages import CONFIGURATION, NO_OP, Base, Configuration, Entry, HardState, Member, Message
+from impl.raft.messages import CONFIGURATION, NO_OP, Base, Configuration, Entry, HardState, Member, Message, NodeId
 from impl.raft.observation import HiddenState, Observed
 from impl.raft.step_record import FORMAT, Record, RecordedStart, RecordedStep
+from impl.storage.identity import FIRST_INCARNATION
+from model_checks.conformance.lockstep import NotRefined
 
 MAX_LINE_BYTES = 256 * 1024 * 1024
-"""The start of a node with a million entries is a line of 30 MB. A line beyond this bound belongs to no trace."""
+"""Far above any real line: the start record of a node with a million entries takes 30 MB."""
 
 PLAIN = (events.Persisted, events.Read, events.Unreachable, events.Transfer, events.DiskSpace)
 
@@ -40,25 +40,25 @@ FIELDS = {kind.__name__: kind.__struct_fields__ for kind in Message.__args__}
 T = TypeVar("T")
 
 
-class Unreadable(Exception):
-    """A file is no trace, or a damaged one; the message names it and the line."""
+class InvalidTraceFile(Exception):
+    """A file is not a trace or is damaged. The message names the file and line."""
 
 
 @dataclass(frozen=True, slots=True)
-class Begun:
-    """A process has started."""
+class StartRecord:
+    """A record of a process start."""
 
     start: RecordedStart
     hard_state: HardState
-    founding: Configuration | None  # the configuration at the base, if the log is whole
+    founding: Configuration | None  # the initial configuration, if the log is not compacted
     entries: tuple[Entry, ...]
     after: Observed
     hidden: HiddenState
 
 
 @dataclass(frozen=True, slots=True)
-class Stepped:
-    """The core has taken a step."""
+class StepRecord:
+    """A record of one step of the core."""
 
     event: Event
     effects: Effects
@@ -67,22 +67,22 @@ class Stepped:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
-    """The trace ends here, although the node may have continued."""
+class EndRecord:
+    """A record that tracing stopped, although the node may have continued."""
 
     why: str
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One record, and its place in the file."""
+    """A decoded record and its location in the file."""
 
     path: Path
     number: int  # in the file, from 1
     node: int
     life: str
     seq: int
-    told: Begun | Stepped | Ended
+    body: StartRecord | StepRecord | EndRecord
 
     @property
     def where(self) -> str:
@@ -90,14 +90,14 @@ class Line:
 
 
 class TraceFile:
-    """One file. Iterating reads it from its beginning."""
+    """One trace file. Each iteration reads it from the start."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.torn_lines = 0  # skipped in the last reading
+        self.torn_lines = 0  # skipped in the last iteration
 
     def __iter__(self) -> Iterator[Line]:
-        """Raises ``Unreadable``."""
+        """Yield the decoded records. Raises ``InvalidTraceFile``."""
         self.torn_lines = 0
         torn = ""
         try:
@@ -108,36 +108,36 @@ class TraceFile:
                     try:
                         record = _DECODER.decode(data)
                     except msgspec.ValidationError as error:
-                        raise Unreadable(f"{self.path}:{number}: this is no record of a trace: {error}") from None
+                        raise InvalidTraceFile(f"{self.path}:{number}: not a trace record: {error}") from None
                     except msgspec.DecodeError as error:
                         if torn:
-                            raise Unreadable(torn) from None
-                        torn = f"{self.path}:{number}: this is no JSON: {error}"
+                            raise InvalidTraceFile(torn) from None
+                        torn = f"{self.path}:{number}: invalid JSON: {error}"
                         continue
                     if torn and not isinstance(record, RecordedStart):
-                        raise Unreadable(f"{torn}; what follows is no start of the node that could explain it")
+                        raise InvalidTraceFile(f"{torn}; it is not followed by a restart of the node")
                     self.torn_lines += bool(torn)
                     torn = ""
                     try:
-                        told = _told(record)
+                        body = _decode(record)
                     except (msgspec.ValidationError, KeyError, TypeError, ValueError, AttributeError) as error:
-                        said = f"there is no {error}" if isinstance(error, KeyError) else str(error)
-                        raise Unreadable(f"{self.path}:{number}: this record makes no sense: {said}") from None
-                    yield Line(self.path, number, record.node, record.life, record.seq, told)
+                        text = f"missing field {error}" if isinstance(error, KeyError) else str(error)
+                        raise InvalidTraceFile(f"{self.path}:{number}: invalid record: {text}") from None
+                    yield Line(self.path, number, record.node, record.life, record.seq, body)
         except OSError as error:
-            raise Unreadable(f"{self.path}: cannot be read: {error.strerror}") from None
+            raise InvalidTraceFile(f"{self.path}: cannot be read: {error.strerror}") from None
         self.torn_lines += bool(torn)
 
 
 _DECODER = msgspec.json.Decoder(Record)
 
 
-def _told(record: Record) -> Begun | Stepped | Ended:
+def _decode(record: Record) -> StartRecord | StepRecord | EndRecord:
     match record:
         case RecordedStart():
             if record.format != FORMAT:
-                raise ValueError(f"it is of format {record.format}, and format {FORMAT} is known here")
-            return Begun(
+                raise ValueError(f"unsupported format {record.format}; expected {FORMAT}")
+            return StartRecord(
                 record,
                 HardState(record.term, record.voted_for),
                 _configuration(record.group) if record.base[0] == 0 else None,
@@ -146,103 +146,288 @@ def _told(record: Record) -> Begun | Stepped | Ended:
                 record.aside,
             )
         case RecordedStep():
-            return Stepped(_event(record.event), _effects(record.effects), record.after, record.aside)
-    return Ended(record.why)
+            return StepRecord(_event(record.event), _effects(record.effects), record.after, record.aside)
+    return EndRecord(record.why)
 
 
 # --- entries and messages ------------------------------------------------------------------------------------------
 
 
-def _as(kind: type[T], told: Any) -> T:
-    return msgspec.convert(told, kind)
+def _convert(kind: type[T], raw: Any) -> T:
+    return msgspec.convert(raw, kind)
 
 
-def _configuration(told: Any) -> Configuration:
+def _configuration(raw: Any) -> Configuration:
     return Configuration(
-        tuple(Member(*life) for life in _as(list[tuple[int, int]], told["members"])),
-        _as(tuple[int, ...], told["voters"]),
-        _as(tuple[int, ...], told["outgoing"]),
-        _as(tuple[int, ...], told["leaving"]),
+        tuple(Member(*life) for life in _convert(list[tuple[int, int]], raw["members"])),
+        _convert(tuple[int, ...], raw["voters"]),
+        _convert(tuple[int, ...], raw["outgoing"]),
+        _convert(tuple[int, ...], raw["leaving"]),
     )
 
 
-def _entries(told: Any) -> tuple[Entry, ...]:
+def _entries(raw: Any) -> tuple[Entry, ...]:
     return tuple(
         Entry(index, term, value.encode() if value else NO_OP)
         if isinstance(value, str)
         else Entry(index, term, encode_configuration(_configuration(value)), CONFIGURATION)
-        for index, term, value in _as(list[tuple[int, int, str | dict[str, Any]]], told)
+        for index, term, value in _convert(list[tuple[int, int, str | dict[str, Any]]], raw)
     )
 
 
-def _base(told: Any) -> Base:
-    return Base(*_as(tuple[int, int], told))
+def _base(raw: Any) -> Base:
+    return Base(*_convert(tuple[int, int], raw))
 
 
-def _message(told: Any) -> Message:
-    name = told["type"]
+def _message(raw: Any) -> Message:
+    name = raw["type"]
     if name not in FIELDS:
-        raise ValueError(f"there is no message {name!r}")
-    fields = {**told, "group": 0}
+        raise ValueError(f"unknown message {name!r}")
+    fields = {**raw, "group": 0}
     if name == "AppendEntries":
-        fields["entries"] = msgspec.to_builtins(_entries(told["entries"]))
+        fields["entries"] = msgspec.to_builtins(_entries(raw["entries"]))
     elif name == "InstallSnapshot":
-        fields["base"] = msgspec.to_builtins(_base(told["base"]))
+        fields["base"] = msgspec.to_builtins(_base(raw["base"]))
         fields["data"] = ""
-    return _as(Message, [TAGS[name], *(fields[field] for field in FIELDS[name])])  # type: ignore[arg-type]
+    return _convert(Message, [TAGS[name], *(fields[field] for field in FIELDS[name])])  # type: ignore[arg-type]
 
 
 # --- events and effects --------------------------------------------------------------------------------------------
 
 
-def _event(told: Any) -> Event:
-    name = told["type"]
+def _event(raw: Any) -> Event:
+    name = raw["type"]
     match name:
         case "Tick":
             return events.Tick(0)
         case "Receive":
-            return events.Receive(_message(told["message"]))
+            return events.Receive(_message(raw["message"]))
         case "Propose":
-            proposals = _as(list[tuple[int, str]], told["proposals"])
-            return events.Propose(tuple((token, said.encode()) for token, said in proposals))
+            proposals = _convert(list[tuple[int, str]], raw["proposals"])
+            return events.Propose(tuple((token, text.encode()) for token, text in proposals))
         case "Reconfigure":
-            members = tuple(Member(*life) for life in _as(list[tuple[int, int]], told["members"]))
-            voters = _as(tuple[int, ...], told["voters"])
-            return events.Reconfigure(_as(int, told["token"]), _as(int, told["expected_index"]), members, voters)
+            members = tuple(Member(*life) for life in _convert(list[tuple[int, int]], raw["members"]))
+            voters = _convert(tuple[int, ...], raw["voters"])
+            return events.Reconfigure(
+                _convert(int, raw["token"]), _convert(int, raw["expected_index"]), members, voters
+            )
         case "Compact":
-            return events.Compact(_base(told["snapshot"]), _as(int, told["up_to"]))
+            return events.Compact(_base(raw["snapshot"]), _convert(int, raw["up_to"]))
         case "ChunkStored":
-            received_bytes = _as(int, told["received_bytes"])
-            return events.ChunkStored(_base(told["base"]), received_bytes, _as(bool, told["complete"]))
+            received_bytes = _convert(int, raw["received_bytes"])
+            return events.ChunkStored(_base(raw["base"]), received_bytes, _convert(bool, raw["complete"]))
     if name not in EVENTS:
-        raise ValueError(f"there is no event {name!r}")
-    event: Event = _as(EVENTS[name], {field: value for field, value in told.items() if field != "type"})
+        raise ValueError(f"unknown event {name!r}")
+    event: Event = _convert(EVENTS[name], {field: value for field, value in raw.items() if field != "type"})
     return event
 
 
-def _effects(told: dict[str, Any]) -> Effects:
+def _effects(raw: dict[str, Any]) -> Effects:
     effects = Effects()
-    if "persist" in told:
-        written = told["persist"]
-        hard_state = HardState(*_as(tuple[int, int], written["hard_state"])) if "hard_state" in written else None
+    if "persist" in raw:
+        written = raw["persist"]
+        hard_state = HardState(*_convert(tuple[int, int], written["hard_state"])) if "hard_state" in written else None
         base = _base(written["base"]) if "base" in written else None
         entries = _entries(written.get("entries", ()))
-        effects.persist = events.Persist(_as(int, written["sequence"]), hard_state, entries, base)
-    effects.send = [_message(one) for one in told.get("send", ())]
-    effects.apply = list(_entries(told.get("apply", ())))
-    effects.accepted = [events.Accepted(*one) for one in _triples(told.get("accepted", ()))]
-    effects.refused = [events.Refused(*one) for one in _as(list[tuple[int, Any]], told.get("refused", ()))]
-    effects.reads = [events.ReadReady(*one) for one in _as(list[tuple[int, int]], told.get("reads", ()))]
-    effects.completed = [events.Completed(*one) for one in _as(list[tuple[int, int]], told.get("completed", ()))]
-    effects.restore = _base(told["restore"]) if "restore" in told else None
+        effects.persist = events.Persist(_convert(int, written["sequence"]), hard_state, entries, base)
+    effects.send = [_message(one) for one in raw.get("send", ())]
+    effects.apply = list(_entries(raw.get("apply", ())))
+    effects.accepted = [events.Accepted(*one) for one in _triples(raw.get("accepted", ()))]
+    effects.refused = [events.Refused(*one) for one in _convert(list[tuple[int, Any]], raw.get("refused", ()))]
+    effects.reads = [events.ReadReady(*one) for one in _convert(list[tuple[int, int]], raw.get("reads", ()))]
+    effects.completed = [events.Completed(*one) for one in _convert(list[tuple[int, int]], raw.get("completed", ()))]
+    effects.restore = _base(raw["restore"]) if "restore" in raw else None
     effects.chunks = [
         events.SendChunk(
-            _as(int, one["target"]), _as(int, one["term"]), _base(one["base"]), 0, 0, _as(int, one["round"])
+            _convert(int, one["target"]),
+            _convert(int, one["term"]),
+            _base(one["base"]),
+            0,
+            0,
+            _convert(int, one["round"]),
         )
-        for one in told.get("chunks", ())
+        for one in raw.get("chunks", ())
     ]
     return effects
 
 
-def _triples(told: Any) -> Sequence[tuple[int, int, int]]:
-    return _as(list[tuple[int, int, int]], told)
+def _triples(raw: Any) -> Sequence[tuple[int, int, int]]:
+    return _convert(list[tuple[int, int, int]], raw)
+
+
+MAX_SERVERS = 64
+"""Highest supported node id; specification states have a slot for every id up to the highest."""
+
+
+REPLAY = "replay.txt"
+"""File in a harness run folder whose first line is the command that repeats the run."""
+
+NO_TRACES = "no *.jsonl files here or in traces/; record some with --trace"
+
+
+class NodeTrace:
+    """A cursor over the records of one node."""
+
+    def __init__(self, file: TraceFile, node: NodeId, records: int) -> None:
+        self.file = file
+        self.node = node
+        self.records = records
+        self.explained = 0
+        self.ended = ""  # why tracing stopped before the node did
+        self.failure: NotRefined | None = None
+        self.problem = ""  # why the next record is out of sequence
+        self.lost_disk = False  # the node restarted with a different data directory
+        self._lines = iter(file)
+        self._life, self._seq = "", -1
+        self.next: Line | None = None
+        self.advance()
+
+    def advance(self) -> None:
+        """Move to the next record."""
+        line = next(self._lines, None)
+        self.next = line
+        if line is None:
+            return
+        if isinstance(line.body, EndRecord):
+            self.ended = line.body.why
+            self.next = None
+        elif isinstance(line.body, StartRecord):
+            if line.seq != 0:
+                self.problem = f"a process starts with record {line.seq}, not with record 0"
+        elif line.life != self._life:
+            self.problem = f"the start of process {line.life} is missing"
+        elif line.seq != self._seq + 1:
+            self.problem = f"record {line.seq} follows record {self._seq}: records are missing, or not in order"
+        self._life, self._seq = line.life, line.seq
+
+    def rest(self) -> Iterator[Line]:
+        """Read the next record and all that follow."""
+        if self.next is not None:
+            yield self.next
+        yield from self._lines
+
+
+@dataclass(slots=True)
+class Scan:
+    """The results of the first pass over the files."""
+
+    nodes: list[NodeTrace]
+    initial_members: tuple[NodeId, ...]
+    max_node_id: NodeId
+    lives: int
+    torn_lines: int
+
+
+def find_trace_files(paths: Sequence[Path]) -> list[Path]:
+    """Return the trace files at these paths, searching folders and their ``traces/``. Raises ``InvalidTraceFile``."""
+    files: list[Path] = []
+    for path in paths:
+        if path.is_dir():
+            is_run = (path / REPLAY).is_file()
+            found = _files_in(path / "traces") or (
+                [] if is_run else _files_in(path)
+            )  # a run's own *.jsonl is its history
+            if not found:
+                raise InvalidTraceFile(f"{path}: {_no_traces_advice(path) if is_run else NO_TRACES}")
+            files += found
+        else:
+            files.append(path)
+    return files
+
+
+def _no_traces_advice(run: Path) -> str:
+    """Return advice for a run folder that has no traces."""
+    command = next(iter((run / REPLAY).read_text().splitlines()), "")
+    if "--trace" in command.split():
+        return "the nodes of this run have written no traces; their logs are in nodes/"
+    if command.startswith("telegraft harness day"):
+        return "a day records no traces; telegraft demo --trace does"
+    return f"this run has recorded no traces. Run it again with --trace: {command} --trace"
+
+
+def _files_in(folder: Path) -> list[Path]:
+    return sorted(path for pattern in ("*.jsonl", "node-*/trace.jsonl") for path in folder.glob(pattern))
+
+
+def scan_files(paths: Sequence[Path]) -> Scan:
+    """Read all files once to find the nodes and the initial members. Raises ``InvalidTraceFile``."""
+    nodes: list[NodeTrace] = []
+    initial_members: set[tuple[NodeId, ...]] = set()
+    max_node_id, lives, torn_lines = 0, 0, 0
+    clusters: dict[str, str] = {}
+    without_voters: dict[NodeId, str] = {}  # where a node on its first disk lists no initial members
+    for path in paths:
+        file, count, node = TraceFile(path), 0, 0
+        for line in file:
+            if node not in (0, line.node):
+                raise InvalidTraceFile(f"{line.where}: a record of node {line.node} in the trace of node {node}")
+            if not node and not isinstance(line.body, StartRecord):
+                raise InvalidTraceFile(
+                    f"{line.where}: the first record is not the start of a node: the beginning is missing"
+                )
+            node = line.node
+            max_node_id = max(max_node_id, node, *_members_in(line.body))
+            if isinstance(line.body, StartRecord):
+                lives += 1
+                clusters.setdefault(line.body.start.cluster, line.where)
+                if line.body.founding is not None and line.body.founding.voters:
+                    initial_members.add(line.body.founding.voters)
+                elif line.body.founding is not None and line.body.start.incarnation == FIRST_INCARNATION:
+                    # Only a later incarnation may start without a configuration.
+                    without_voters.setdefault(node, line.where)
+            count += not isinstance(line.body, EndRecord)
+        torn_lines += file.torn_lines
+        if any(other.node == node for other in nodes):
+            raise InvalidTraceFile(f"{path}: there is another trace of node {node}")
+        if count:
+            nodes.append(NodeTrace(file, node, count))
+    if len(clusters) > 1:
+        raise InvalidTraceFile(
+            f"traces of several clusters: {', '.join(f'{name} ({at})' for name, at in clusters.items())}"
+        )
+    if len(initial_members) > 1:
+        raise InvalidTraceFile(
+            f"the traces disagree on the initial members: {', '.join(map(str, sorted(initial_members)))}"
+        )
+    for node in sorted(set().union(*initial_members) & set(without_voters)):
+        raise InvalidTraceFile(f"{without_voters[node]}: group.voters is empty, but node {node} is an initial member")
+    if max_node_id > MAX_SERVERS:
+        raise InvalidTraceFile(f"node id {max_node_id}: ids up to {MAX_SERVERS} can be checked")
+    nodes.sort(key=lambda one: one.node)
+    return Scan(nodes, initial_members.pop() if initial_members else (), max_node_id, lives, torn_lines)
+
+
+def _members_in(body: StartRecord | StepRecord | EndRecord) -> list[NodeId]:
+    """Return the cluster members that a record mentions, whether or not they have traces."""
+    if isinstance(body, StartRecord):
+        return [*_members_in_entries(body.entries), *(body.founding.voters if body.founding is not None else ())]
+    if not isinstance(body, StepRecord):
+        return []
+    if isinstance(body.event, events.Reconfigure):
+        return [member.node_id for member in body.event.members]
+    written = body.effects.persist.entries if body.effects.persist is not None else ()
+    return _members_in_entries(written)
+
+
+def _members_in_entries(entries: Sequence[Entry]) -> list[NodeId]:
+    groups = [configuration_of(entry) for entry in entries if entry.kind == CONFIGURATION]
+    return [member.node_id for group in groups if group is not None for member in group.members]
+
+
+def precondition_problem(scan: Scan) -> str:
+    """Return why these traces cannot be validated, or "" if they can."""
+    if not scan.nodes:
+        return "the trace is empty"
+    if not scan.initial_members:
+        return "the trace has no start of an initial member, so the initial configuration is unknown"
+    for trace in scan.nodes:
+        assert trace.next is not None
+        begun = trace.next.body
+        assert isinstance(begun, StartRecord)
+        past = (begun.hard_state.term, begun.start.base[0] + len(begun.entries))
+        if past != (0, 0):
+            return (
+                f"node {trace.node} starts with unrecorded state (term {past[0]}, {past[1]} entries): "
+                "record traces from empty data directories"
+            )
+    return ""

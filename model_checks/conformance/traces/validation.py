@@ -1,51 +1,207 @@
-"""Is what real processes recorded a behaviour of the specification?
+"""Checks whether the traces of real nodes form a behavior of the specification.
 
-Theory of operation
--------------------
-There is a file for each node, and no clock that they share. So an interleaving is searched, depth-first: any record
-that may come next is taken, until none is left. A record may come next once the message that it receives has been sent;
-then ``model_checks.conformance.lockstep`` checks it. Messages are identified by their content. Losses need no record: a
-message that is never received stays sent. A crash is placed directly before the next start of that node, with whatever
-the disk held then.
+Nodes share no clock, so their records must be interleaved. A record is ready once the message that it receives has been
+sent, and is then checked in lockstep. Messages are identified by content, and a lost message simply stays sent. A crash
+is placed directly before the node's next start.
 
-*No backtracking is needed.* A record concerns one server of the specification and the set of sent messages. The records
-of a server have a fixed order, and the set only grows. So a record that may come next may also come after any records
-of other nodes, with the same effect. (No action depends on the history that the specification keeps.) Hence the first
-record that does not fit fits in no interleaving, and the search visits each record once.
+No backtracking is needed. A record depends only on its own server and on the set of sent messages, which only grows,
+and no action depends on the specification's history variables. So a ready record stays ready with the same effect, a
+record that fails does so in every interleaving, and each record is visited once.
 
-*If the search ends early*, the next records of all nodes are the *frontier*. A record that waits for a message that no
-node has sent shows an invalid trace, unless the sender's trace is missing or was cut off: then the verdict is unknown.
-It is also unknown if no leader was ever elected.
+If validation stops early, the next record of each node (the *frontier*) is diagnosed. The trace is invalid if one is
+not a specification step, is out of order, or receives a message that was never sent. The verdict is unknown if the
+sender's trace is missing or truncated, or if no leader was ever elected.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
+from enum import Enum
 from pathlib import Path
+from typing import Literal, NamedTuple
 
 from impl.raft import events
-from impl.raft.messages import Message, NodeId, ReadIndex, ReadIndexResponse
-from model_checks.conformance.lockstep import Lockstep, NotRefined
-from model_checks.conformance.traces.explanation import refusals
-from model_checks.conformance.traces.frontier import Stop, StopKind, Verdict, in_words, say_who_waits, verdict_of
-from model_checks.conformance.traces.reader import Begun, Line, Stepped
-from model_checks.conformance.traces.trace_files import NodeTrace, Survey, cannot_begin, files_of, surveyed
+from impl.raft.messages import InstallSnapshot, Message, NodeId, ReadIndex, ReadIndexResponse, RequestVote
+from model_checks.conformance.lockstep import Lockstep, NotRefined, chunk_message
+from model_checks.conformance.traces.reader import (
+    EndRecord,
+    Line,
+    NodeTrace,
+    Scan,
+    StartRecord,
+    StepRecord,
+    find_trace_files,
+    precondition_problem,
+    scan_files,
+)
+from spec.raft.state import Action
+
+
+class Refusal(NamedTuple):
+    """A candidate action, and the guard that failed or the first difference that it causes."""
+
+    action: str
+    why: str
+
+
+def refusals(lockstep: Lockstep, node: NodeId, body: StepRecord) -> list[Refusal]:
+    """Return the candidate actions for an invalid step, each with the reason that rules it out."""
+    found = []
+    for action in candidates(lockstep, node, body):
+        why = lockstep.why_not(node, body.event, body.effects, body.after, action)
+        if why:
+            found.append(Refusal("no action" if action is None else repr(action), why))
+    return found
+
+
+def candidates(lockstep: Lockstep, node: NodeId, body: StepRecord) -> Iterator[Action | None]:
+    """Yield the actions that the step's event could correspond to, then None for a stutter."""
+    event, server = body.event, lockstep.server(node)
+    match event:
+        case events.Receive(message):
+            sent = lockstep.translated(message)
+            if isinstance(message, ReadIndex):
+                yield Action("ReadRequest", node)
+            elif sent is not None and not isinstance(message, InstallSnapshot):
+                yield Action("Receive", node, (sent,))
+                if isinstance(message, RequestVote):
+                    yield Action("Disregard", node, (sent,))
+        case events.Tick():
+            yield from (Action(name, node) for name in ("Timeout", "Abandon", "StepDown"))
+        case events.Propose(proposals):
+            accepted = {one.token for one in body.effects.accepted}
+            yield Action("ClientRequest", node, tuple(sent for token, sent in proposals if token in accepted))
+        case events.Persisted(sequence):
+            yield Action("Fsync", node, (max(sequence - lockstep.durable[node], 0),))
+        case events.Read():
+            yield Action("ReadRequest", node)
+        case events.Reconfigure(_, _, members, voters):
+            learners = {member.node_id for member in members} - set(voters)
+            yield Action("Reconfigure", node, (tuple(sorted(voters)), tuple(sorted(learners))))
+        case events.Compact(snapshot, up_to):
+            index = max(snapshot.index, server.snapshot_index)
+            yield Action("Compact", node, (index, max(up_to, server.base_index)))
+        case events.ChunkStored():
+            yield from (Action(name, node) for name in ("Install", "Acknowledge"))
+    yield None
+
+
+Verdict = Literal["valid", "invalid", "unknown"]
+
+
+class StopKind(Enum):
+    """Why validation stopped for a node."""
+
+    DONE = "done"  # all records are valid
+    WRONG = "wrong"  # the next record is wrong, whatever the other nodes do
+    UNSENT = "unsent"  # the next record receives a message that no node has sent
+    WAITS = "waits"  # for a message that another node sends in a later record
+    BLIND = "blind"  # waits for something that was not recorded
+
+
+@dataclass(slots=True)
+class Stop:
+    """The next record of a node, and why it cannot be taken."""
+
+    node: NodeId
+    explained: int
+    records: int
+    where: str = ""  # file and line of the next record; empty: there is none
+    record: str = ""  # a description of that record
+    kind: StopKind = StopKind.DONE
+    problem: str = ""
+    refusals: list[Refusal] = field(default_factory=list)  # candidate actions, and why each is ruled out
+
+
+def verdict_of(stops: list[Stop]) -> tuple[Verdict, str]:
+    """Return the verdict and reason for a trace that was not fully validated."""
+    for kind in (StopKind.WRONG, StopKind.UNSENT):  # if a record is missing, its messages are missing, too
+        for stop in stops:
+            if stop.kind is kind:
+                return "invalid", f"node {stop.node}, {stop.where or 'at the end'}: {stop.problem}"
+    for stop in stops:
+        if stop.kind is StopKind.BLIND:
+            return "unknown", f"node {stop.node}, {stop.where}: {stop.problem}"
+    waiting = [f"node {stop.node}, {stop.where}" for stop in stops if stop.kind is StopKind.WAITS]
+    return "invalid", f"the nodes wait for each other's messages: {'; '.join(waiting)}"
+
+
+def diagnose_waits(stops: list[Stop], traces: list[NodeTrace], wanted: dict[NodeId, Message]) -> None:
+    """Update the stop of each waiting node with whether its message is ever sent. Consumes the senders' traces."""
+    by_node = {trace.node: trace for trace in traces}
+    later = _sent_later([trace for trace in traces if any(trace.node == sent.source for sent in wanted.values())])
+    for stop in stops:
+        if stop.node not in wanted:
+            continue
+        message = wanted[stop.node]
+        source, sender = message.source, by_node.get(message.source)
+        at = later.get((source, identity(message)))
+        if at is not None:
+            stop.kind = StopKind.WAITS
+            stop.problem = f"it waits for a message that node {source} sends at {at}, which is not explained either"
+        elif sender is None:
+            stop.kind = StopKind.BLIND
+            stop.problem = f"it waits for a message of node {source}, of which there is no trace"
+        elif sender.ended:
+            stop.kind = StopKind.BLIND
+            stop.problem = f"it waits for a message of node {source}, whose trace ends early ({sender.ended})"
+        else:
+            stop.kind = StopKind.UNSENT
+            stop.problem = f"it receives a message that node {source} has never sent"
+
+
+def _sent_later(senders: list[NodeTrace]) -> dict[tuple[NodeId, Hashable], str]:
+    """Return the location of the first unvalidated record that sends each message."""
+    found: dict[tuple[NodeId, Hashable], str] = {}
+    for trace in senders:
+        for line in trace.rest():
+            if isinstance(line.body, EndRecord):
+                trace.ended = trace.ended or line.body.why
+            elif isinstance(line.body, StepRecord) and not trace.ended:
+                for message in sent_by(trace.node, line.body):
+                    found.setdefault((trace.node, identity(message)), line.where)
+    return found
+
+
+def sent_by(node: NodeId, body: StepRecord) -> list[Message]:
+    """Return the messages that a step sent, including snapshot chunks."""
+    return [*body.effects.send, *(chunk_message(node, asked) for asked in body.effects.chunks)]
+
+
+def identity(message: Message) -> Hashable:
+    """Return the key that identifies a message: its content, or for a chunk, its snapshot."""
+    if isinstance(message, InstallSnapshot):
+        return (message.source, message.target, message.term, message.base.index, message.round)
+    return message
+
+
+def describe_record(line: Line) -> str:
+    """Describe a record in one line."""
+    body = line.body
+    if isinstance(body, StartRecord):
+        entries = f"{len(body.entries)} entries after {body.start.base[0]}"
+        return f"start in term {body.hard_state.term}, vote {body.hard_state.voted_for}, {entries}"
+    if isinstance(body, StepRecord):
+        if isinstance(body.event, events.Receive):
+            return f"receive {body.event.message!r}"
+        return repr(body.event)
+    return f"end: {body.why}"
+
 
 THINNING = 0.2
-"""Steps between two evaluations of the whole state, for each committed entry; see ``Lockstep.thinning``."""
+"""Steps between evaluations of global properties, per committed entry; see ``Lockstep.thinning``."""
 
 REPORT_EVERY = 1000
-"""Records between two reports of progress."""
 
 UNSPECIFIED = (ReadIndex, ReadIndexResponse)
-"""Messages that the specification does not have; here they must have been sent, too."""
+"""Messages that the specification lacks. They too must be sent before they are received."""
 
 
 @dataclass(slots=True)
 class Result:
-    """The verdict on a trace. ``explained`` of ``records`` were steps of the specification."""
+    """The verdict on a trace; ``explained`` counts the valid records. The field names are JSON keys."""
 
     verdict: Verdict
     why: str
@@ -64,14 +220,16 @@ class Result:
 
 
 def validate(
-    paths: Sequence[Path], told: Callable[[int, int], None] = lambda explained, records: None, seed: int = 0
+    paths: Sequence[Path], on_progress: Callable[[int, int], None] = lambda explained, records: None, seed: int = 0
 ) -> Result:
-    """Look for an interleaving. ``told`` gets the numbers of explained and of all records. ``seed`` chooses among the
-    records that may come next; the verdict does not depend on it. Raises ``Unreadable``."""
+    """Validate trace files, calling ``on_progress(validated, total)``. Raises ``InvalidTraceFile``.
+
+    ``seed`` chooses among ready records and does not affect the verdict.
+    """
     began = time.perf_counter()
-    survey = surveyed(files_of(paths))
-    search = Search(survey, told, seed)
-    problem = cannot_begin(survey) or search.run()
+    scan = scan_files(find_trace_files(paths))
+    search = Search(scan, on_progress, seed)
+    problem = precondition_problem(scan) or search.run()
     result = search.result(problem)
     result.seconds = time.perf_counter() - began
     return result
@@ -80,19 +238,19 @@ def validate(
 class Search:
     """The search for an interleaving."""
 
-    def __init__(self, survey: Survey, told: Callable[[int, int], None], seed: int) -> None:
-        self.survey = survey
-        self.lockstep = Lockstep(survey.greatest, survey.founders, thinning=THINNING)
+    def __init__(self, scan: Scan, on_progress: Callable[[int, int], None], seed: int) -> None:
+        self.scan = scan
+        self.lockstep = Lockstep(scan.max_node_id, scan.initial_members, thinning=THINNING)
         self.questions: set[Message] = set()  # sent, and not in the specification
         self.incarnations: dict[NodeId, int] = {}
-        self.records = sum(trace.records for trace in survey.nodes)
+        self.records = sum(trace.records for trace in scan.nodes)
         self.explained = 0
-        self._told = told
+        self._on_progress = on_progress
         self._turn = seed
 
     def run(self) -> str:
-        """Take records until none may come next. Returns why the verdict is unknown, or an empty text."""
-        traces = self.survey.nodes
+        """Take records until none is ready. Return why the verdict is unknown, or ""."""
+        traces = self.scan.nodes
         moving = True
         while moving:
             moving = False
@@ -103,10 +261,10 @@ class Search:
         return ""
 
     def _follow(self, trace: NodeTrace) -> bool:
-        """Take one node's records as long as they may come next. Returns whether any was taken."""
+        """Take one node's records while they are ready. Return whether any was taken."""
         before = self.explained
         while trace.next is not None and not trace.problem and trace.failure is None:
-            if isinstance(trace.next.told, Stepped) and self.awaited(trace.next.told) is not None:
+            if isinstance(trace.next.body, StepRecord) and self.awaited(trace.next.body) is not None:
                 break
             try:
                 self._take(trace, trace.next)
@@ -116,53 +274,53 @@ class Search:
             trace.explained += 1
             self.explained += 1
             if self.explained % REPORT_EVERY == 0:
-                self._told(self.explained, self.records)
+                self._on_progress(self.explained, self.records)
             trace.advance()
         return self.explained > before
 
     def _take(self, trace: NodeTrace, line: Line) -> None:
-        told, node = line.told, trace.node
-        if isinstance(told, Begun):
-            incarnation = self.incarnations.setdefault(node, told.start.incarnation)
-            if incarnation != told.start.incarnation:
+        body, node = line.body, trace.node
+        if isinstance(body, StartRecord):
+            incarnation = self.incarnations.setdefault(node, body.start.incarnation)
+            if incarnation != body.start.incarnation:
                 trace.lost_disk = True
-                trace.problem = "it has lost its data directory: a node that starts anew cannot be followed"
+                trace.problem = "it has lost its data directory: a wiped node cannot be validated"
                 raise NotRefined(node, "start", trace.problem)
-            self.lockstep.restarted(node, told.hard_state, told.entries, told.after, told.hidden)
-        elif isinstance(told, Stepped):
-            self.lockstep.step(node, told.event, told.effects, told.after, told.hidden)
-            self.questions.update(said for said in told.effects.send if isinstance(said, UNSPECIFIED))
+            self.lockstep.restarted(node, body.hard_state, body.entries, body.after, body.hidden)
+        elif isinstance(body, StepRecord):
+            self.lockstep.step(node, body.event, body.effects, body.after, body.hidden)
+            self.questions.update(sent for sent in body.effects.send if isinstance(sent, UNSPECIFIED))
 
-    def awaited(self, told: Stepped) -> Message | None:
-        """The message that has to be sent before this step, if it is not sent yet."""
-        if not isinstance(told.event, events.Receive):
+    def awaited(self, body: StepRecord) -> Message | None:
+        """Return the message that this step receives, if it has not been sent yet."""
+        if not isinstance(body.event, events.Receive):
             return None
-        message = told.event.message
+        message = body.event.message
         if isinstance(message, UNSPECIFIED):
             return None if message in self.questions else message
-        said = self.lockstep.translated(message)
-        return None if said is None or said in self.lockstep.sent else message
+        sent = self.lockstep.translated(message)
+        return None if sent is None or sent in self.lockstep.sent else message
 
     def _end(self) -> str:
-        """Judge the end, when no record is left. Returns why the verdict is unknown, or an empty text."""
-        self._told(self.explained, self.records)
-        last = self.survey.nodes[0]
+        """Run the final checks. Return why the verdict is unknown, or ""."""
+        self._on_progress(self.explained, self.records)
+        last = self.scan.nodes[0]
         try:
-            self.lockstep.judge_whole(last.node)
+            self.lockstep.check_global_properties(last.node)
         except NotRefined as failure:
             last.failure = failure
             return ""
-        cut_off = next((trace for trace in self.survey.nodes if trace.explained < trace.records), None)
+        cut_off = next((trace for trace in self.scan.nodes if trace.explained < trace.records), None)
         if cut_off is not None:
             return f"the trace of node {cut_off.node} ends early ({cut_off.ended}), and more of its records follow"
         if not self.lockstep.state.history.elections:
-            return "no leader was ever elected: nothing has been shown"
+            return "no leader was ever elected, so the trace proves nothing"
         return ""
 
     # --- the result --------------------------------------------------------------------------------------------------
 
     def result(self, unknown: str) -> Result:
-        traces = self.survey.nodes
+        traces = self.scan.nodes
         history = self.lockstep.state.history
         frontier = [] if unknown else self._frontier()
         verdict: Verdict = "unknown"
@@ -177,11 +335,11 @@ class Search:
             self.records,
             self.explained,
             tuple(trace.node for trace in traces),
-            self.survey.lives,
-            self.survey.torn_lines,
+            self.scan.lives,
+            self.scan.torn_lines,
             len(history.elections),
             len(history.committed),
-            self.lockstep.judged,
+            self.lockstep.global_checks,
             0.0,
             dict(sorted(self.lockstep.taken.items())),
             {trace.node: trace.ended for trace in traces if trace.ended},
@@ -189,8 +347,8 @@ class Search:
         )
 
     def _frontier(self) -> list[Stop]:
-        """The next record of each node; empty if everything is explained."""
-        traces = self.survey.nodes
+        """Return where each node stopped, or nothing if all records are valid."""
+        traces = self.scan.nodes
         if all(trace.next is None and trace.failure is None for trace in traces):
             return []
         stops = [Stop(trace.node, trace.explained, trace.records) for trace in traces]
@@ -198,16 +356,16 @@ class Search:
         for stop, trace in zip(stops, traces, strict=True):
             line = trace.next
             if line is not None:
-                stop.where, stop.record = line.where, in_words(line)
+                stop.where, stop.record = line.where, describe_record(line)
             if trace.problem:
                 stop.kind, stop.problem = StopKind.BLIND if trace.lost_disk else StopKind.WRONG, trace.problem
             elif trace.failure is not None:
                 stop.kind, stop.problem = StopKind.WRONG, trace.failure.problem
-                if line is not None and isinstance(line.told, Stepped):
-                    stop.refusals = refusals(self.lockstep, trace.node, line.told)
-            elif line is not None and isinstance(line.told, Stepped):
-                message = self.awaited(line.told)
+                if line is not None and isinstance(line.body, StepRecord):
+                    stop.refusals = refusals(self.lockstep, trace.node, line.body)
+            elif line is not None and isinstance(line.body, StepRecord):
+                message = self.awaited(line.body)
                 if message is not None:
                     wanted[trace.node] = message
-        say_who_waits(stops, traces, wanted)
+        diagnose_waits(stops, traces, wanted)
         return stops

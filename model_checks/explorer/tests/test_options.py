@@ -12,12 +12,11 @@ from unittest import mock
 import pytest
 
 from model_checks.explorer.explore import explore
-from model_checks.explorer.fingerprint import canonical_bytes, fingerprint
 from model_checks.explorer.limits import Limits
 from model_checks.explorer.result import Path
 from model_checks.explorer.tests.single_threaded import single_threaded
 from model_checks.explorer.tests.toys import SMALL, Counting, Edge, Walk, at_two
-from model_checks.explorer.transition_system import ExplorerError
+from model_checks.explorer.transition_system import ExplorerError, canonical_bytes, fingerprint
 from spec import raft_tla
 from spec.language import Always, Disabled, Eventually, Sometimes
 

@@ -6,22 +6,21 @@ import copy
 
 from impl.raft.core import Core
 from impl.raft.events import Persisted, Propose, Tick
-from model_checks.conformance.edge_cover.cluster import copied
+from model_checks.conformance.edge_cover.cluster import copy_core
 from model_checks.conformance.edge_cover.driver import cover
-from model_checks.conformance.edge_cover.graph import walk
-from model_checks.conformance.edge_cover.models import MODELS
+from model_checks.conformance.edge_cover.models import MODELS, build_graph
 
 
 def leader() -> Core:
     """That of a group of two, out of a model, with entries under way."""
-    reached = cover(walk(MODELS["replication"].constants))
+    reached = cover(build_graph(MODELS["replication"].constants))
     cores = [node.core for clusters in reached.clusters.values() for each in clusters for node in each.nodes]
     return max((core for core in cores if core.leader is not None), key=lambda core: core.log.last_index)
 
 
 def test_a_copy_goes_its_own_way() -> None:
     core = leader()
-    before, beside = core.statistics(), copied(core)
+    before, beside = core.statistics(), copy_core(core)
     assert beside.statistics() == before
     for event in (Propose(((7, b"x"),)), Tick(0), Tick(0), Tick(0), Persisted(1)):
         beside.step(event)
@@ -32,7 +31,7 @@ def test_a_copy_goes_its_own_way() -> None:
 def test_a_copy_does_what_the_original_does() -> None:
     """As a copy of everything does (``copy.deepcopy``, which is slower)."""
     core = leader()
-    quick, slow = copied(core), copy.deepcopy(core)
+    quick, slow = copy_core(core), copy.deepcopy(core)
     for event in (Tick(0), Propose(((7, b"x"),)), Tick(0), Persisted(1), Tick(0)):
         assert quick.step(event) == slow.step(event)
         assert quick.statistics() == slow.statistics()

@@ -20,7 +20,7 @@ from model_checks.cli import model_app
 from model_checks.conformance.edge_cover import report as report_module
 from model_checks.conformance.edge_cover.cluster import Trial
 from model_checks.conformance.edge_cover.models import CI, DEEP, MODELS, Model
-from model_checks.conformance.edge_cover.report import Report, never_taken, record, report_on, verdict, words
+from model_checks.conformance.edge_cover.report import Report, cover_model, never_taken, report_lines, to_json, verdict
 from model_checks.mutants import Bug, Replacement, client_replies, core, planted
 from spec.raft.server import RULES
 from spec.raft.state import Action
@@ -32,13 +32,13 @@ BUGS = {**core.BUGS, **client_replies.BUGS}
 def graphs() -> Iterator[None]:
     """The graph of a model does not depend on the core: each is made once."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(report_module, "walk", cache(report_module.walk))
+        patch.setattr(report_module, "build_graph", cache(report_module.build_graph))
         yield
 
 
 @pytest.fixture(scope="module")
 def reports() -> list[Report]:
-    return [report_on(model) for model in CI]
+    return [cover_model(model) for model in CI]
 
 
 @pytest.mark.long
@@ -61,12 +61,12 @@ def test_all_actions_of_a_core_are_taken(reports: list[Report]) -> None:
     assert set(never_taken(reports)) == {"LeaseRead", "Tick", "Store"}
     whole = next(report for report in reports if report.model.name == "elections-of-3")
     assert whole.covered == whole.edges
-    assert whole.stood == whole.states
+    assert whole.reached_states == whole.states
 
 
 @pytest.mark.long
 def test_the_record_counts_what_the_rows_count(reports: list[Report]) -> None:
-    found = record(reports)
+    found = to_json(reports)
     assert found["verdict"] == "valid"
     for model in found["models"]:
         for action, row in model["actions"].items():
@@ -78,7 +78,7 @@ def test_the_record_counts_what_the_rows_count(reports: list[Report]) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("model", DEEP, ids=lambda model: model.name)
 def test_larger_models(model: Model) -> None:
-    assert report_on(model).verdict == "valid"
+    assert cover_model(model).verdict == "valid"
 
 
 SEEN = {
@@ -103,19 +103,19 @@ SEEN = {
 
 
 @pytest.mark.parametrize(("name", "model"), SEEN.items())
-def test_a_planted_bug_is_no_edge(name: str, model: str) -> None:
+def test_a_injected_bug_is_no_edge(name: str, model: str) -> None:
     with planted(BUGS[name]):
-        report = report_on(MODELS[model])
+        report = cover_model(MODELS[model])
     assert report.verdict == "invalid"
     assert report.failure is not None
-    told = "\n".join(words(report))
-    assert "A step of the core is no edge." in told
+    told = "\n".join(report_lines(report))
+    assert "A step of the core is not an edge." in told
     assert report.failure.problem in told
 
 
 def test_a_core_that_breaks_down_is_no_edge(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Follower, "append_entries", lambda follower, message: 1 / 0)
-    report = report_on(MODELS["replication"])
+    report = cover_model(MODELS["replication"])
     assert report.failure is not None
     assert report.failure.problem.startswith("ZeroDivisionError")
 
@@ -131,10 +131,10 @@ def refuses_proposals(reason: str) -> Replacement:
 def test_a_core_that_does_less_is_unexplained() -> None:
     """Not an edge too many, but edges too few: that is seen, too."""
     with planted(Bug("", "", (refuses_proposals("overloaded"),))):
-        report = report_on(MODELS["replication"])
+        report = cover_model(MODELS["replication"])
     assert report.verdict == "unknown"
     assert report.unexplained == (("ClientRequest", "refused: overloaded"),)
-    assert "refused: overloaded: UNEXPLAINED" in "\n".join(words(report))
+    assert "refused: overloaded: UNEXPLAINED" in "\n".join(report_lines(report))
 
 
 LAZY: dict[str, tuple[Replacement, str, tuple[str, str]]] = {
@@ -165,30 +165,30 @@ LAZY: dict[str, tuple[Replacement, str, tuple[str, str]]] = {
 def test_an_excuse_holds_only_where_it_is_one(name: str) -> None:
     replacement, model, excuse = LAZY[name]
     with planted(Bug(name, "", (replacement,))):
-        report = report_on(MODELS[model])
+        report = cover_model(MODELS[model])
     assert report.failure is None
     assert report.verdict == "unknown"
     assert excuse in report.unexplained
     assert excuse[0] in report.untaken
-    told = "\n".join(words(report))
-    assert f"{excuse[1]}: UNEXPLAINED, for this is not so here: " in told
+    told = "\n".join(report_lines(report))
+    assert f"{excuse[1]}: UNEXPLAINED; this reason does not apply here: " in told
     assert "NEVER TAKEN" in told
 
 
 def test_an_action_that_is_never_taken_needs_a_reason() -> None:
     growing = MODELS["growing"]
     assert {name for name, _ in growing.never} == {"Disregard", "Transfer"}
-    report = report_on(replace(growing, never=growing.never[1:]))
+    report = cover_model(replace(growing, never=growing.never[1:]))
     assert (report.verdict, report.untaken, report.unexplained) == ("unknown", ("Disregard",), ())
 
 
 def test_a_core_that_covers_little_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(report_module, "LEAST_SHARE", 1.1)
-    report = report_on(MODELS["elections-of-3"])
+    monkeypatch.setattr(report_module, "MIN_COVERAGE", 1.1)
+    report = cover_model(MODELS["elections-of-3"])
     assert (report.verdict, report.below) == ("unknown", (("all", 150, 165),))
-    assert "  only 150 edges are covered, and have to be 165 at least" in words(report)
-    (said,) = record([report])["models"]
-    assert said["below"] == {"all": {"covered": 150, "floor": 165}}
+    assert "  only 150 edges are covered, but 165 are required" in report_lines(report)
+    (sent,) = to_json([report])["models"]
+    assert sent["below"] == {"all": {"covered": 150, "floor": 165}}
 
 
 def test_a_path_that_leads_elsewhere_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -199,7 +199,7 @@ def test_a_path_that_leads_elsewhere_is_noticed(monkeypatch: pytest.MonkeyPatch)
         return True
 
     monkeypatch.setattr(Trial, "do", nothing)
-    report = report_on(MODELS["elections-of-3"])
+    report = cover_model(MODELS["elections-of-3"])
     assert report.failure is not None
     assert "in the graph this path leads elsewhere" in report.failure.problem
 
@@ -233,7 +233,7 @@ def test_a_violation_is_exit_code_1() -> None:
     with planted(BUGS["no-pre-vote"]):
         result = CliRunner().invoke(model_app, ["cover", "--model", "elections-of-3"])
     assert result.exit_code == 1
-    assert "A step of the core is no edge." in result.stdout
+    assert "A step of the core is not an edge." in result.stdout
 
 
 @pytest.mark.long

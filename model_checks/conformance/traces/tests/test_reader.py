@@ -11,9 +11,8 @@ import pytest
 from typer.testing import CliRunner
 
 from model_checks.cli import model_app
-from model_checks.conformance.traces.reader import TraceFile, Unreadable
+from model_checks.conformance.traces.reader import InvalidTraceFile, TraceFile, find_trace_files
 from model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful
-from model_checks.conformance.traces.trace_files import files_of
 from model_checks.conformance.traces.validation import validate
 
 
@@ -52,19 +51,19 @@ def test_a_line_that_a_kill_has_cut_short_is_passed_over(world: RecordedWorld, t
 
 def test_a_torn_line_elsewhere_is_named(world: RecordedWorld, tmp_path: Path) -> None:
     path = spoilt(world, tmp_path, lambda lines: lines.insert(7, lines[7][:40] + b"\n"))
-    with pytest.raises(Unreadable, match=rf"{path}:8: this is no JSON.*no start"):
+    with pytest.raises(InvalidTraceFile, match=rf"{path}:8: invalid JSON.*not followed by a restart"):
         validate([tmp_path])
 
 
 @pytest.mark.parametrize(
     ("old", "new", "said"),
     [
-        (b'"type":"Tick"', b'"type":"Tock"', "there is no event 'Tock'"),
+        (b'"type":"Tick"', b'"type":"Tock"', "unknown event 'Tock'"),
         (b'"record":"step"', b'"record":"stop"', "Invalid value 'stop'"),
         (b'"node":', b'"knot":', "missing required field `node`"),
-        (b'"seq":', b'"seq"', "this is no JSON"),
+        (b'"seq":', b'"seq"', "invalid JSON"),
         (b'"role":"', b'"role":7,"x":"', "Expected `str`, got `int`"),
-        (b'"type":"Tick"', b'"kind":"Tick"', "there is no 'type'"),
+        (b'"type":"Tick"', b'"kind":"Tick"', "missing field 'type'"),
         (b'"type":"Tick"', b'"type":"Persisted","sequence":"x"', "Expected `int`, got `str`"),
     ],
 )
@@ -79,7 +78,7 @@ def test_nonsense_is_named_with_file_and_line(
         lines[at] = lines[at].replace(old, new, 1)
 
     path = spoilt(world, tmp_path, spoil)
-    with pytest.raises(Unreadable) as raised:
+    with pytest.raises(InvalidTraceFile) as raised:
         validate([tmp_path])
     assert str(raised.value).startswith(f"{path}:{at + 1}: ")
     assert said in str(raised.value)
@@ -90,7 +89,7 @@ def test_a_format_of_another_time_is_named(world: RecordedWorld, tmp_path: Path)
         lines[0] = lines[0].replace(b'"format":1', b'"format":2')
 
     spoilt(world, tmp_path, spoil)
-    with pytest.raises(Unreadable, match="format 2, and format 1 is known here"):
+    with pytest.raises(InvalidTraceFile, match="unsupported format 2; expected 1"):
         validate([tmp_path])
 
 
@@ -98,13 +97,13 @@ def test_files_that_do_not_belong_together_are_refused(world: RecordedWorld, tmp
     one, two, *_ = world.write(tmp_path)
     one.rename(tmp_path / "a.jsonl")
     (tmp_path / "b.jsonl").write_bytes((tmp_path / "a.jsonl").read_bytes())
-    with pytest.raises(Unreadable, match="another trace of node 1"):
+    with pytest.raises(InvalidTraceFile, match="another trace of node 1"):
         validate([tmp_path / "a.jsonl", tmp_path / "b.jsonl"])
     two.write_bytes(two.read_bytes().replace(b'"cluster":"world"', b'"cluster":"other"'))
-    with pytest.raises(Unreadable, match=r"several clusters: world \(.*\), other"):
+    with pytest.raises(InvalidTraceFile, match=r"several clusters: world \(.*\), other"):
         validate([tmp_path / "a.jsonl", two])
     two.write_bytes((tmp_path / "a.jsonl").read_bytes() + two.read_bytes())
-    with pytest.raises(Unreadable, match="a record of node 2 in the trace of node 1"):
+    with pytest.raises(InvalidTraceFile, match="a record of node 2 in the trace of node 1"):
         validate([two])
 
 
@@ -113,13 +112,13 @@ def test_a_founder_that_names_nobody_is_refused(world: RecordedWorld, tmp_path: 
         lines[0] = lines[0].replace(b'"voters":[1,2,3]', b'"voters":[]')
 
     path = spoilt(world, tmp_path, spoil)
-    with pytest.raises(Unreadable, match=rf"{path}:1: group.voters is empty, and node \d is among the founders"):
+    with pytest.raises(InvalidTraceFile, match=rf"{path}:1: group.voters is empty, but node \d is an initial member"):
         validate([tmp_path])
 
 
 def test_the_beginning_must_be_there(world: RecordedWorld, tmp_path: Path) -> None:
     spoilt(world, tmp_path, lambda lines: lines.pop(0))
-    with pytest.raises(Unreadable, match="the beginning is missing"):
+    with pytest.raises(InvalidTraceFile, match="the beginning is missing"):
         validate([tmp_path])
 
 
@@ -128,15 +127,15 @@ def test_folders_stand_for_their_traces(world: RecordedWorld, tmp_path: Path) ->
     (run / "traces").mkdir(parents=True)
     world.write(run / "traces")
     (run / "history.jsonl").write_text("this is no trace\n")
-    assert [path.name for path in files_of([run])] == ["node-1.jsonl", "node-2.jsonl", "node-3.jsonl"]
+    assert [path.name for path in find_trace_files([run])] == ["node-1.jsonl", "node-2.jsonl", "node-3.jsonl"]
     cluster = tmp_path / "cluster"
     for node in world.lines:
         (cluster / f"node-{node}").mkdir(parents=True)
         (cluster / f"node-{node}" / "trace.jsonl").write_bytes(b"".join(world.lines[node]))
     assert validate([run]).actions == validate([cluster]).actions
     (tmp_path / "empty").mkdir()
-    with pytest.raises(Unreadable, match="record one with --trace"):
-        files_of([tmp_path / "empty"])
+    with pytest.raises(InvalidTraceFile, match="record some with --trace"):
+        find_trace_files([tmp_path / "empty"])
 
 
 @pytest.mark.parametrize(
@@ -150,16 +149,16 @@ def test_folders_stand_for_their_traces(world: RecordedWorld, tmp_path: Path) ->
 def test_a_run_without_traces_says_how_to_get_some(command: str, said: str, tmp_path: Path) -> None:
     (tmp_path / "replay.txt").write_text(f"{command}\n\nRuns it again\n")
     (tmp_path / "history.jsonl").write_text('{"index":0,"time":1}\n')
-    with pytest.raises(Unreadable, match=said):
-        files_of([tmp_path])
-    with pytest.raises(Unreadable, match="cannot be read"):
+    with pytest.raises(InvalidTraceFile, match=said):
+        find_trace_files([tmp_path])
+    with pytest.raises(InvalidTraceFile, match="cannot be read"):
         validate([tmp_path / "nothing.jsonl"])
 
 
 def test_what_was_written_is_what_is_read(world: RecordedWorld, tmp_path: Path) -> None:
     """Nothing that a client wrote is in a trace, and everything else comes back as it was."""
     paths = world.write(tmp_path)
-    events = [line.told for path in paths for line in TraceFile(path)]
+    events = [line.body for path in paths for line in TraceFile(path)]
     assert len(events) == sum(len(lines) for lines in world.lines.values())
     payloads = {entry.payload for entry in world.committed if entry.payload}
     assert payloads

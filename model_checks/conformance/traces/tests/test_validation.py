@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from harness.simulation.seed_search import first_found, seeds_from
-from model_checks.conformance.traces.frontier import StopKind
 from model_checks.conformance.traces.tests.corruption import (
     Record,
     Recorded,
@@ -21,7 +20,7 @@ from model_checks.conformance.traces.tests.corruption import (
     written,
 )
 from model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful, recorded
-from model_checks.conformance.traces.validation import Result, validate
+from model_checks.conformance.traces.validation import Result, StopKind, validate
 from model_checks.mutants import planted
 from model_checks.mutants.core import BUGS
 
@@ -252,7 +251,7 @@ ANSWERS: dict[str, tuple[Callable[[Record], Any], Callable[[Record], None], str]
     "follower's read not told": (
         lambda r: not leads(r) and effects_of(r, "reads"),
         forgotten("reads"),
-        "nobody is told",
+        "but get no response",
     ),
     "accepted at 1": (
         lambda r: effects_of(r, "accepted"),
@@ -260,7 +259,7 @@ ANSWERS: dict[str, tuple[Callable[[Record], Any], Callable[[Record], None], str]
         "accepted is",
     ),
     "accepted and refused": (lambda r: effects_of(r, "accepted"), both, "is answered 2 times"),
-    "completed by nobody": (leads, given("completed", 7, 3), "nobody waits for that"),
+    "completed by nobody": (leads, given("completed", 7, 3), "is not pending"),
 }
 """Of which record something is changed, what, and what is said of it."""
 
@@ -299,7 +298,7 @@ def test_a_round_that_nobody_can_have_come_to_is_refused_at_once(answering: Reco
     def spoil(spoilt: Recorded) -> None:
         spoilt[node][at]["after"]["round"] = 10**9
 
-    assert "round 1000000000: a step goes no further than to" in rejected(answering, tmp_path, spoil).why
+    assert "round 1000000000 is beyond" in rejected(answering, tmp_path, spoil).why
 
 
 def received(record: Record) -> list[Any]:
@@ -453,7 +452,7 @@ def test_a_node_with_a_past_leaves_doubt(trace: Recorded, tmp_path: Path) -> Non
     node, at = find(trace, lambda record: record["record"] == "start" and record.get("term"))
     result = judged({**trace, node: trace[node][at:]}, tmp_path)
     assert result.verdict == "unknown"
-    assert "has a past" in result.why
+    assert "starts with unrecorded state" in result.why
 
 
 def test_a_node_that_lost_its_disk_leaves_doubt(tmp_path: Path) -> None:

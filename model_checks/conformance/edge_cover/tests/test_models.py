@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.conformance.edge_cover.graph import TooLarge, payloads, walk
-from model_checks.conformance.edge_cover.models import MODELS
+from model_checks.conformance.edge_cover.models import MODELS, TooLarge, build_graph, payloads
 from spec import raft
 from spec.raft.state import Action, State
 
@@ -13,7 +12,7 @@ from spec.raft.state import Action, State
 @pytest.mark.parametrize("name", ["elections-of-3", "replication"])
 def test_states_and_edges_are_those_of_the_five_functions(name: str) -> None:
     constants = MODELS[name].constants
-    graph = walk(constants)
+    graph = build_graph(constants)
     (first,) = raft.initial(constants)
     numbers: dict[State, int] = {first: 0}
     todo = [first]
@@ -33,7 +32,7 @@ def test_states_and_edges_are_those_of_the_five_functions(name: str) -> None:
 
 def test_a_path_leads_to_its_state() -> None:
     constants = MODELS["elections-of-3"].constants
-    graph = walk(constants)
+    graph = build_graph(constants)
     (state,) = raft.initial(constants)
     for action in graph.path(len(graph.keys) - 1):
         state = raft.step(constants, state, action)
@@ -42,4 +41,4 @@ def test_a_path_leads_to_its_state() -> None:
 
 def test_a_model_that_is_too_large_is_refused() -> None:
     with pytest.raises(TooLarge, match="more than 100 states"):
-        walk(MODELS["elections"].constants, max_states=100)
+        build_graph(MODELS["elections"].constants, max_states=100)
