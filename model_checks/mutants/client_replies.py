@@ -1,4 +1,4 @@
-"""Bugs in the answers of a core to its clients, which no other member can notice."""
+"""Injected bugs in a core's responses to clients, which other nodes cannot detect."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from impl.raft.events import Effects
 from model_checks.mutants.injection import Bug, Replacement
 
 
-def _tells(name: str, effect: str, change: Callable[[Effects], None]) -> Bug:
+def _effects_bug(name: str, effect: str, change: Callable[[Effects], None]) -> Bug:
     def wrong(original: Callable[..., Effects]) -> Callable[..., Effects]:
         def step(self: Core, event: Any) -> Effects:
             effects = original(self, event)
@@ -36,17 +36,16 @@ def _completed_without_index(effects: Effects) -> None:
     effects.completed = [replace(completed, index=0) for completed in effects.completed]
 
 
-def _read_not_told(effects: Effects) -> None:
+def _drop_last_read(effects: Effects) -> None:
     del effects.reads[-1:]
 
 
 BUGS: dict[str, Bug] = {
     bug.name: bug
     for bug in (
-        _tells("read-at-0", "A read may be served before anything is applied.", _read_at_0),
-        _tells("read-not-told", "The last of several reads gets no answer.", _read_not_told),
-        _tells("accepted-at-1", "A proposal is said to be the first entry of the log.", _accepted_at_1),
-        _tells("completed-without-index", "A change is done, and at no entry.", _completed_without_index),
+        _effects_bug("read-at-0", "A read may be served before anything is applied.", _read_at_0),
+        _effects_bug("read-not-told", "The last of several reads gets no answer.", _drop_last_read),
+        _effects_bug("accepted-at-1", "Every proposal is reported at index 1.", _accepted_at_1),
+        _effects_bug("completed-without-index", "A completed change is reported at index 0.", _completed_without_index),
     )
 }
-"""By name."""

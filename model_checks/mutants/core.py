@@ -1,9 +1,8 @@
-"""Bugs that Raft implementations really had, planted in the core.
+"""Historical bugs of Raft implementations, injected into the core.
 
-Each function below is a bug: it takes the place of a method and receives the original one first. The decorator names
-the entry of the catalogue: V votes and terms, P pre-vote and leader liveness, R replication and commit, D durability, N
-snapshots, M membership, C reads and clients. A golden trace (``impl/raft/tests/traces``) names each bug in its header
-and rejects it.
+Each function replaces a method and receives the original as its first argument. The decorator cites the catalog entry:
+V votes and terms, P pre-vote and leader liveness, R replication and commit, D durability, N snapshots, M membership, C
+reads and clients. For each bug, a golden trace in ``impl/raft/tests/traces`` rejects it.
 """
 
 from __future__ import annotations
@@ -45,13 +44,13 @@ from model_checks.mutants.injection import Bug, Replacement
 Original: TypeAlias = Callable[..., Any]
 
 BUGS: dict[str, Bug] = {}
-"""By name: that of the function, with dashes."""
+"""Keyed by function name, with dashes for underscores."""
 
 
-def bug(source: str, *places: tuple[object, str]) -> Callable[[Original], Original]:
-    """Register a function as bug ``source`` of the catalogue. It replaces these attributes of classes or modules."""
+def bug(source: str, *targets: tuple[object, str]) -> Callable[[Original], Original]:
+    """Return a decorator that registers a function as a bug that replaces these (owner, attribute) targets."""
 
-    def enter(function: Original) -> Original:
+    def register(function: Original) -> Original:
         def wrong(original: Any) -> Any:
             if isinstance(original, property):
                 return property(lambda self: function(original.fget, self))
@@ -59,10 +58,10 @@ def bug(source: str, *places: tuple[object, str]) -> Callable[[Original], Origin
 
         name = function.__name__.replace("_", "-")
         effect = (function.__doc__ or "").strip()
-        BUGS[name] = Bug(name, effect, tuple(Replacement(*place, wrong) for place in places), source)
+        BUGS[name] = Bug(name, effect, tuple(Replacement(*target, wrong) for target in targets), source)
         return function
 
-    return enter
+    return register
 
 
 # --- votes and terms -------------------------------------------------------------------------------------------------
@@ -102,7 +101,7 @@ def entries_persisted_before_term(original: Original, self: Durability, hard_sta
 
 @bug("V4", (Durability, "batch"))
 def vote_forgotten_with_snapshot(original: Original, self: Durability, hard_state: HardState) -> Any:
-    """The log that is rewritten behind a snapshot lacks the vote."""
+    """The vote is lost when the log is rewritten after a snapshot."""
     batch: Persist | None = original(self, hard_state)
     if batch is None or batch.base is None:
         return batch
@@ -144,13 +143,13 @@ def up_to_date_by_length_first(original: Original, self: RaftLog, last_index: in
 
 @bug("V9", (Core, "_receive_vote"))
 def refusals_counted_as_votes(original: Original, self: Core, message: RequestVoteResponse) -> None:
-    """Any answer to a request for a vote counts as a vote."""
+    """Any response to a vote request counts as a vote."""
     original(self, replace(message, granted=True))
 
 
 @bug("V11", (Core, "become_follower"))
 def leader_goes_on_in_a_newer_term(original: Original, self: Core, term: int, leader_id: NodeId) -> None:
-    """A leader that hears of a newer term writes entries in it."""
+    """A leader that learns of a newer term keeps leading in it."""
     if self.leader is not None and term > self.term:
         self.term = self.leader.term = term
     else:
@@ -159,7 +158,7 @@ def leader_goes_on_in_a_newer_term(original: Original, self: Core, term: int, le
 
 @bug("V12", (quorum, "majority"))
 def majority_is_half(original: Original, voters: Sequence[NodeId]) -> int:
-    """Half of an even group decides."""
+    """Half of an even-sized cluster counts as a majority."""
     return (len(voters) + 1) // 2
 
 
@@ -168,62 +167,62 @@ def majority_is_half(original: Original, voters: Sequence[NodeId]) -> int:
 
 @bug("P1, P4", (Core, "_receive_vote"))
 def term_in_refused_pre_vote_ignored(original: Original, self: Core, message: RequestVoteResponse) -> None:
-    """A refused pre-vote does not tell the newer term."""
+    """The newer term in a rejected pre-vote is ignored."""
     original(self, replace(message, term=min(message.term, self.term)) if message.pre_vote else message)
 
 
 @bug("P1", (Follower, "_answer_old"))
 def old_append_not_answered(original: Original, self: Follower, message: AppendEntries) -> None:
-    """A deposed leader is not told the newer term."""
+    """A stale append gets no response, so a deposed leader does not learn the newer term."""
 
 
 @bug("P6", (Core, "_receive_request_vote"))
 def transfer_refused(original: Original, self: Core, message: RequestVote) -> None:
-    """Voters refuse the candidate that their leader has asked to take over."""
+    """Voters reject the target of a leadership transfer."""
     original(self, replace(message, transfer=False))
 
 
 @bug("P7", (Core, "_become_pre_candidate"))
 def no_pre_vote(original: Original, self: Core) -> None:
-    """A node that was cut off comes back with a higher term."""
+    """A partitioned node rejoins with a higher term."""
     self._become_candidate(transfer=False)
 
 
 @bug("P7", (leader, "has_quorum"))
 def no_check_quorum(original: Original, configuration: Configuration, agreeing: Sequence[NodeId]) -> bool:
-    """A leader that hears nobody leads on."""
+    """A leader without a quorum does not step down."""
     return True
 
 
 @bug("P8", (Durability, "tick"))
 def leader_with_hung_disk_stays(original: Original, self: Durability) -> None:
-    """A leader whose disk hangs sends heartbeats for ever."""
+    """A leader with a stalled disk sends heartbeats forever."""
     original(self)
     self.stalled_ticks = 0
 
 
 @bug("P8", (Core, "disk_lacks_only_entries"))
 def heartbeats_wait_for_the_disk(original: Original, self: Core) -> bool:
-    """A follower whose disk is full confirms no leader."""
+    """A follower with a full disk acknowledges no heartbeats."""
     return False
 
 
 @bug("P9", (Leader, "_end_transfer"))
 def transfer_never_given_up(original: Original, self: Leader, *, done: bool) -> None:
-    """A transfer that failed keeps the leader from taking proposals."""
+    """A failed transfer never times out and blocks proposals."""
     if done:
         original(self, done=done)
 
 
 @bug("P9", (Core, "_receive_timeout_now"))
 def late_timeout_now_obeyed(original: Original, self: Core, message: TimeoutNow) -> None:
-    """The order to stand for election is obeyed in a later term."""
+    """A TimeoutNow from an earlier term starts an election."""
     original(self, replace(message, term=self.term, source=self.leader_id))
 
 
 @bug("P10", (Leader, "_begin_transfer"))
 def transfer_before_caught_up(original: Original, self: Leader, token: Token | None, target: NodeId) -> None:
-    """The target stands for election before it has all of the log."""
+    """The transfer target starts an election before it has the full log."""
     original(self, token, target)
     self._send_timeout_now(target)
 
@@ -257,15 +256,15 @@ def commit_index_goes_back(original: Original, self: Core, index: int) -> None:
 
 @bug("R4", (Progress, "succeeded"))
 def match_index_goes_back(original: Original, self: Progress, index: int) -> Any:
-    """A late answer lowers what is known of a follower."""
-    news = original(self, index)
+    """A late response lowers a follower's match index."""
+    advanced = original(self, index)
     self.match = index
-    return news
+    return advanced
 
 
 @bug("R5", (Follower, "_store"))
 def truncate_on_every_append(original: Original, self: Follower, entries: Sequence[Entry]) -> None:
-    """A late append cuts entries that were acknowledged."""
+    """A late append truncates acknowledged entries."""
     if entries:
         self._core.append(entries)
 
@@ -293,7 +292,7 @@ def back_tracking_entry_by_entry(original: Original, self: RaftLog, index: int, 
 
 @bug("R10", (Follower, "_store"))
 def conflict_with_committed_entry_ignored(original: Original, self: Follower, entries: Sequence[Entry]) -> None:
-    """An append that contradicts a committed entry is passed over."""
+    """An append that conflicts with a committed entry is silently ignored."""
     with contextlib.suppress(ProtocolViolation):
         original(self, entries)
 
@@ -306,7 +305,7 @@ def follower_acknowledges_before_fsync(original: Original, self: Core, message: 
 
 @bug("R13", (Progress, "probe"))
 def window_not_emptied(original: Original, self: Progress, next_index: int) -> None:
-    """Appends that were lost stay in the account of what is in flight."""
+    """Lost appends still count as in flight."""
     in_flight = self._in_flight.copy()
     original(self, next_index)
     self._in_flight = in_flight
@@ -314,7 +313,7 @@ def window_not_emptied(original: Original, self: Progress, next_index: int) -> N
 
 @bug("R14", (Leader, "_send_append"))
 def lost_probe_not_repeated(original: Original, self: Leader, peer: NodeId, entries: tuple[Entry, ...]) -> None:
-    """A follower whose probe was lost is never asked again."""
+    """A lost probe is never retried."""
     progress = self.progress[peer]
     if progress.replicating or not progress.probe_pending:
         original(self, peer, entries)
@@ -322,7 +321,7 @@ def lost_probe_not_repeated(original: Original, self: Leader, peer: NodeId, entr
 
 @bug("R15", (Leader, "propose"))
 def proposals_never_settled(original: Original, self: Leader, proposals: Sequence[tuple[Token, bytes]]) -> None:
-    """Committed proposals still count towards the bound of uncommitted ones."""
+    """Committed proposals still count toward the limit on uncommitted ones."""
     commit_index, self._core.commit_index = self._core.commit_index, 0
     original(self, proposals)
     self._core.commit_index = commit_index
@@ -341,16 +340,16 @@ def second_leader_followed(original: Original, self: Core, term: int, source: No
 @bug("D1", (Core, "_release_committed"))
 def applied_before_durable(original: Original, self: Core) -> None:
     """Entries are applied before the node's own disk has them."""
-    _with_memory_taken_for_disk(self.log, lambda: original(self))
+    _treating_memory_as_durable(self.log, lambda: original(self))
 
 
 @bug("D4", (Leader, "maybe_commit"))
 def leader_counts_before_fsync(original: Original, self: Leader) -> None:
     """A leader counts entries that its own disk lacks."""
-    _with_memory_taken_for_disk(self._log, lambda: original(self))
+    _treating_memory_as_durable(self._log, lambda: original(self))
 
 
-def _with_memory_taken_for_disk(log: RaftLog, action: Callable[[], None]) -> None:
+def _treating_memory_as_durable(log: RaftLog, action: Callable[[], None]) -> None:
     stable, log.stable = log.stable, log.last_index
     action()
     log.stable = stable
@@ -365,7 +364,7 @@ def applied_again_after_restart(original: Original, self: Core, *args: Any, **kw
 
 @bug("D4", (RaftLog, "append"))
 def overtaken_write_counts(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
-    """The report of an older write confirms the entries that replaced it."""
+    """The fsync of an older write marks the entries that replaced it as durable."""
     open_writes = self._open.copy()
     changed = original(self, entries)
     self._open = open_writes
@@ -392,13 +391,13 @@ def wiped_node_counts(original: Original, self: Core, source: NodeId, incarnatio
 
 @bug("N1", (RaftLog, "matches"))
 def gap_accepted(original: Original, self: RaftLog, index: int, term: int) -> Any:
-    """An append behind the end of the log is taken without a check of what comes before it."""
+    """An append beyond the end of the log skips the consistency check."""
     return index > self.last_index or original(self, index, term)
 
 
 @bug("N2", (RaftLog, "term_at"))
 def term_of_the_base_forgotten(original: Original, self: RaftLog, index: int) -> Any:
-    """The entry at the end of a snapshot is taken for one of term 0."""
+    """The last entry of a snapshot is treated as having term 0."""
     return 0 if index == self.base.index else original(self, index)
 
 
@@ -411,13 +410,13 @@ def snapshot_sets_the_term(original: Original, self: Core, base: Base) -> None:
 
 @bug("N4", (RaftLog, "last_term"))
 def empty_log_ends_with_term_0(original: Original, self: RaftLog) -> Any:
-    """A log that is nothing but a snapshot wins no election."""
+    """A fully compacted log reports last term 0 and so wins no election."""
     return original(self) if self.last_index > self.base.index else 0
 
 
 @bug("N6", (Follower, "install_snapshot"))
 def old_snapshot_received(original: Original, self: Follower, message: InstallSnapshot) -> None:
-    """A snapshot is received although all that is in it is committed here."""
+    """A snapshot is accepted although all its entries are already committed."""
     commit_index, self._core.commit_index = self._core.commit_index, 0
     original(self, message)
     self._core.commit_index = commit_index
@@ -425,13 +424,13 @@ def old_snapshot_received(original: Original, self: Follower, message: InstallSn
 
 @bug("N7", (RaftLog, "install"))
 def conflicting_suffix_kept(original: Original, self: RaftLog, base: Base) -> Any:
-    """Entries of another history stay behind a snapshot."""
+    """Conflicting entries are kept after a snapshot is installed."""
     return original(self, replace(base, term=self.term_at(base.index) or base.term))
 
 
 @bug("N8", (RaftLog, "base_at"))
 def snapshot_without_group(original: Original, self: RaftLog, index: int) -> Any:
-    """A snapshot does not say who belongs to the group."""
+    """A snapshot carries an outdated configuration."""
     before = self.base
     return replace(
         original(self, index),
@@ -442,7 +441,7 @@ def snapshot_without_group(original: Original, self: RaftLog, index: int) -> Any
 
 @bug("N9", (Leader, "_tick_snapshots"))
 def piece_not_sent_again(original: Original, self: Leader) -> None:
-    """A snapshot stops when one of its pieces is lost."""
+    """A snapshot transfer stalls when a chunk is lost."""
 
 
 @bug("N11", (RaftLog, "base_at"))
@@ -454,12 +453,12 @@ def configuration_index_of_the_snapshot(original: Original, self: RaftLog, index
 # --- membership ------------------------------------------------------------------------------------------------------
 
 COUNTING = ((core, "has_quorum"), (leader, "has_quorum"), (leader, "quorum_index"))
-"""Where votes, acknowledgements and reads are counted."""
+"""The functions that count votes, acknowledgments and read confirmations."""
 
 
 @bug("M1, C2", (Leader, "_has_committed"))
 def own_term_not_awaited(original: Original, self: Leader) -> bool:
-    """A new leader changes the group, and serves reads, before an entry of its own term is committed."""
+    """A new leader changes membership and serves reads before committing an entry of its term."""
     return True
 
 
@@ -478,14 +477,14 @@ def voter_that_does_not_know_refuses(original: Original, self: Core, message: Re
 
 @bug("M4", (Leader, "_configuration_committed"))
 def joint_never_left(original: Original, self: Leader) -> None:
-    """A joint configuration stays."""
+    """The cluster never leaves a joint configuration."""
     if not self._core.configuration.joint:
         original(self)
 
 
 @bug("M5", (Leader, "_configuration_committed"))
 def removed_leader_leads_on(original: Original, self: Leader) -> None:
-    """A leader that was removed leads on."""
+    """A removed leader does not step down."""
     configuration = self._core.configuration
     if configuration.joint or self._core.node_id in configuration.voters:
         original(self)
@@ -500,13 +499,13 @@ def majority_of_the_union(original: Original, configuration: Configuration, coun
 
 @bug("M7", *COUNTING)
 def leaving_voters_not_asked(original: Original, configuration: Configuration, counted: Any) -> Any:
-    """Voters that are to leave have no say from the beginning of the change on."""
+    """Outgoing voters are ignored as soon as a change starts."""
     return original(replace(configuration, outgoing=()), counted)
 
 
 @bug("M8", (RaftLog, "append"))
 def configuration_not_rolled_back(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
-    """A configuration whose entry was cut off the log stays in force."""
+    """A configuration stays in effect after its entry is truncated."""
     before = self._configurations.copy()
     changed = original(self, entries)
     self._configurations = before + [found for found in self._configurations if found not in before]
@@ -518,44 +517,44 @@ def configuration_not_rolled_back(original: Original, self: RaftLog, entries: Se
 
 @bug("C1", (Leader, "read"))
 def reads_without_confirmation(original: Original, self: Leader, tokens: Sequence[Token], lease: bool) -> None:
-    """A leader answers reads by itself."""
+    """A leader serves reads without confirming its leadership."""
     self._core.effects.reads.extend(ReadReady(token, self._core.commit_index) for token in tokens)
 
 
 @bug("C3", (Leader, "answered"))
 def any_answer_confirms_reads(original: Original, self: Leader, message: AppendEntriesResponse) -> None:
-    """A late answer to a heartbeat confirms a later read."""
+    """A late heartbeat response confirms a later read."""
     original(self, replace(message, round=self.round))
 
 
 @bug("C3", (Follower, "_answer_old"))
 def old_append_confirms_reads(original: Original, self: Follower, message: AppendEntries) -> None:
-    """The answer to an append of an older term confirms a read of this one."""
+    """The response to an append of an older term confirms a read in the current term."""
     self._answer_append(message, success=False, index=0)
 
 
 @bug("C3", (Questions, "answered"))
 def late_read_index_believed(original: Original, self: Questions, context: int) -> Any:
-    """The answer to an earlier question of a follower serves its later reads."""
+    """The response to a follower's earlier read-index request serves its later reads."""
     return original(self, self._context)
 
 
 @bug("C4", (PendingReads, "has_lease"))
 def lease_without_end(original: Original, self: PendingReads, now_ms: int, lease_ms: int) -> Any:
-    """A lease that was confirmed once never ends."""
+    """A confirmed lease never expires."""
     return original(self, now_ms, 1 << 62)
 
 
 @bug("C4", (PendingReads, "forget_lease"))
 def lease_kept_after_handing_over(original: Original, self: PendingReads, *, for_good: bool) -> None:
-    """A leader that has asked another node to take over still serves lease reads."""
+    """A leader still serves lease reads after starting a leadership transfer."""
     if not for_good:
         original(self, for_good=for_good)
 
 
 @bug("C4", (Core, "__init__"))
 def restarted_node_votes_at_once(original: Original, self: Core, *args: Any, **kwargs: Any) -> None:
-    """A node that was restarted votes while a leader counts on its lease."""
+    """A restarted node votes while the leader's lease is still valid."""
     original(self, *args, **kwargs)
     self._hears_leader_ticks = 0
 
@@ -563,13 +562,13 @@ def restarted_node_votes_at_once(original: Original, self: Core, *args: Any, **k
 @bug("C5", *COUNTING)
 def learners_counted(original: Original, configuration: Configuration, counted: Any) -> Any:
     """Learners count towards a majority."""
-    everybody = tuple(member.node_id for member in configuration.members)
-    return original(replace(configuration, voters=everybody), counted)
+    members = tuple(member.node_id for member in configuration.members)
+    return original(replace(configuration, voters=members), counted)
 
 
 @bug("C6", (Core, "step"))
 def refused_but_done(original: Original, self: Core, event: Event) -> Any:
-    """A proposal that was taken is refused as certainly not done."""
+    """An accepted proposal is also reported as definitely failed."""
     effects: Effects = original(self, event)
     effects.refused += [Refused(accepted.token, "overloaded") for accepted in effects.accepted]
     return effects

@@ -1,4 +1,8 @@
-"""Planted bugs, and how one is put in place for a while."""
+"""Injects a bug into the running process by temporarily replacing attributes of classes or modules.
+
+The product has no switches for bugs. A bug should wrap the original function and change its input or output rather than
+copy its code, so that it survives refactoring. Bugs that need a copy are left to mutation testing.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +15,9 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Replacement:
-    """One attribute of a class or module, and the function that makes the wrong one from the original.
+    """An attribute of a class or module, and a function that derives the faulty version from the original.
 
-    A function that another module imported by name has to be replaced there, where it is used.
+    A function that another module imported by name must be replaced in that module.
     """
 
     owner: object
@@ -29,15 +33,12 @@ class Bug:
     """What the product does wrong, in one sentence."""
     replaces: tuple[Replacement, ...]
     source: str = ""
-    """Its entry in the catalogue of historical bugs, or the section of the paper whose rule it breaks."""
+    """Its entry in the catalog of historical bugs, or the section of the paper that it violates."""
 
 
 @contextmanager
 def planted(bug: Bug) -> Iterator[None]:
-    """The product with this bug in it, in this process, until the block ends.
-
-    Raises ``AttributeError`` if the product no longer has what the bug replaces.
-    """
+    """Inject a bug for the duration of a ``with`` block. Raises ``AttributeError`` if its target no longer exists."""
     undo: list[tuple[Any, str, bool, Any]] = []
     try:
         for replacement in bug.replaces:

@@ -1,13 +1,7 @@
-"""Bugs planted in the specification of Raft, each with a model in which it shows and the property that it breaks.
+"""Bugs injected into the Raft specification, each with a model that exposes it and the property that it violates.
 
-Theory of operation
--------------------
-Every safety property and every liveness property of ``spec.raft.correctness_properties`` is broken by one bug at least;
-the property names the place in the paper of the rule that the bug breaks. Most bugs wrap a rule: ``afterwards`` and
-``beforehand`` make another change to the server, after the rule or before it. ``action`` and ``receiver`` replace what
-``spec.raft.server`` calls for an action or a message. The others replace a function in the module that uses it.
-
-Worker processes of a search are forked from the one in which the bug was planted, so they have it, too.
+Every safety and liveness property of ``spec.raft.correctness_properties`` is violated by at least one bug. Most bugs
+wrap a rule with ``change_after`` or ``change_before``. Forked search workers inherit the injected bug.
 """
 
 from __future__ import annotations
@@ -36,34 +30,31 @@ from spec.raft.step_builder import Step, replaced, require
 
 @dataclass(frozen=True, slots=True)
 class SpecificationBug:
-    """A bug, and where it shows."""
+    """A specification bug, the profile that exposes it and the property that it violates."""
 
     bug: Bug
     profile: str
-    """The model that is explored."""
     violates: str
-    """The property that is reported."""
-    bounds: MappingProxyType[str, Any]
-    """Constants of that model that have other values here."""
+    bounds: MappingProxyType[str, Any]  # overrides of the profile's constants
 
     @property
     def name(self) -> str:
         return self.bug.name
 
 
-def planted_bug(name: str, profile: str, violates: str, *replaces: Replacement, **bounds: object) -> SpecificationBug:
+def mutant(name: str, profile: str, violates: str, *replaces: Replacement, **bounds: object) -> SpecificationBug:
     bug = Bug(name, f"In the specification: {name}.", replaces)
     return SpecificationBug(bug, profile, violates, MappingProxyType(bounds))
 
 
 Change = Callable[..., dict[str, object]]
-"""Given the step and the arguments of the rule, the fields of the server that change, with their values."""
+"""Returns the server fields to change, given the step and the rule's arguments."""
 
-Wrong = Callable[[Any], Any]
-"""Makes the wrong function from the right one."""
+Mutation = Callable[[Any], Any]
+"""Derives the faulty function from the original."""
 
 
-def afterwards(change: Change) -> Wrong:
+def change_after(change: Change) -> Mutation:
     def wrong(right: Callable[..., Any]) -> Callable[..., Any]:
         def rule(step: Step, *arguments: Any, **named: Any) -> Any:
             answer = right(step, *arguments, **named)
@@ -75,7 +66,7 @@ def afterwards(change: Change) -> Wrong:
     return wrong
 
 
-def beforehand(change: Change) -> Wrong:
+def change_before(change: Change) -> Mutation:
     def wrong(right: Callable[..., Any]) -> Callable[..., Any]:
         def rule(step: Step, *arguments: Any, **named: Any) -> Any:
             step.become(**change(step, *arguments))
@@ -86,11 +77,11 @@ def beforehand(change: Change) -> Wrong:
     return wrong
 
 
-def action(name: str, wrong: Wrong) -> Replacement:
+def action(name: str, wrong: Mutation) -> Replacement:
     return Replacement(server, "RULES", lambda rules: {**rules, name: wrong(rules[name])})
 
 
-def receiver(kind: type, wrong: Wrong) -> Replacement:
+def receiver(kind: type, wrong: Mutation) -> Replacement:
     return Replacement(server, "RECEIVERS", lambda receivers: {**receivers, kind: wrong(receivers[kind])})
 
 
@@ -103,15 +94,15 @@ def commits_too_early(step: Step, message: Any) -> dict[str, object]:
     return {"commit_index": max(step.server.commit_index, min(message.commit_index, len(step.server.log)))}
 
 
-def follows_the_message(step: Step, message: AppendEntriesRequest) -> dict[str, object]:
+def copies_commit_index(step: Step, message: AppendEntriesRequest) -> dict[str, object]:
     answer = step.gated[-1]
     if not isinstance(answer, AppendEntriesResponse) or not answer.success:
         return {}
     return {"commit_index": min(message.commit_index, answer.match_index)}
 
 
-def about(answer: Callable[[Step, AppendEntriesResponse], dict[str, object]], *, success: bool) -> Change:
-    """The changes that a leader makes on answers of its own term."""
+def on_response(answer: Callable[[Step, AppendEntriesResponse], dict[str, object]], *, success: bool) -> Change:
+    """Return a change that a leader applies on successful, or failed, responses of its own term."""
 
     def change(step: Step, message: AppendEntriesResponse) -> dict[str, object]:
         heard = step.server.role == LEADER and message.term == step.server.current_term
@@ -120,11 +111,11 @@ def about(answer: Callable[[Step, AppendEntriesResponse], dict[str, object]], *,
     return change
 
 
-def says_what_is_in_memory(right: Callable[..., None]) -> Callable[..., None]:
+def acknowledges_unsynced_entries(right: Callable[..., None]) -> Callable[..., None]:
     def answer_append(step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int) -> None:
-        said = len(step.sent)
+        count = len(step.sent)
         right(step, message, success=success, match_index=match_index)
-        step.sent[said:] = [one._replace(match_index=match_index) for one in step.sent[said:]]  # type: ignore[call-arg]
+        step.sent[count:] = [one._replace(match_index=match_index) for one in step.sent[count:]]  # type: ignore[call-arg]
 
     return answer_append
 
@@ -153,7 +144,7 @@ def long_lease(step: Step) -> dict[str, object]:
     return {"lease": step.constants.election_timeout + 1} if begins else {}
 
 
-def stands_once(right: Callable[[Step], None]) -> Callable[[Step], None]:
+def campaigns_once(right: Callable[[Step], None]) -> Callable[[Step], None]:
     def timeout(step: Step) -> None:
         require(step.server.role == FOLLOWER, "a leader does not wait for another one")
         right(step)
@@ -172,7 +163,7 @@ def reads_one_entry_less(right: Callable[[Step], None]) -> Callable[[Step], None
 # --- the bugs --------------------------------------------------------------------------------------------------------
 
 SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
-    planted_bug(
+    mutant(
         "votes twice in a term",
         "election",
         "one vote per term",
@@ -184,7 +175,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             ),
         ),
     ),
-    planted_bug(
+    mutant(
         "half of the voters are a majority",
         "election",
         "election safety",
@@ -194,14 +185,14 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             lambda right: lambda voters, agreeing: len(set(voters) & set(agreeing)) >= len(voters) // 2,
         ),
     ),
-    planted_bug(
+    mutant(
         "a leader replaces its last entry",
         "replication",
         "leader append-only",
-        Replacement(replication, "append", beforehand(lambda step, value: {"log": step.server.log[:-1]})),
+        Replacement(replication, "append", change_before(lambda step, value: {"log": step.server.log[:-1]})),
         values=2,
     ),
-    planted_bug(
+    mutant(
         "entries are taken wherever they follow anything",
         "replication",
         "log matching",
@@ -210,7 +201,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         in_turn=True,
         features=Features(),
     ),
-    planted_bug(
+    mutant(
         "entries in conflict are kept",
         "replication",
         "committed is durable",
@@ -220,7 +211,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             lambda right: lambda log, index, entries: log + entries[max(len(log) - index, 0) :],
         ),
     ),
-    planted_bug(
+    mutant(
         "a shorter log is as good",
         "replication",
         "leader completeness",
@@ -230,7 +221,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             lambda right: lambda term, index, own_term, own_index: right(term, own_index, own_term, own_index),
         ),
     ),
-    planted_bug(
+    mutant(
         "commits entries of older terms by counting",
         "replication",
         "leader completeness",
@@ -244,14 +235,14 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         max_log=1,
         features=Features(),
     ),
-    planted_bug(
+    mutant(
         "follower commits before it compares the logs",
         "replication",
         "state machine safety",
-        Replacement(replication, "heeds", afterwards(commits_too_early)),
+        Replacement(replication, "heeds", change_after(commits_too_early)),
         max_term=4,
     ),
-    planted_bug(
+    mutant(
         "follower commits what it does not have",
         "election",
         "committed within the log",
@@ -261,61 +252,63 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             lambda right: lambda step, index: step.become(commit_index=step.server.commit_index + 1),
         ),
     ),
-    planted_bug(
+    mutant(
         "leader counts itself before its fsync",
         "crash-fsync",
         "committed is durable",
         Replacement(Step, "stable", lambda right: property(lambda step: len(step.server.log))),
     ),
-    planted_bug(
+    mutant(
         "answers before the fsync", "crash-fsync", "committed is durable", Replacement(Step, "outcome", sends_at_once)
     ),
-    planted_bug(
+    mutant(
         "answers when an earlier write is durable",
         "crash-fsync",
         "committed is durable",
         action(
             "Fsync",
-            beforehand(lambda step, writes: {"held": tuple((max(n - 1, 0), said) for n, said in step.server.held)}),
+            change_before(
+                lambda step, writes: {"held": tuple((max(n - 1, 0), message) for n, message in step.server.held)}
+            ),
         ),
         standing=(1,),
         max_restarts=0,
     ),
-    planted_bug(
+    mutant(
         "a heartbeat's answer tells what is in memory",
         "crash-fsync",
         "committed is durable",
-        Replacement(replication, "answer_append", says_what_is_in_memory),
+        Replacement(replication, "answer_append", acknowledges_unsynced_entries),
         servers=2,
     ),
-    planted_bug(
+    mutant(
         "a candidate does not vote for itself",
         "election",
         "candidates voted for themselves",
-        Replacement(elections, "stand", afterwards(lambda step: {"voted_for": step.before.voted_for})),
+        Replacement(elections, "stand", change_after(lambda step: {"voted_for": step.before.voted_for})),
     ),
-    planted_bug(
+    mutant(
         "forgets without a snapshot",
         "snapshot",
         "base within the snapshot",
         action(
             "Compact",
-            afterwards(
+            change_after(
                 lambda step, *_: {"snapshot_index": step.before.snapshot_index, "snapshot": step.before.snapshot}
             ),
         ),
     ),
-    planted_bug(
+    mutant(
         "next index at the match index",
         "replication",
         "next above match",
         receiver(
             AppendEntriesResponse,
-            afterwards(
-                about(
-                    lambda step, said: {
+            change_after(
+                on_response(
+                    lambda step, message: {
                         "next_index": replaced(
-                            step.server.next_index, said.source, max(step.server.match_index[said.source - 1], 1)
+                            step.server.next_index, message.source, max(step.server.match_index[message.source - 1], 1)
                         )
                     },
                     success=True,
@@ -323,110 +316,112 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             ),
         ),
     ),
-    planted_bug(
+    mutant(
         "takes an older term over",
         "election",
         "term never goes back",
         receiver(
             RequestVoteRequest,
-            beforehand(lambda step, said: {"current_term": said.term} if said.term < step.server.current_term else {}),
+            change_before(
+                lambda step, message: {"current_term": message.term} if message.term < step.server.current_term else {}
+            ),
         ),
     ),
-    planted_bug(
+    mutant(
         "forgets its vote when it follows",
         "election",
         "one vote per term",
-        Replacement(replication, "follow", afterwards(lambda step, term, leader: {"voted_for": NOBODY})),
+        Replacement(replication, "follow", change_after(lambda step, term, leader: {"voted_for": NOBODY})),
     ),
-    planted_bug(
+    mutant(
         "forgets its vote when it restarts",
         "crash-fsync",
         "durable promises stand",
-        action("Restart", afterwards(lambda step, *_: {"voted_for": NOBODY})),
+        action("Restart", change_after(lambda step, *_: {"voted_for": NOBODY})),
         features=Features(restarts=True),
     ),
-    planted_bug(
+    mutant(
         "follower's commit index follows old messages",
         "replication",
         "commit index never goes back",
-        receiver(AppendEntriesRequest, afterwards(follows_the_message)),
+        receiver(AppendEntriesRequest, change_after(copies_commit_index)),
     ),
-    planted_bug(
+    mutant(
         "match index follows old answers",
         "replication",
         "match index never goes back",
         receiver(
             AppendEntriesResponse,
-            afterwards(
-                about(
-                    lambda step, said: {
-                        "match_index": replaced(step.server.match_index, said.source, said.match_index)
+            change_after(
+                on_response(
+                    lambda step, message: {
+                        "match_index": replaced(step.server.match_index, message.source, message.match_index)
                     },
                     success=True,
                 )
             ),
         ),
     ),
-    planted_bug(
+    mutant(
         "reads without an entry of its term",
         "reads",
         "linearizable reads",
         Replacement(reads, "has_committed", lambda right: lambda step: True),
     ),
-    planted_bug(
+    mutant(
         "reads without asking a quorum",
         "reads",
         "linearizable reads",
         Replacement(reads, "greatest_agreed", lambda right: lambda configuration, reached: max(reached)),
     ),
-    planted_bug(
+    mutant(
         "a lease as long as the election timeout",
         "leases",
         "leases exclude other leaders",
-        Replacement(reads, "confirm_reads", afterwards(long_lease)),
-        Replacement(replication, "confirm_reads", afterwards(long_lease)),
+        Replacement(reads, "confirm_reads", change_after(long_lease)),
+        Replacement(replication, "confirm_reads", change_after(long_lease)),
     ),
-    planted_bug(
+    mutant(
         "votes against a lease",
         "leases",
         "leases exclude other leaders",
         Replacement(elections, "hears_from_leader", lambda right: lambda step: step.server.role == LEADER),
     ),
-    planted_bug(
+    mutant(
         "a lease survives handing over",
         "leases",
         "leases exclude other leaders",
         action(
-            "Transfer", afterwards(lambda step, j: {"lease": step.before.lease, "round_age": step.before.round_age})
+            "Transfer", change_after(lambda step, j: {"lease": step.before.lease, "round_age": step.before.round_age})
         ),
         features=Features(leases=True, transfer=True),
     ),
-    planted_bug(
+    mutant(
         "a restarted server has not heard from a leader",
         "leases",
         "leases exclude other leaders",
-        action("Restart", afterwards(lambda step, *_: {"elapsed": step.constants.election_timeout})),
+        action("Restart", change_after(lambda step, *_: {"elapsed": step.constants.election_timeout})),
         features=Features(leases=True, restarts=True),
     ),
-    planted_bug(
+    mutant(
         "applies a command again",
         "sessions",
         "exactly once",
         Replacement(rules, "is_news", lambda right: lambda last_number, number: True),
     ),
-    planted_bug(
+    mutant(
         "takes every command for a repeated one",
         "sessions",
         "exactly once",
         Replacement(rules, "is_news", lambda right: lambda last_number, number: False),
     ),
-    planted_bug(
+    mutant(
         "a snapshot without sessions",
         "sessions",
         "refines one log that only grows",
         action(
             "Install",
-            afterwards(
+            change_after(
                 lambda step: (
                     {"machine": step.server.machine._replace(sessions=())}
                     if step.server.commit_index > step.before.commit_index
@@ -435,13 +430,13 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             ),
         ),
     ),
-    planted_bug(
+    mutant(
         "changes the voters at once",
         "membership",
         "leader completeness",
         Replacement(commitment, "joint", lambda right: lambda *change: final(right(*change))),
     ),
-    planted_bug(
+    mutant(
         "the new voters decide alone",
         "membership",
         "leader completeness",
@@ -452,7 +447,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             for module in (rules, elections, correctness_properties)
         ),
     ),
-    planted_bug(
+    mutant(
         "votes of earlier elections count",
         "election",
         "election safety",
@@ -460,13 +455,13 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         standing=(1, 2),
         max_messages=4,
     ),
-    planted_bug(
+    mutant(
         "a snapshot drops what follows from it",
         "snapshot",
         "committed is durable",
         Replacement(snapshots, "log_is_ok", lambda right: lambda log, index, term: False),
     ),
-    planted_bug(
+    mutant(
         "a snapshot keeps what does not follow from it",
         "snapshot",
         "terms ascend along a log",
@@ -476,53 +471,55 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         max_term=3,
         max_entries=1,
     ),
-    planted_bug(
+    mutant(
         "a lease answers from before the last commit",
         "lease-reads",
         "linearizable reads",
         action("LeaseRead", reads_one_entry_less),
     ),
-    planted_bug(
+    mutant(
         "a snapshot leaves the state machine as it was",
         "sessions",
         "machines follow the one log",
-        action("Install", afterwards(lambda step: {"machine": step.before.machine})),
+        action("Install", change_after(lambda step: {"machine": step.before.machine})),
         refinement=False,
     ),
-    planted_bug(
+    mutant(
         "a candidate never stands again",
         "liveness-elections",
         "a leader emerges",
-        action("Timeout", stands_once),
+        action("Timeout", campaigns_once),
         values=0,
     ),
-    planted_bug(
+    mutant(
         "next index never moves back",
         "liveness-repair",
         "what is accepted commits",
         receiver(
             AppendEntriesResponse,
-            afterwards(about(lambda step, said: {"next_index": step.before.next_index}, success=False)),
+            change_after(on_response(lambda step, message: {"next_index": step.before.next_index}, success=False)),
         ),
     ),
-    planted_bug(
+    mutant(
         "nobody promises a vote",
         "liveness",
         "a leader emerges",
         Replacement(
             elections,
             "answer_vote",
-            lambda right: lambda step, said, *, granted: right(step, said, granted=granted and not said.pre_vote),
+            lambda right: (
+                lambda step, message, *, granted: right(step, message, granted=granted and not message.pre_vote)
+            ),
         ),
     ),
-    planted_bug(
+    mutant(
         "the commit index stays",
         "liveness",
         "what is accepted commits",
         Replacement(commitment, "commits", lambda right: lambda commit_index, *agreed: commit_index),
         values=0,
     ),
-    planted_bug(
+    mutant(
         "the joint configuration is never left",
         "liveness-membership",
         "a change of the group ends",
