@@ -1,19 +1,17 @@
-"""``--share K/N``: the Kth of N even shares of the tests that were selected, for runs that are bounded in time.
+"""Configures pytest for the whole project: sharding, determinism and signal handling.
 
-Every Nth test is taken, beginning with the Kth, in the order of collection: all shares together are all tests, none
-twice, and the cases of one parametrised test, which take alike, are spread evenly.
+``--share K/N`` runs every Nth selected test, starting with the Kth, in collection order. The shares partition the tests
+and spread the cases of a parametrized test evenly.
 
-Hypothesis draws the same examples in every run, and gives each the time that it takes: a busy machine fails no test.
-By itself it would also draw constants from the project's modules, as far as they are loaded by then: the examples would
-depend on which tests ran before in the same process. Trio draws, too: which of the tasks that can run goes first is the
-same in every run, so that a test in virtual time shows the same each time.
+Hypothesis draws the same examples in every run and has no deadline, so a busy machine fails no test. It does not draw
+constants from the project's modules, which would make examples depend on the tests that ran earlier in the process.
+Trio's scheduler is seeded too, so tests in virtual time are reproducible.
 
-An application of typer is made into a command once, and not again at each call that a test makes: with all commands of
-Telegraft that takes longer than most of these calls.
+Typer applications are converted to commands once, because the conversion takes longer than most calls.
 
-Child processes of tests get their signals back. A shell script starts its background commands, and nohup or a CI runner
-theirs, with SIGINT or SIGHUP ignored, and every process below inherits that: a command under test would never see the
-Ctrl-C that a test sends it. Caught signals, unlike ignored ones, are reset when a program is started.
+Child processes get default signal handling. Shell scripts, nohup and CI runners start commands with SIGINT or SIGHUP
+ignored, and children inherit that, so a command under test would never see a test's Ctrl-C. Caught signals, unlike
+ignored ones, are reset by exec.
 """
 
 from __future__ import annotations
@@ -63,12 +61,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    _share(config)  # a share that is none is refused before anything is collected
+    _share(config)  # reject an invalid value before collection
     catch_ignored_signals()
 
 
 def catch_ignored_signals() -> None:
-    """Let this process go on ignoring the signals that it ignores, but not the processes that it starts."""
+    """Replace ignored stop signals with no-op handlers, so that child processes do not inherit them as ignored."""
 
     def ignore(number: int, frame: FrameType | None) -> None:
         pass

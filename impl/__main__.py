@@ -1,10 +1,9 @@
-"""The entry point of the ``telegraft`` command, also as ``python -m impl``.
+"""Entry point of the ``telegraft`` command.
 
-Its imports take up to a second, in which Ctrl-C has to end the command without a traceback; so they are done in
-``main``, and this module has none that cost time.
+Imports take up to a second, during which Ctrl-C must exit without a traceback, so the slow ones happen inside ``main``.
 
-A node is started in one of two ways, by hand or by a supervisor, and then needs nothing of the command line's library,
-which takes a quarter of the start. ``impl.cli.app`` handles all other command lines, mistakes included.
+The usual command lines of a node and its state-machine process are matched here, because importing typer would take a
+quarter of their startup time. ``impl.cli.app`` handles all others, including invalid ones.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Do the tests notice random changes of the sources? ``python -m harness.mutation``."""
+"""Mutation testing: measures how many small changes to the sources the tests detect."""

@@ -1,14 +1,12 @@
-"""Runs tests in forks of one process that has the libraries loaded: a program of its own, for copies of a project.
+"""Runs pytest in forks of a process that has the libraries preloaded. A standalone script for project copies.
 
-Theory of operation
--------------------
-Importing pytest and the libraries takes longer than most tests. This process does it once, and imports nothing of the
-project: a fork imports that, with the change in it. Requests and answers are lines of JSON on stdin and stdout.
+Importing pytest and the libraries takes longer than most tests, so this process does it once. It imports nothing from
+the project; each fork does, and so sees the current mutant. Requests and responses are JSON lines on stdin and stdout.
 
-A request names the test files, the tests of them to run (in this order; all if left out) and a limit of processor time.
-A fork that fails, crashes or hangs has noticed the change. With ``marks`` all tests run, and the answer has the
-processor time of each and the marks that it set (see ``harness.mutation.marks``). Processor time is the same on a busy
-machine; the clock only ends a fork that waits forever.
+A request gives the test files, the tests to run in order (default: all) and a CPU time limit. A fork that fails,
+crashes or hangs has killed the mutant. With ``marks``, all tests run and the response has each test's CPU time and
+coverage marks (see ``harness.mutation.coverage``). Limits use CPU time, which does not depend on machine load; the
+wall clock only stops a fork that blocks forever.
 """
 
 from __future__ import annotations
@@ -45,18 +43,18 @@ PRELOADED = [
 ]
 
 POLL_S = 0.01
-PATIENCE = 10
-"""Seconds by the clock for each second of processor time that is allowed, before a fork counts as hung."""
+WALL_CLOCK_FACTOR = 10
+"""Wall-clock seconds allowed per second of the CPU limit before a fork counts as hung."""
 
 TEST_LIMIT_S = 60
-"""By the clock, for one test: it may wait for an event that the change prevents."""
+"""Wall-clock limit for one test, which may be waiting for an event that the mutant prevents."""
 
 MEMORY_BYTES = 8 << 30
-"""Address space of one process: a loop that collects without end fails before it harms the machine."""
+"""Address space limit of a fork, so that a runaway loop fails before it exhausts the machine."""
 
 
-class Chosen:
-    """Runs the tests with these names alone, in this order, and tells the first that fails."""
+class SelectedTests:
+    """Pytest plugin that runs only the named tests, in order, and records the first failure."""
 
     def __init__(self, names: list[str] | None, report: dict[str, Any]) -> None:
         self._names, self._report = names, report
@@ -76,10 +74,10 @@ class Chosen:
             self._report.setdefault("failed", f"{report.nodeid} cannot be imported")
 
 
-class Marks:
-    """Notes the marks and the processor time of each test that passes, until half of the limit is used.
+class MarkRecorder:
+    """Pytest plugin that records the marks and CPU time of each passing test, until half of the limit is used.
 
-    What is executed while the test files are imported counts for each of their tests.
+    Code that runs while the test files are imported counts for each of their tests.
     """
 
     def __init__(self, report: dict[str, Any], limit_s: float) -> None:
@@ -99,9 +97,9 @@ class Marks:
     def pytest_runtest_protocol(self, item: pytest.Item) -> Iterator[None]:
         self._marks[:] = bytes(len(self._marks))
         self._passed = True
-        began = processor_s()
+        began = cpu_time_s()
         result = yield
-        ended = processor_s()
+        ended = cpu_time_s()
         if self._passed:
             self._tests[item.nodeid] = [round(ended - began, 3), sorted(self._imported | self._set_marks())]
         if ended > self._enough_s:
@@ -112,19 +110,19 @@ class Marks:
         self._passed = self._passed and report.passed
 
 
-def processor_s() -> float:
-    """The processor time of this process and of its children that have ended."""
+def cpu_time_s() -> float:
+    """Return the CPU time of this process and its terminated children."""
     return time.process_time() + sum(os.times()[2:4])
 
 
 def run_tests(request: dict[str, Any], answer: Path) -> int:
-    """In the fork: exit status 0 if all tests passed."""
+    """Run the requested tests in this process, write the report to ``answer``, and return pytest's exit code."""
     report: dict[str, Any] = {}
-    plugins: list[object] = [Chosen(request.get("tests"), report)]
+    plugins: list[object] = [SelectedTests(request.get("tests"), report)]
     options = ["-q", "-m", "not slow", "-p", "no:cacheprovider", "-p", "no:xdist"]
     options += ["-W", "ignore::pytest.PytestAssertRewriteWarning"]
     if request.get("marks"):
-        plugins.append(Marks(report, request["limit_s"]))
+        plugins.append(MarkRecorder(report, request["limit_s"]))
     else:
         options += ["-x", "-o", f"faulthandler_timeout={TEST_LIMIT_S}", "-o", "faulthandler_exit_on_timeout=true"]
     status = int(pytest.main([*options, *request["files"]], plugins=plugins))
@@ -133,7 +131,7 @@ def run_tests(request: dict[str, Any], answer: Path) -> int:
 
 
 def in_fork(request: dict[str, Any], folder: Path) -> dict[str, Any]:
-    """Carry out one request; ``folder`` takes the output and the temporary files."""
+    """Execute one request in a fork and return the response. Output and temporary files go to ``folder``."""
     answer = folder / "answer.json"
     answer.unlink(missing_ok=True)
     child = os.fork()
@@ -154,13 +152,13 @@ def in_fork(request: dict[str, Any], folder: Path) -> dict[str, Any]:
         finally:
             sys.stdout.flush()
             os._exit(status)
-    until = time.monotonic() + PATIENCE * request["limit_s"]
+    until = time.monotonic() + WALL_CLOCK_FACTOR * request["limit_s"]
     done = status = 0
     try:
         while not done and time.monotonic() < until:
             time.sleep(POLL_S)
             done, status = os.waitpid(child, os.WNOHANG)
-    finally:  # also when this process is told to stop
+    finally:  # also on SIGTERM
         with suppress(ProcessLookupError):
             os.killpg(child, signal.SIGKILL)
         if not done:
@@ -174,12 +172,12 @@ def in_fork(request: dict[str, Any], folder: Path) -> dict[str, Any]:
 def main() -> None:
     folder = Path(sys.argv[1])
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(0))
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the command, too, which then ends this process
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent receives Ctrl-C too, and then terminates this process
     for module in PRELOADED:
         try:
             importlib.import_module(module)
         except ImportError:
-            continue  # a project that does without it
+            continue  # the project under test does not use it
     with deterministic_PRNG():  # Hypothesis cannot register its generator after gc.freeze() on Python 3.14
         pass
     gc.freeze()  # pytest collects garbage several times, in each fork

@@ -1,16 +1,16 @@
-"""Does the API do what its description says? Schemathesis makes requests from the description, and judges the answers.
+"""Fuzzes the HTTP API with Schemathesis and checks the responses against the OpenAPI description.
 
     python -m harness.tools.api_fuzzing 7 --max-examples 10
 
-starts three real nodes, and asks one of them twice: as a user whom a header names, and as an administrator with a
-token. 7 is the seed; options are those of ``schemathesis run``. Exit codes: 0 nothing was found, 1 an answer was none
-that the description allows, or no request was carried out. At the end it names the operations of which no success was
-seen: more examples may reach them.
+starts three real nodes and fuzzes one of them twice: as a user identified by a header, and as an administrator with a
+token. 7 is the seed; other options go to ``schemathesis run``. Exit codes: 0 no findings, 1 a response violates the
+description or no request succeeded. The output ends with the operations that never succeeded; more examples may reach
+them.
 
-The tool knows nothing but the description, and would guess no id. So it is told some that exist (``Known``).
+Schemathesis cannot guess ids, so it is given existing ones (``ExistingIds``).
 
-Nothing but the server that is named is reached: proxies of the environment are left out, redirections are not followed,
-and no real node is asked to take members, since it would connect to addresses that the tool has made up.
+Only the server under test is contacted: proxy variables are removed, redirects are not followed, and membership changes
+are excluded, because a node would connect to the generated addresses.
 """
 
 from __future__ import annotations
@@ -38,38 +38,38 @@ from impl.runtime.output import crash_guard
 CONFIGURATION = Path(__file__).with_name("schemathesis.toml")
 EVENTS = "events.ndjson"
 
-LEFT_OUT = ("change_cluster", "events", "socket")
-"""Operations that are not tried. The first would make a node connect to members that the tool has made up, and the
-others are streams without an end."""
+EXCLUDED = ("change_cluster", "events", "socket")
+"""Operations that are never fuzzed. The first would make a node connect to generated addresses; the others are endless
+streams."""
 
-LEFT_OUT_FOR = {
+EXCLUDED_FOR = {
     wire.USER_HEADER: ("add_administrator",),
     "Authorization": ("end_session", "reset_password", "remove_administrator", "close_account"),
 }
-"""More of them, by the header that names the caller. The first administrator makes the group ask for tokens. A caller
-that ends its own session, closes its account, gives itself another password, or is no administrator any more can do
-less from then on: all that follows would be refused."""
+"""Further exclusions, by the header that identifies the caller. Creating the first administrator makes the cluster
+require tokens. A caller that ends its session, closes its account, resets its password or loses its role would have all
+later requests rejected."""
 
-NEVER_DONE = {
-    *LEFT_OUT,
+NEVER_SUCCEED = {
+    *EXCLUDED,
     "openapi",
     "claim_administration",
     "close_own_account",
     "custom_command",
     "custom_query",
 }
-"""The tool leaves out the path from which it has the description. A claim needs a secret that nodes do not have if only
-their own machine can reach them. A caller that has closed its account is none any more, so the tool is not told the
-password for it. These nodes have no state machine of somebody else."""
+"""Operations that cannot succeed here. Schemathesis skips the path of the description. Loopback-only nodes have no
+secret for claiming administration. Closing its own account would lock the caller out, so the password is withheld. The
+nodes have no plug-in state machine."""
 
 PASSWORD = "correct horse"
 FRIENDS = 6
 ATTEMPTS = 10
-"""Of one request that is refused for the moment, or whose outcome is unknown."""
+"""Attempts for a setup request that is rejected temporarily or has an unknown outcome."""
 
 
-class Known(NamedTuple):
-    """What there is, for the tool to ask about."""
+class ExistingIds(NamedTuple):
+    """Existing names and ids for Schemathesis to use in requests."""
 
     name: list[str]  # of the caller
     user: list[str]  # the ids of others
@@ -81,7 +81,7 @@ class Known(NamedTuple):
     message: list[str]  # the sequence number of a message of the caller
 
     def bindings(self) -> dict[str, Any]:
-        """As the tool's configuration has them: it uses these values in most requests, and others in the rest."""
+        """Return the Schemathesis configuration that uses these values in most requests."""
         places = {"path.user": "user", "path.chat": "chat", "path.session": "session", "query.ids": "user"}
         passwords = {field: {"dictionary": "password"} for field in ("body.password", "body.old", "body.new")}
         own = {"password": [PASSWORD], "new": [f"new-{number}-of-{self.name[0]}" for number in range(1000)]}
@@ -107,42 +107,44 @@ class Known(NamedTuple):
         }
 
 
-def command(folder: Path, url: str, headers: dict[str, str], known: Known, *arguments: str) -> list[str]:
-    """The command that judges the server at ``url``. It has to run in ``folder``, where it leaves what it finds."""
+def command(folder: Path, url: str, headers: dict[str, str], known: ExistingIds, *arguments: str) -> list[str]:
+    """Return the Schemathesis command that fuzzes the server at ``url``. Run it in ``folder``, which receives its
+    results."""
     configuration = tomllib.loads(CONFIGURATION.read_text(encoding="utf-8"))
     bindings = known.bindings() | {"headers": headers}
     bindings["operations"] += configuration["operations"]
     own = folder / "schemathesis.toml"
     own.write_text(tomli_w.dumps(configuration | bindings), encoding="utf-8")  # no token in a process list
     tool = Path(sys.executable).with_name("schemathesis")
-    words = [str(tool), "--config-file", str(own), "--no-color", "run", url + openapi.PATH, "--url", url]
+    argv = [str(tool), "--config-file", str(own), "--no-color", "run", url + openapi.PATH, "--url", url]
     (name,) = headers
-    left_out = [
-        word for operation in (*LEFT_OUT, *LEFT_OUT_FOR[name]) for word in ("--exclude-operation-id", operation)
+    excluded = [
+        word for operation in (*EXCLUDED, *EXCLUDED_FOR[name]) for word in ("--exclude-operation-id", operation)
     ]
-    return [*words, "--report", "ndjson", "--report-ndjson-path", EVENTS, *left_out, *arguments]
+    return [*argv, "--report", "ndjson", "--report-ndjson-path", EVENTS, *excluded, *arguments]
 
 
 def environment() -> dict[str, str]:
-    """This process's environment without proxies."""
+    """Return this process's environment without proxy variables."""
     return {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
 
 
-def judge(url: str, headers: dict[str, str], known: Known, *arguments: str) -> tuple[bool, set[str]]:
-    """Whether nothing was found and the caller was known to the end, and the operations that were carried out."""
-    print(f"\nthe caller is named by {', '.join(headers)}", flush=True)
+def fuzz(url: str, headers: dict[str, str], known: ExistingIds, *arguments: str) -> tuple[bool, set[str]]:
+    """Fuzz the server as one caller. Return whether the run passed with the caller still authenticated, and the
+    operations that succeeded."""
+    print(f"\nauthenticating with {', '.join(headers)}", flush=True)
     with tempfile.TemporaryDirectory() as folder:
-        words = command(Path(folder), url, headers, known, *arguments)
-        found = subprocess.run(words, cwd=folder, env=environment(), check=False).returncode != 0
-        done = carried_out(Path(folder) / EVENTS)
-    is_known = ask(url, "GET", "/v1/users/me", headers).status_code == 200
-    if not is_known:
-        print("the caller is not known any more, so the requests have shown nothing")
-    return is_known and not found, done
+        argv = command(Path(folder), url, headers, known, *arguments)
+        found = subprocess.run(argv, cwd=folder, env=environment(), check=False).returncode != 0
+        done = succeeded_operations(Path(folder) / EVENTS)
+    is_authenticated = request(url, "GET", "/v1/users/me", headers).status_code == 200
+    if not is_authenticated:
+        print("the caller lost its authentication, so the results are meaningless")
+    return is_authenticated and not found, done
 
 
-def carried_out(events: Path) -> set[str]:
-    """The operations that had a success, by the events that the tool has written down."""
+def succeeded_operations(events: Path) -> set[str]:
+    """Return the operations that succeeded at least once, according to the Schemathesis event log."""
     done = set()
     for line in events.read_text(encoding="utf-8").splitlines():
         recorded = json.loads(line).get("ScenarioFinished", {}).get("recorder", {})
@@ -153,9 +155,8 @@ def carried_out(events: Path) -> set[str]:
     return done
 
 
-def ask(url: str, method: str, path: str, headers: dict[str, str], body: object = None) -> httpx2.Response:
-    """The answer. The request is repeated as the API says: the tool may have used up the log-ins of this address, or
-    have made another node the leader."""
+def request(url: str, method: str, path: str, headers: dict[str, str], body: object = None) -> httpx2.Response:
+    """Send a request, retrying on 429, 503 and 504: fuzzing may have hit the login rate limit or changed the leader."""
     if method == "POST":
         headers = headers | {wire.TXN_HEADER: uuid.uuid4().hex}
     with httpx2.Client(trust_env=False, timeout=60) as client:
@@ -167,56 +168,56 @@ def ask(url: str, method: str, path: str, headers: dict[str, str], body: object 
     return response
 
 
-def carry_out(url: str, method: str, path: str, headers: dict[str, str], body: object = None) -> Any:
-    """The body of the answer to a request that has to succeed."""
-    response = ask(url, method, path, headers, body)
+def request_json(url: str, method: str, path: str, headers: dict[str, str], body: object = None) -> Any:
+    """Send a request and return its JSON body. Raise ``RuntimeError`` unless it succeeds."""
+    response = request(url, method, path, headers, body)
     if not response.is_success:
-        raise RuntimeError(f"{method} {path} was answered with {response.status_code}: {response.text}")
+        raise RuntimeError(f"{method} {path} failed with status {response.status_code}: {response.text}")
     return response.json()
 
 
 def register(url: str, name: str) -> tuple[dict[str, str], dict[str, str]]:
-    """A new user: the header that names it, and the one with its token."""
+    """Create a user, and return two ways to authenticate as that user: the user header and a token header."""
     account = {"username": name, "password": PASSWORD}
-    user = carry_out(url, "POST", "/v1/users", {}, account)["user_id"]
-    token = carry_out(url, "POST", "/v1/sessions", {}, account)["token"]
+    user = request_json(url, "POST", "/v1/users", {}, account)["user_id"]
+    token = request_json(url, "POST", "/v1/sessions", {}, account)["token"]
     return {wire.USER_HEADER: user}, {"Authorization": f"Bearer {token}"}
 
 
-def prepared(url: str, name: str, caller: dict[str, str]) -> Known:
-    """Other users, and a chat with a message of the caller."""
+def create_fixtures(url: str, name: str, caller: dict[str, str]) -> ExistingIds:
+    """Create other users, chats and a message for the caller, and return their ids."""
     accounts = [{"username": f"friend-{number}-of-{name}", "password": PASSWORD} for number in range(FRIENDS)]
-    friends = [carry_out(url, "POST", "/v1/users", caller, account)["user_id"] for account in accounts]
+    friends = [request_json(url, "POST", "/v1/users", caller, account)["user_id"] for account in accounts]
     chat, left, useless = (
-        carry_out(url, "POST", "/v1/chats", caller, {"name": name})["chat_id"] for name in ("tea", "milk", "sugar")
+        request_json(url, "POST", "/v1/chats", caller, {"name": name})["chat_id"] for name in ("tea", "milk", "sugar")
     )
-    sent = carry_out(url, "PUT", f"/v1/chats/{chat}/messages/first", caller, {"text": "hello"})
-    session = carry_out(url, "GET", "/v1/sessions", caller)["items"][0]
-    return Known(
+    sent = request_json(url, "PUT", f"/v1/chats/{chat}/messages/first", caller, {"text": "hello"})
+    session = request_json(url, "GET", "/v1/sessions", caller)["items"][0]
+    return ExistingIds(
         [name], friends[:3], friends[3:], [chat], [left], [useless], [session["session_id"]], [str(sent["seq"])]
     )
 
 
 @crash_guard()
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m harness.tools.api_fuzzing", description="Judge the API.")
+    parser = argparse.ArgumentParser(prog="python -m harness.tools.api_fuzzing", description="Fuzz the HTTP API.")
     parser.add_argument("seed", type=int)
     options, others = parser.parse_known_args()
     limits = ["--seed", str(options.seed), *others]
     with own_nodes(3, None) as urls:
         url = urls[options.seed % len(urls)]
         named, _ = register(url, "ann")
-        is_right, done = judge(url, named, prepared(url, "ann", named), *limits)
+        passed, done = fuzz(url, named, create_fixtures(url, "ann", named), *limits)
         named, in_session = register(url, "bob")
-        carry_out(url, "PUT", f"/v1/administrators/{named[wire.USER_HEADER]}", in_session)
-        is_right_too, done_too = judge(url, in_session, prepared(url, "bob", in_session), *limits)
+        request_json(url, "PUT", f"/v1/administrators/{named[wire.USER_HEADER]}", in_session)
+        passed_too, done_too = fuzz(url, in_session, create_fixtures(url, "bob", in_session), *limits)
     done |= done_too
     wanted = {
-        f"{one.method} {openapi.template(one.path)}" for one in openapi.OPERATIONS if one.endpoint not in NEVER_DONE
+        f"{one.method} {openapi.template(one.path)}" for one in openapi.OPERATIONS if one.endpoint not in NEVER_SUCCEED
     }
     if missing := wanted - done:
-        print(f"\nno success was seen of: {', '.join(sorted(missing))}")
-    return 0 if is_right and is_right_too and done else 1
+        print(f"\noperations that never succeeded: {', '.join(sorted(missing))}")
+    return 0 if passed and passed_too and done else 1
 
 
 if __name__ == "__main__":

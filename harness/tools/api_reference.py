@@ -1,4 +1,4 @@
-"""``docs/api_reference.md``, made from the API's description: ``python -m harness.tools.api_reference`` writes it."""
+"""Generates ``docs/api_reference.md`` from the OpenAPI description: ``python -m harness.tools.api_reference``."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from impl.http.problems import KINDS, Kind
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "api_reference.md"
 
-BEGINNING = """\
+PREAMBLE = """\
 # All requests of the API
 
 Made from the code by `python -m harness.tools.api_reference`. [What they mean](api.md). What has a `?` behind it may be
@@ -24,38 +24,38 @@ left out, and so may all of a query. Statuses without a name are those that many
 
 """
 
-OF_ALL = {wire.USER_HEADER, "If-None-Match"}
-"""Parameters that the text tells about, and not each row."""
+COMMON_PARAMETERS = {wire.USER_HEADER, "If-None-Match"}
+"""Parameters that the docs describe once, instead of in each row."""
 
-OF_CALLERS = {problems.UNAUTHENTICATED, problems.UNKNOWN_USER, problems.REACHABLE}
+AUTH_PROBLEMS = {problems.UNAUTHENTICATED, problems.UNKNOWN_USER, problems.REACHABLE}
 
-USUAL = {*ALWAYS, *OF_A_BODY, *OF_A_WRITE, problems.UNEXPECTED_BODY, *OF_CALLERS}
-"""Problems that a row names by their status alone."""
+COMMON_PROBLEMS = {*ALWAYS, *OF_A_BODY, *OF_A_WRITE, problems.UNEXPECTED_BODY, *AUTH_PROBLEMS}
+"""Problem types that a row lists only by status code."""
 
 
 def reference() -> str:
-    """The document: one row for each operation, and one for each kind of problem."""
+    """Return the Markdown document, with one row per operation and one per problem type."""
     description = json.loads(openapi.document())
     lines = ["| request | takes | answers | refuses with |", "|---|---|---|---|"]
     lines += [_row(operation, description) for operation in OPERATIONS]
     lines += ["", "| status | problem | title |", "|---|---|---|"]
     lines += [f"| {kind.status} | {_short(kind)} | {kind.title} |" for kind in KINDS]
-    return BEGINNING + "\n".join(lines) + "\n"
+    return PREAMBLE + "\n".join(lines) + "\n"
 
 
 def _row(operation: Operation, description: dict[str, Any]) -> str:
     path = openapi.template(operation.path)
-    told = description["paths"][path][operation.method.lower()]
+    documented = description["paths"][path][operation.method.lower()]
     named: dict[str, list[str]] = {"path": [], "query": [], "header": []}
-    for parameter in told["parameters"]:
-        named[parameter["in"]] += [parameter["name"]] if parameter["name"] not in OF_ALL else []
+    for parameter in documented["parameters"]:
+        named[parameter["in"]] += [parameter["name"]] if parameter["name"] not in COMMON_PARAMETERS else []
     query = "?" + "&".join(named["query"]) if named["query"] else ""
-    body = [_content(told["requestBody"], description)] if "requestBody" in told else []
+    body = [_content(documented["requestBody"], description)] if "requestBody" in documented else []
     takes = ", ".join([*body, *(f"`{name}`?" for name in named["header"])])
-    answers = _content(told["responses"][str(operation.status)], description)
-    refusals = {status: "" for status in told["responses"] if int(status) >= 400}
+    answers = _content(documented["responses"][str(operation.status)], description)
+    refusals = {status: "" for status in documented["responses"] if int(status) >= 400}
     for kind in operation.problems:
-        refusals[str(kind.status)] += f" {_short(kind)}" if kind not in USUAL else ""
+        refusals[str(kind.status)] += f" {_short(kind)}" if kind not in COMMON_PROBLEMS else ""
     refuses = ", ".join(status + names for status, names in refusals.items())
     request = f"`{operation.method} {path}{query}`<br>{operation.summary}"
     return f"| {request} | {takes} | {operation.status} {answers} | {refuses} |"
@@ -74,7 +74,7 @@ def _content(part: dict[str, Any], description: dict[str, Any]) -> str:
 
 
 def _shapes(schema: dict[str, Any], description: dict[str, Any]) -> Iterator[str]:
-    """The forms that a value may have, by the names of their fields; nothing for plain values."""
+    """Yield each alternative of a schema as a sketch of its fields; nothing for scalar values."""
     if "$ref" in schema:
         schema = description["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
     for one in schema.get("anyOf", ()):

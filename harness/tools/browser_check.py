@@ -1,10 +1,10 @@
-"""Two people talk on the page while the node that served it is killed.
+"""Tests the web UI in Chromium: two users chat while the node that served the page is killed.
 
     python -m harness.tools.browser_check --pictures FOLDER
 
-starts three real nodes as a run of the harness does, and a Chromium. It looks at the chat's log at the end: every
-message is there once, in order. Exit codes: 0 it is so, 1 it is not, 3 there is no browser. It needs Chromium (Debian:
-`apt install chromium`) and Playwright, which `make test-browser` installs.
+starts three real nodes and a browser, and finally checks that the chat's log holds each message once, in order. Exit
+codes: 0 passed, 1 failed, 3 no browser. It needs Chromium (Debian: `apt install chromium`) and Playwright, which `make
+test-browser` installs.
 """
 
 import argparse
@@ -36,8 +36,8 @@ FAULT = "kill -9 of <b>node 1</b>"
 TEXT = "a <b>bold</b> one & https://example.org/?a=1"
 
 
-class Person:
-    """Somebody with a browser window."""
+class User:
+    """A registered user with a browser window."""
 
     def __init__(self, browser: Any, url: str, name: str, size: str) -> None:
         width, height = SIZES[size]
@@ -64,7 +64,7 @@ class Person:
         self.page.wait_for_selector(f".messages > div:not(.waiting) >> text={text}")
 
     def hidden_px(self) -> Any:
-        """The height of the messages below those that are shown."""
+        """Return the height in pixels of the messages below the visible area."""
         log = "document.querySelector('.messages')"
         return self.page.evaluate(f"{log}.scrollHeight - {log}.scrollTop - {log}.clientHeight")
 
@@ -72,8 +72,8 @@ class Person:
         return self.page.evaluate("JSON.parse(localStorage.getItem('telegraft.session')).token")
 
 
-def load_in_part(browser: Any, url: str) -> None:
-    """Lose one of the scripts: the page says so."""
+def check_failed_script(browser: Any, url: str) -> None:
+    """Check that the page reports a script that failed to load."""
     page = browser.new_page()
     page.route("**/page/outbox.js", lambda route: route.abort())
     page.goto(url)
@@ -81,8 +81,8 @@ def load_in_part(browser: Any, url: str) -> None:
     page.close()
 
 
-def load_before_a_node_is_added(browser: Any, urls: dict[int, str], picture: Screenshot) -> None:
-    """The policy of the page lacks a node: the page offers to load itself again, and then shows that node."""
+def check_reload_for_new_node(browser: Any, urls: dict[int, str], picture: Screenshot) -> None:
+    """Check that a page whose content security policy lacks a node offers a reload, and shows the node afterwards."""
     width, height = SIZES["phone"]
     page = browser.new_page(viewport={"width": width, "height": height})
     page.set_default_timeout(WAIT_MS)
@@ -100,16 +100,16 @@ def load_before_a_node_is_added(browser: Any, urls: dict[int, str], picture: Scr
     page.close()
 
 
-def talk(browser: Any, urls: dict[int, str], kill: Kill, picture: Screenshot) -> tuple[list[str], list[str]]:
-    """The texts that were sent, and what is in the log of the chat."""
-    load_in_part(browser, urls[1])
-    load_before_a_node_is_added(browser, urls, picture)
-    ann = Person(browser, urls[1], "ann", "desk")
+def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, picture: Screenshot) -> tuple[list[str], list[str]]:
+    """Run the scenario. Return the texts that were sent and the texts in the chat's log."""
+    check_failed_script(browser, urls[1])
+    check_reload_for_new_node(browser, urls, picture)
+    ann = User(browser, urls[1], "ann", "desk")
     ann.page.click("[aria-label='New chat']")
     ann.page.fill("dialog input", "tea & biscuits")
     ann.page.click("dialog button[value=yes]")
     ann.page.wait_for_selector("textarea")
-    bob = Person(browser, urls[2], "bob", "phone")
+    bob = User(browser, urls[2], "bob", "phone")
     bob.page.goto(f"{urls[2]}/{ann.page.url[ann.page.url.index('#') :]}")
     bob.page.wait_for_selector("textarea")
 
@@ -129,19 +129,19 @@ def talk(browser: Any, urls: dict[int, str], kill: Kill, picture: Screenshot) ->
     if ann.page.evaluate(
         "(({ scrollHeight, clientHeight }) => scrollHeight > clientHeight)(document.querySelector('textarea'))"
     ):
-        raise AssertionError("there is nothing to scroll in an empty field")
+        raise AssertionError("the empty input field scrolls")
     ann.page.focus("article:has-text('three')")
     ann.page.press("article:has-text('three') button[title^=React]", "Enter")
     ann.page.wait_for_selector("article:has-text('three') .reactions")
     if not ann.page.evaluate("document.activeElement.title").startswith("React"):
-        raise AssertionError("the message was drawn again, and its button has lost the focus")
+        raise AssertionError("the button lost the focus when its message was redrawn")
     ann.page.click("article:has-text('I read you')")
     ann.page.click("article:has-text('I read you') button[title=Reply]")
     ann.send("so do I")
     if not ann.page.locator("article:has-text('I read you') button[title=Delete]").count():
-        raise AssertionError("ann owns the chat, and may delete what others have written")
+        raise AssertionError("the owner is not offered to delete the messages of others")
     if bob.page.locator("article:has-text('three') button[title=Delete]").count():
-        raise AssertionError("bob may not")
+        raise AssertionError("bob must not be offered to delete the messages of others")
     bob.page.click(".quote")
     bob.page.wait_for_selector("article:has-text('I read you'):focus")
     bob.page.set_viewport_size({"width": 390, "height": 400})  # as if a keyboard had opened
@@ -169,7 +169,7 @@ def talk(browser: Any, urls: dict[int, str], kill: Kill, picture: Screenshot) ->
     bob.page.wait_for_selector("nav >> text=ann")
     picture(bob.page, "list")
     if bob.page.locator("nav a:has-text('tea') .unread").count():
-        raise AssertionError("bob has read everything there")
+        raise AssertionError("a fully read chat is shown as unread")
     bob.page.click("nav >> text=tea")
     ann.page.fill("[type=search]", "BOLD")
     ann.page.press("[type=search]", "Enter")
@@ -192,8 +192,8 @@ def talk(browser: Any, urls: dict[int, str], kill: Kill, picture: Screenshot) ->
     return [*texts, "I read you", "so do I"], [item["text"] for item in items if item["kind"] in ("text", "reply")]
 
 
-def delete_all(ann: Person, bob: Person, picture: Screenshot) -> None:
-    """ann deletes the chat that bob looks at, and he his account."""
+def delete_all(ann: User, bob: User, picture: Screenshot) -> None:
+    """Have ann delete the chat that bob is viewing, and bob close his account."""
     ann.page.click("a.back")
     ann.page.click("nav >> text=tea")
     ann.page.click("header >> text=People")
@@ -224,9 +224,9 @@ def in_browser(urls: dict[int, str], kill: Kill, folder: Path | None) -> tuple[l
                 page.screenshot(path=folder / f"{name}-{scheme}.png")
 
     with sync_playwright() as playwright:
-        # The sandbox of Chromium cannot be had as root, and this browser sees no page but ours.
+        # Chromium's sandbox does not work as root, and this browser loads only our pages.
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
-        return talk(browser, urls, kill, picture)
+        return run_scenario(browser, urls, kill, picture)
 
 
 async def main(folder: Path | None) -> int:
@@ -251,14 +251,16 @@ async def main(folder: Path | None) -> int:
                     await cluster.stop()
             nursery.cancel_scope.cancel()
     if sent == found:
-        print(f"all {len(sent)} messages are there once, in their order")
+        print(f"all {len(sent)} messages are in the log once, in order")
         return 0
     print(f"sent:  {sent}\nfound: {found}")
     return 1
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(prog="python -m harness.tools.browser_check", description="Talk in a browser.")
+    parser = argparse.ArgumentParser(
+        prog="python -m harness.tools.browser_check", description="Test the web UI in Chromium."
+    )
     parser.add_argument("--pictures", type=Path, help="a folder for screenshots")
     options = parser.parse_args()
     if not find_spec("playwright") or not shutil.which("chromium"):

@@ -1,4 +1,4 @@
-"""``telegraft verify``: does this code still conform to the specification?"""
+"""Defines ``telegraft verify``, which runs the checks that the code conforms to the specification."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def verify(
         for check in stage:
             results.expect(check)
 
-    async def work_off(checks: list[Check]) -> None:
+    async def run_queue(checks: list[Check]) -> None:
         while checks:
             await results.run(checks.pop(0))
 
@@ -49,7 +49,7 @@ def verify(
         for stage in plan:
             async with trio.open_nursery() as nursery:
                 for _ in range(min(jobs, len(stage))):
-                    nursery.start_soon(work_off, stage)
+                    nursery.start_soon(run_queue, stage)
 
     results.progress(f"running {len(results.checks)} checks on the code in {Path(__file__).parents[2]}")
     results.collect(run_stages)

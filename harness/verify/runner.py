@@ -44,8 +44,8 @@ DETAIL_LINES = 60
 
 
 class Summary(NamedTuple):
-    """What the JSON output of a check says. ``details`` default to the end of the log; ``command`` repeats just the
-    part that failed, and defaults to the whole check."""
+    """The parsed JSON output of a check. ``details`` defaults to the end of the log. ``command`` reruns only the part
+    that failed, and defaults to the whole check."""
 
     reason: str
     details: str = ""
@@ -54,7 +54,7 @@ class Summary(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A command, as a user would type it.
+    """A named command line whose result is a verdict.
 
     With ``summarize``, the command is run with ``--json``. Without, the exit code alone is the verdict.
     """

@@ -33,7 +33,7 @@ def quick_imports() -> Iterator[None]:
 
 
 def run_node(config: str, *, end_with_parent: bool = False, parent_id: int | None = None) -> int:
-    """Run the node that a configuration file describes, to its end. Returns the exit status."""
+    """Run a node from its configuration file until it stops, and return the exit code."""
     from pathlib import Path
 
     with quick_imports():
@@ -45,7 +45,7 @@ def run_node(config: str, *, end_with_parent: bool = False, parent_id: int | Non
 
 
 def run_state_machine(data_dir: str, *, parent_id: int | None = None) -> int:
-    """Run the state machine of a node in this process, to its end or that of the parent. Returns the exit status."""
+    """Run a node's state machine in this process until it or the parent stops, and return the exit code."""
     from pathlib import Path
 
     with quick_imports():

@@ -1,7 +1,7 @@
-"""The configuration of one node: a TOML file, with environment variables on top.
+"""Loads and validates a node's configuration from a TOML file and environment variables.
 
-``TELEGRAFT_HTTP=127.0.0.1:8107 telegraft node --config node-1.toml`` changes one value; a nested one is written
-``TELEGRAFT_PEERS='{"2": "127.0.0.1:9102"}'``. Every mistake is reported with the file, the key and what to do.
+Environment variables take precedence: ``TELEGRAFT_HTTP=127.0.0.1:8107`` sets one value, and tables are JSON, as in
+``TELEGRAFT_PEERS='{"2": "127.0.0.1:9102"}'``. Each error names the file, the key and the remedy.
 """
 
 from __future__ import annotations
@@ -20,22 +20,23 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationErr
 from impl.runtime.node_ids import MAX_NODE_ID
 
 PREFIX = "TELEGRAFT_"
-"""The beginning of environment variables that set options."""
+"""The prefix of environment variables that set options."""
 
-RESEMBLANCE = 0.75
-"""The similarity to an option, as ``difflib`` measures it, from which a variable counts as a misspelt option."""
+TYPO_SIMILARITY = 0.75
+"""The ``difflib`` similarity at which an environment variable counts as a misspelled option."""
 
 COMMON_NAMES = frozenset({"allowed_origins"})
-"""Options that other programs have, too: ``TELEGRAFT_CORS_ALLOWED_ORIGINS`` may be a proxy's, and is not refused."""
+"""Options exempt from the spelling check because other programs have similar ones: ``TELEGRAFT_CORS_ALLOWED_ORIGINS``
+may belong to a proxy."""
 
-OF_CLIENTS = frozenset({"ca", "client_certificate", "token", "url"})
-"""Variables of the same prefix that clients and commands read."""
+CLIENT_VARIABLES = frozenset({"ca", "client_certificate", "token", "url"})
+"""Environment variables with the same prefix that configure clients, not nodes."""
 
-EVERY_ADDRESS = ("0.0.0.0", "::")
-"""Hosts that a node can listen at, but that others cannot dial: a node that dials one reaches itself."""
+WILDCARD_HOSTS = ("0.0.0.0", "::")
+"""Wildcard hosts. A node can listen on them, but a node that dials one reaches itself."""
 
 
-FILES = (
+PATH_OPTIONS = (
     "data_dir",
     "state_machine",
     "trace_file",
@@ -45,15 +46,15 @@ FILES = (
     "http_certificate",
     "http_key",
 )
-"""Options that are paths. In a configuration file, relative ones start at the folder of that file."""
+"""Options that are paths. In a configuration file, relative paths are resolved against the file's folder."""
 
 
 class ConfigError(Exception):
-    """The configuration cannot be used; the message names the file and every key at fault."""
+    """The configuration is invalid. The message names the file and each offending key."""
 
 
 def parse_address(text: str) -> tuple[str, int]:
-    """``host:port`` as a pair. Raises ``ValueError`` with the offending text."""
+    """Split ``host:port`` into host and port. Raise ``ValueError`` if it is malformed."""
     host, colon, port = text.rpartition(":")
     if not colon or not host or not port.isdecimal() or not 1 <= int(port) <= 65535:
         raise ValueError(f"{text!r} is not an address: write host:port, with a port from 1 to 65535")
@@ -66,7 +67,7 @@ def _address(text: str) -> str:
 
 
 def _origin(text: str) -> str:
-    """An origin as browsers write it: in lower case, and without the default port of the scheme."""
+    """Normalize an origin as browsers do: lowercase, and without the scheme's default port."""
     from pydantic import AnyUrl  # few nodes have such an option
 
     try:
@@ -92,7 +93,7 @@ NodeKey = Annotated[int, Field(gt=0, le=MAX_NODE_ID)]
 
 
 class NodeConfig(BaseModel):
-    """The options of one node, with the environment on top. Times in ticks of ``tick_ms``."""
+    """The options of one node. Environment variables override the given values. A tick lasts ``tick_ms``."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
 
@@ -100,78 +101,76 @@ class NodeConfig(BaseModel):
     node_id: NodeKey
     data_dir: Path
     http: Address
-    """The address at which clients are served."""
+    """The listen address for clients."""
     peer: Address
-    """The address at which the other nodes connect."""
+    """The listen address for other nodes."""
     peers: dict[NodeKey, Address] = {}
-    """The founding members of the group, this node among them or not: node id -> the address that this node dials to
-    reach it. A node that joins needs none: it learns them from the group."""
+    """The peer address of each initial member by node id; this node may be omitted. A joining node needs none, because
+    it learns them from the cluster."""
     peer_urls: dict[NodeKey, str] = {}
-    """Founding member -> its URL for clients, unless the group has learned another one since."""
+    """The client URL of each initial member, used until the cluster learns a newer one."""
     dial: dict[NodeKey, Address] = {}
-    """Node id -> the address that this node dials instead of the one in the group's configuration: for proxies and
-    forwarded ports."""
+    """Addresses to dial instead of those in the cluster's configuration, by node id: for proxies and forwarded ports.
+    """
     advertise_peer: Address | None = None
     """The address at which other nodes reach this one, if not ``peer`` (which may be 0.0.0.0)."""
     advertise_url: Annotated[str, Field(pattern=r"^https?://[^/\s]+$")] | None = None
     """The URL at which clients reach this node, if not at ``http``."""
     allowed_origins: tuple[Origin, ...] = ()
-    """Origins of web pages that may write, besides those that ``impl.api.cross_site`` takes for the node's own."""
+    """Origins of web pages that may write, in addition to the node's own (see ``impl.api.cross_site``)."""
     peer_certificate: Path | None = None
-    """This node's certificate for its peers, which names it (``impl.transport.peer_tls``); None: peers talk in clear.
-    """
+    """The certificate that identifies this node to its peers (``impl.transport.peer_tls``). None disables peer TLS."""
     peer_key: Path | None = None
-    """None: the key is in the file of the certificate."""
+    """The private key. None if it is in the certificate file."""
     peer_ca: Path | None = None
-    """The authority that signs the certificates of all nodes."""
+    """The certificate authority that signs the certificates of all nodes."""
     peer_allow_plain: bool = False
-    """Talk in clear with peers that have no certificate yet: while a running group is changed to TLS."""
+    """Allow plaintext connections with peers that have no certificate yet, while a running cluster migrates to TLS."""
     http_certificate: Path | None = None
-    """The certificate for clients; None: they are served over plain HTTP."""
+    """The server certificate for clients. None means plain HTTP."""
     http_key: Path | None = None
     http_allow_plain: bool = False
     """Serve clients over plain HTTP, too, on the same port."""
     proxies: tuple[IpAddress, ...] = ()
-    """Addresses of reverse proxies: their ``X-Forwarded-For`` names the client whose log-ins are counted."""
+    """Addresses of trusted reverse proxies. Their ``X-Forwarded-For`` header identifies the client for login rate
+    limiting."""
     user_writes_per_s: Annotated[int, Field(ge=0)] = 2000
-    """The writes that this node takes from one user in a second, each message of a batch counted; 0: there is no limit.
-    A client that waits for each answer before it writes again hardly reaches it."""
+    """The per-user rate limit on this node, counting each message of a batch; 0 disables it. A client that waits for
+    each response rarely reaches it."""
     tick_ms: Annotated[int, Field(ge=1, le=10_000)] = 10
     heartbeat_ticks: Annotated[int, Field(ge=1)] = 6
     election_ticks: Annotated[int, Field(ge=2)] = 30
-    """A follower stands for election after 30 to 59 ticks without a message from the leader: 300 to 590 ms. The finer
-    the ticks, the rarer two members stand for election within the same one and split the vote."""
+    """The minimum election timeout; the default gives 30 to 59 ticks, or 300 to 590 ms. Finer ticks make split votes
+    rarer."""
     priority: Annotated[int, Field(ge=0, le=2)] = 2
-    """When this node stands for election: 2 at once, 1 an election timeout later, 0 only if leadership is handed to
-    it."""
+    """When this node starts an election: 2 on timeout, 1 an election timeout later, 0 only on leadership transfer."""
     lease_ms: Annotated[int, Field(ge=0)] = 0
-    """The time after a confirmed round in which a leader answers `consistency=lease` by its clock alone; 0: never, such
-    reads are then like any other. At most (election_ticks - 3) * tick_ms, less the share by which clocks may drift
-    apart."""
+    """How long after a confirmed heartbeat round the leader serves `consistency=lease` reads locally; 0 treats them as
+    ordinary reads. At most (election_ticks - 3) * tick_ms, minus an allowance for clock drift."""
     snapshot_entries: Annotated[int, Field(ge=1)] = 100_000
     snapshot_bytes: Annotated[int, Field(ge=1)] = 64 * 1024 * 1024
     """A snapshot is taken when this number of entries, or of their bytes, has been applied since the last one."""
     keep_entries: Annotated[int, Field(ge=0)] = 10_000
-    """Entries before a snapshot that stay in the log, for members that are a little behind."""
+    """Entries before a snapshot that stay in the log, for members that lag slightly."""
     erase_hours: Annotated[int, Field(ge=0)] = 720
-    """What was deleted is gone from this node's log and snapshots after this time at the latest; 0: no limit."""
+    """The maximum time until deleted data is gone from this node's log and snapshots; 0 means no limit."""
     state_machine: Path | None = None
-    """A program that carries out the commands of `/v1/state-machine`; all nodes of the group need it. None: there is
-    none."""
+    """The plug-in program that executes the commands of `/v1/state-machine`, if any. Every node of the cluster needs
+    it."""
     chat_process: Literal["none", "child", "separate"] = "none"
-    """The process that runs the chat's state machine. none: that of the node; child: one that the node starts;
-    separate: one that `telegraft statemachine` starts, and for which the node waits."""
+    """Where the chat's state machine runs. none: in the node's process; child: in a process that the node starts;
+    separate: in one started with `telegraft statemachine`, for which the node waits."""
     check_invariants: bool = False
     """Check every invariant of the core after every step, and stop if one is broken."""
     trace_file: Path | None = None
-    """Write down every step of the core there, to be checked by `telegraft model trace`; None: do not."""
+    """The file that records every step of the core for `telegraft model trace`. None disables tracing."""
     trace_limit_bytes: Annotated[int, Field(ge=4096)] = 1024 * 1024 * 1024
-    """The size at which a trace ends; the node continues."""
+    """The size at which tracing stops. The node keeps running."""
 
     @model_validator(mode="before")
     @classmethod
     def _with_environment(cls, values: dict[str, Any]) -> dict[str, Any]:
-        """A table in the environment adds to the one in the file."""
+        """Apply environment variables. A table in the environment is merged into the one in the file."""
         merged = dict(values)
         for name, value in _environment().items():
             below = values.get(name)
@@ -179,13 +178,13 @@ class NodeConfig(BaseModel):
         return merged
 
     @model_validator(mode="after")
-    def _consistent(self) -> NodeConfig:
+    def _check_consistency(self) -> NodeConfig:
         if self.http == self.peer:
             raise ValueError(f"http and peer are both {self.http}: give each a port of its own")
-        if parse_address(self.reply_to)[0] in EVERY_ADDRESS:
+        if parse_address(self.reply_to)[0] in WILDCARD_HOSTS:
             raise ValueError(
-                f"peer is {self.peer}, every address of this machine: say with advertise_peer at which one the other "
-                "nodes reach it"
+                f"peer is {self.peer}, a wildcard address: set advertise_peer to the address at which other nodes "
+                "reach this one"
             )
         self._check_certificates()
         if self.heartbeat_ticks >= self.election_ticks:
@@ -205,15 +204,15 @@ class NodeConfig(BaseModel):
         for name in ("peer_key", "peer_ca", "peer_allow_plain", "http_key", "http_allow_plain"):
             certificate = f"{name.partition('_')[0]}_certificate"
             if getattr(self, name) and getattr(self, certificate) is None:
-                raise ValueError(f"{name} is set without {certificate}: name the certificate, too, or remove {name}")
+                raise ValueError(f"{name} is set without {certificate}: set both, or remove {name}")
         if self.peer_certificate is not None and self.peer_ca is None:
             raise ValueError(
-                "peer_certificate is set without peer_ca: name the CA that signs the certificates of all nodes"
+                "peer_certificate is set without peer_ca: set it to the CA that signs the certificates of all nodes"
             )
 
     @property
     def voters(self) -> tuple[int, ...]:
-        """The founding members, if this configuration is used to found a group."""
+        """The ids of the initial members, if this configuration bootstraps a cluster."""
         return tuple(sorted({self.node_id, *self.peers}))
 
     @property
@@ -229,8 +228,8 @@ class NodeConfig(BaseModel):
 
 
 def _environment() -> dict[str, Any]:
-    """The options that environment variables set: as text, which the model reads, or lists and tables out of JSON.
-    Raises ``ConfigError``."""
+    """Return the options set by environment variables: lists and tables parsed as JSON, others as strings. Raise
+    ``ConfigError`` on invalid JSON."""
     options: dict[str, Any] = {}
     for variable, text in os.environ.items():
         name = variable.lower().removeprefix(PREFIX.lower())
@@ -249,12 +248,12 @@ def _environment() -> dict[str, Any]:
 
 
 def is_reachable(config: NodeConfig) -> bool:
-    """Whether others than the programs of this machine can be clients of the node."""
+    """Return whether clients on other machines can reach the node, directly or through a proxy."""
     return not is_loopback(config.http) or bool(config.proxies)
 
 
 def is_loopback(address: str) -> bool:
-    """Whether only programs of this machine can connect to ``host:port``."""
+    """Return whether ``host:port`` is a loopback address."""
     host, _ = parse_address(address)
     try:
         return ip_address(host).is_loopback
@@ -267,43 +266,45 @@ def load_config(path: Path) -> NodeConfig:
     try:
         values: dict[str, Any] = tomllib.loads(path.read_text(encoding="utf-8"))
     except OSError as error:
-        raise ConfigError(f"{path}: cannot be read ({error.strerror}): name an existing file with --config") from error
+        raise ConfigError(f"{path}: cannot be read ({error.strerror}): pass an existing file with --config") from error
     except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
         raise ConfigError(f"{path}: not a TOML file: {error}") from error
-    for key in FILES:
+    for key in PATH_OPTIONS:
         if isinstance(values.get(key), str):
             values[key] = path.parent / values[key]
-    if misspelt := _misspelt():
-        raise ConfigError("\n".join(misspelt))
+    if misspelled := _misspelled_variables():
+        raise ConfigError("\n".join(misspelled))
     try:
         return NodeConfig(**values)
     except ValidationError as error:
-        raise ConfigError("\n".join(_say(path, fault) for fault in error.errors())) from error
+        raise ConfigError("\n".join(_format_error(path, each) for each in error.errors())) from error
 
 
-def _misspelt() -> list[str]:
-    """Messages about environment variables that look like misspelt options. Other variables with the same beginning are
-    accepted."""
-    said = []
+def _misspelled_variables() -> list[str]:
+    """Return an error message for each environment variable that looks like a misspelled option. Other variables with
+    the prefix are accepted."""
+    messages = []
     for variable in sorted(os.environ):
         name = variable.lower().removeprefix(PREFIX.lower())
-        if name == variable.lower() or name in NodeConfig.model_fields.keys() | OF_CLIENTS:
+        if name == variable.lower() or name in NodeConfig.model_fields.keys() | CLIENT_VARIABLES:
             continue
-        near = difflib.get_close_matches(name, NodeConfig.model_fields.keys() - COMMON_NAMES, n=1, cutoff=RESEMBLANCE)
+        near = difflib.get_close_matches(
+            name, NodeConfig.model_fields.keys() - COMMON_NAMES, n=1, cutoff=TYPO_SIMILARITY
+        )
         if near:
-            said.append(
-                f"environment variable {variable}: there is no option of this name: did you mean "
+            messages.append(
+                f"environment variable {variable}: unknown option: did you mean "
                 f"{PREFIX}{near[0].upper()}? Correct it, or unset it"
             )
-    return said
+    return messages
 
 
-def _say(path: Path, fault: Any) -> str:
-    """The message for one mistake: where it is, what is wrong, what to do."""
-    key = ".".join(str(part) for part in fault["loc"])
-    variable = f"TELEGRAFT_{str(fault['loc'][0]).upper()}" if fault["loc"] else ""
+def _format_error(path: Path, error: Any) -> str:
+    """Format one validation error with its location and remedy."""
+    key = ".".join(str(part) for part in error["loc"])
+    variable = f"TELEGRAFT_{str(error['loc'][0]).upper()}" if error["loc"] else ""
     where = f"environment variable {variable}" if variable in os.environ else str(path)
-    match fault["type"]:
+    match error["type"]:
         case "extra_forbidden":
             near = difflib.get_close_matches(key, NodeConfig.model_fields, n=1)
             hint = f"did you mean {near[0]!r}?" if near else f"known keys: {', '.join(NodeConfig.model_fields)}"
@@ -311,6 +312,6 @@ def _say(path: Path, fault: Any) -> str:
         case "missing":
             return f"{where}: key {key!r} is missing"
         case "value_error" if not key:
-            return f"{where}: {fault['ctx']['error']}"
+            return f"{where}: {error['ctx']['error']}"
         case _:
-            return f"{where}: {key}: {fault['msg'].removeprefix('Value error, ')} (got {fault['input']!r})"
+            return f"{where}: {key}: {error['msg'].removeprefix('Value error, ')} (got {error['input']!r})"

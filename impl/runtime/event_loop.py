@@ -1,25 +1,23 @@
-"""An event loop inside trio's, for the tasks that handle messages.
+"""Runs the tasks that handle messages in a faster event loop nested inside trio's.
 
 Theory of operation
 -------------------
-A message takes several steps on each node: a socket becomes readable, the log's thread reports, a request has its
-outcome. For each, trio asks the kernel twice, looks at all deadlines and runs the task in the next turn of its loop:
-some 50 us, where this loop takes 9. With it, a client that sends one message after the other waits a sixth less, and
-the leader needs a fifth less processor time for it; 16 clients get a tenth more answers.
+A message takes several steps on each node: a socket becomes readable, the log's thread reports, a request completes.
+For each step trio polls the kernel twice, checks all deadlines and runs the task in its next iteration: about 50 us,
+against 9 us in this loop. The inner loop cuts a sequential client's latency by a sixth and the leader's CPU time by a
+fifth, and raises the throughput of 16 clients by a tenth.
 
-Whenever trio is about to wait for the kernel it calls ``before_io_wait``. The quick loop then waits in its place, and
-resumes tasks as trio does: those whose file has become readable (``Readable``), those that others have woken
-(``Waiter``), and one whose time has come (``Alarm``). It returns when trio itself has something to do: an event, a
-deadline, or a task. So trio costs nothing while messages come and go, and nothing waits for longer than it would
-without this loop.
+Trio calls ``before_io_wait`` whenever it is about to block. The inner loop blocks in its place and resumes tasks as
+trio would: when a file becomes readable (``Readable``), another task wakes them (``Waiter``) or a timer expires
+(``Alarm``). It returns as soon as trio has an event, a deadline or a runnable task. So trio costs nothing while
+messages flow, and nothing waits longer than it would without this loop.
 
-The tasks are ordinary ones. They may use all of trio at any time, and be cancelled: ``_run_on`` does with them what
-``trio._core._run.unrolled_run`` does. None of this is public, so the loop is used only with the releases of trio for
-which it was checked and tested. With any other release, without epoll and in simulations, the functions of this module
-do what trio's do.
+The tasks are ordinary trio tasks, which may use all of trio and be cancelled: ``_step_task`` mirrors
+``trio._core._run.unrolled_run``. These are private APIs, so the loop is enabled only for the trio releases it was
+tested with. With any other release, without epoll, and in simulations, this module falls back to trio's own primitives.
 
-*Batches.* A client gets its answer at once. Tasks that work for many clients wait for a ``Bell``, and resume once all
-data that has arrived is read. So the requests that have arrived meanwhile go to the log as one batch.
+*Batching.* Responses to clients are sent immediately. Tasks that serve many clients wait for a ``Bell`` and resume only
+after all pending input is read, so the requests that arrived in the meantime enter the log as one batch.
 """
 
 from __future__ import annotations
@@ -39,35 +37,34 @@ import trio
 from outcome import Error, Value
 
 TRIO_RELEASES = ("0.35.",)
-"""Beginnings of the versions of trio whose internals this module knows."""
+"""Version prefixes of the trio releases whose internals this module supports."""
 
 READ_TURN_S = 0.02
-"""The time for reading data that has arrived before other tasks run: a small part of an election timeout, and enough
-for the short requests of 256 clients."""
+"""Time limit for reading pending input before other tasks run: a small fraction of an election timeout, and enough for
+short requests from 256 clients."""
 
 AT_ONCE = 16
-"""The greatest number of files that the kernel reports at once. It first reports those that it left out the last
-time."""
+"""The maximum number of events per epoll call. The kernel reports the remaining ones first in the next call."""
 
 T = TypeVar("T")
 
 _WAIT = object()
-"""Yielded by a task that this loop runs, to wait for this loop."""
+"""Yielded by a task to suspend itself in the inner loop."""
 
 _wait_for_trio = trio.lowlevel.wait_task_rescheduled
 
 IS_KNOWN = hasattr(select, "epoll") and trio.__version__.startswith(TRIO_RELEASES)
-"""Whether there can be quick loops here."""
+"""Whether this platform and trio release support the inner loop."""
 
 _run: Any = threading.local()
-"""The present run of trio, if its release is known. Its attributes last as long as the run: ``quick_loop``, and
-``clock_offset_s`` if its time is that of the machine."""
+"""Trio's run context, if the release is supported. This module adds two attributes that last as long as the run:
+``inner_loop``, and ``clock_offset_s`` if the run uses the system clock."""
 
 current_time = trio.current_time
-"""The time of the present run. Each request asks for it several times, and ``trio.current_time`` takes four calls."""
+"""A faster ``trio.current_time``, which takes four function calls and is needed several times per request."""
 
 if IS_KNOWN:
-    from trio._core._run import GLOBAL_RUN_CONTEXT as _run  # not public: see above
+    from trio._core._run import GLOBAL_RUN_CONTEXT as _run  # private API, see the module docstring
     from trio._core._run import SystemClock
 
     def current_time() -> float:
@@ -76,42 +73,42 @@ if IS_KNOWN:
 
 
 def install() -> bool:
-    """Install a quick loop in this run of trio, if it is supported. It runs the tasks that wait with a ``Waiter``.
-    Returns whether there is one."""
+    """Install the inner loop in the current trio run, and return whether it is supported. Log a warning if the trio
+    release is not."""
     if not trio.__version__.startswith(TRIO_RELEASES):
         structlog.get_logger().warning(
             "inner event loop disabled: it does not support the installed trio; throughput may be 15-30% lower",
             trio=trio.__version__,
             supported=[f"{release}*" for release in TRIO_RELEASES],
         )
-    elif IS_KNOWN and _present() is None:
-        _run.quick_loop = QuickLoop()
+    elif IS_KNOWN and _current_loop() is None:
+        _run.inner_loop = InnerLoop()
         if isinstance(_run.runner.clock, SystemClock):
             _run.clock_offset_s = _run.runner.clock.offset
-        trio.lowlevel.add_instrument(_run.quick_loop)
+        trio.lowlevel.add_instrument(_run.inner_loop)
     return IS_KNOWN
 
 
-def _present() -> QuickLoop | None:
-    loop: QuickLoop | None = getattr(_run, "quick_loop", None)
+def _current_loop() -> InnerLoop | None:
+    loop: InnerLoop | None = getattr(_run, "inner_loop", None)
     return loop
 
 
 class Waiter(Generic[T]):
-    """Lets one task at a time wait for a value, which another task brings."""
+    """Lets one task at a time wait for a value that another task supplies."""
 
     __slots__ = ("task", "value")
 
     def __init__(self) -> None:
         self.task: Any = None
-        """The task that waits, until it is woken."""
+        """The waiting task, if any."""
         self.value: T | None = None
 
     @types.coroutine
     def outcome(self) -> Generator[Any, Any, T]:
-        """Wait for the value, and return it. One that is there already costs no turn of the scheduler."""
+        """Wait for the value and return it, without yielding to the scheduler if it is already set."""
         if self.value is None:
-            loop = getattr(_run, "quick_loop", None)
+            loop = getattr(_run, "inner_loop", None)
             if loop is not None and loop.is_running:
                 self.task = task = _run.task
                 task._abort_func, task.custom_sleep_data = self._abort, _WAIT
@@ -124,12 +121,11 @@ class Waiter(Generic[T]):
         return self.value
 
     def wake(self, value: T, *, last: bool = False) -> None:
-        """Set the value, and resume the task that waits for it soon; ``last``: once all data that has arrived is
-        read."""
+        """Set the value and schedule the waiting task; with ``last``, only after all pending input is read."""
         self.value = value
         if (task := self.task) is not None:
             self.task = None
-            loop = getattr(_run, "quick_loop", None)
+            loop = getattr(_run, "inner_loop", None)
             if loop is None:
                 trio.lowlevel.reschedule(task)
             else:
@@ -142,14 +138,14 @@ class Waiter(Generic[T]):
 
 
 class Bell(Waiter[bool]):
-    """Wakes the one task that waits for it, or will wait, once all data that has arrived is read. All calls of ``ring``
-    until then wake it once."""
+    """An auto-resetting event for one task, which resumes after all pending input is read. Calls of ``ring`` until then
+    coalesce into one wakeup."""
 
     __slots__ = ()
 
     @property
     def is_awaited(self) -> bool:
-        """Whether the task waits, and has not been woken yet."""
+        """Whether a task is waiting and has not been woken yet."""
         return self.task is not None
 
     def ring(self) -> None:
@@ -174,10 +170,11 @@ class Readable(Waiter[bool]):
         self.file = file
         self.is_watched = False
         """Whether the loop's epoll watches the file."""
-        self._loop = _present()
+        self._loop = _current_loop()
 
     def wait(self) -> Awaitable[bool]:
-        """Wait until the file is readable; to be awaited at once. Returns False if ``end_wait`` was called before."""
+        """Wait until the file is readable. Await the result immediately; it is False if ``end_wait`` interrupted the
+        wait."""
         if not self.is_watched:
             if self._loop is None:
                 return self._wait_in_trio()
@@ -193,7 +190,7 @@ class Readable(Waiter[bool]):
         return True
 
     def end_wait(self) -> None:
-        """Wake the task that waits, if there is one. To be called before the file is closed."""
+        """Wake the waiting task, if any. Call this before closing the file."""
         if self._loop is None:
             trio.lowlevel.notify_closing(self.file)
         else:
@@ -201,16 +198,16 @@ class Readable(Waiter[bool]):
 
 
 class Alarm(Waiter[bool]):
-    """Lets one task at a time wait for a point in time, which others may move. A deadline of trio costs a turn of its
-    loop, and moving it takes as long as a message does."""
+    """A timer for one task, whose deadline other tasks may move. Trio's deadlines cost a loop iteration, and moving one
+    takes as long as handling a message."""
 
     __slots__ = ("_scope", "at_s")
 
     def __init__(self) -> None:
         super().__init__()
         self.at_s = math.inf
-        """When it rings, in the time of trio."""
-        self._scope: trio.CancelScope | None = None  # while a task waits without a quick loop
+        """The deadline, on trio's clock."""
+        self._scope: trio.CancelScope | None = None  # while a task waits without a inner loop
 
     def set(self, at_s: float) -> None:
         if self._scope is not None and at_s != self.at_s:
@@ -218,8 +215,8 @@ class Alarm(Waiter[bool]):
         self.at_s = at_s
 
     async def wait(self) -> None:
-        """Wait until the time that is set, by then, has come."""
-        loop = _present()
+        """Wait until the deadline, following any changes to it."""
+        loop = _current_loop()
         if loop is None or loop.alarm is not None or not hasattr(_run, "clock_offset_s"):
             try:
                 with trio.CancelScope(deadline=self.at_s) as self._scope:
@@ -234,32 +231,32 @@ class Alarm(Waiter[bool]):
             loop.alarm = None
 
 
-class QuickLoop(trio.abc.Instrument):
-    """The loop of one run of trio."""
+class InnerLoop(trio.abc.Instrument):
+    """The inner event loop of one trio run."""
 
     def __init__(self) -> None:
-        from trio._core import _traps  # not public: see above
+        from trio._core import _traps  # private API, see the module docstring
 
         self._context = _run
         self._runner: Any = self._context.runner
         self._checkpoint, self._trap = _traps.CancelShieldedCheckpoint, _traps.WaitTaskRescheduled
         self._epoll = select.epoll()
-        self._of_trio = self._runner.io_manager._epoll.fileno()
-        self._epoll.register(self._of_trio, select.EPOLLIN)
-        self._watched: dict[int, Readable] = {}  # the last one of each file
+        self._trio_epoll = self._runner.io_manager._epoll.fileno()
+        self._epoll.register(self._trio_epoll, select.EPOLLIN)
+        self._watched: dict[int, Readable] = {}  # the latest for each file descriptor
         self.woken: deque[Any] = deque()
         """The tasks to be resumed soon."""
         self.woken_last: deque[Any] = deque()
-        """Those to be resumed once all data that has arrived is read."""
+        """The tasks to resume after all pending input is read."""
         self.alarm: Alarm | None = None
-        """The one for which a task waits in this loop: a process has one node. Others are left to trio."""
+        """The one alarm that this loop handles, since a process has one node. Trio handles any others."""
         self.is_running = False
-        """Whether the present task is run by this loop, not by trio."""
+        """Whether the current task is run by this loop, not by trio."""
 
     # --- for tasks ---------------------------------------------------------------------------------------------------
 
     def watch(self, readable: Readable) -> None:
-        """Have the kernel report a file, until nobody waits for it."""
+        """Register a file with epoll. It is unregistered when it becomes readable with no task waiting."""
         with suppress(FileExistsError):
             self._epoll.register(readable.file, select.EPOLLIN)
         self._watched[readable.file] = readable
@@ -276,7 +273,7 @@ class QuickLoop(trio.abc.Instrument):
         self._context.__dict__.pop("task", None)
 
     def _run(self, timeout_s: float) -> bool:
-        """Run tasks until trio has to run. Returns whether trio has to look for events now, and not after its wait."""
+        """Run tasks until trio has work. Return whether trio must poll for events immediately instead of blocking."""
         runner, woken, woken_last = self._runner, self.woken, self.woken_last
         ready = self._epoll.poll(0, AT_ONCE)
         has_run = False
@@ -286,7 +283,7 @@ class QuickLoop(trio.abc.Instrument):
             has_run = has_run or bool(ready or woken or woken_last)
             is_due = self._read(ready) if ready else False
             while woken or woken_last:
-                self._run_on((woken or woken_last).popleft())
+                self._step_task((woken or woken_last).popleft())
             if is_due or not timeout_s or runner.runq:
                 return has_run
             wait_s = runner.clock.deadline_to_sleep_time(runner.deadlines.next_deadline())
@@ -299,26 +296,26 @@ class QuickLoop(trio.abc.Instrument):
                 return has_run or wait_s <= timeout_s
 
     def _read(self, ready: list[tuple[int, int]]) -> bool:
-        """Resume the tasks whose files are readable. While other tasks wait for all data to be read, go on until there
-        is no more. Returns whether trio has to run now."""
+        """Resume the tasks whose files are readable, and keep polling while other tasks wait for all input to be read.
+        Return whether trio must run now."""
         woken, end_s = self.woken, time.perf_counter() + READ_TURN_S
         is_due = False
         while ready:
             for file, _ in ready:
-                if file == self._of_trio:
+                if file == self._trio_epoll:
                     is_due = True
                     continue
                 readable = self._watched[file]
                 if (task := readable.task) is not None:
                     readable.task = task._abort_func = None
                     readable.value = True
-                    self._run_on(task)
-                else:  # the client has left, or has sent its next request before it has the answer to the last
+                    self._step_task(task)
+                else:  # the client disconnected, or pipelined its next request
                     readable.is_watched = False
                     with suppress(OSError):
                         self._epoll.unregister(file)
             while woken:
-                self._run_on(woken.popleft())
+                self._step_task(woken.popleft())
             if is_due or time.perf_counter() > end_s:
                 return True
             if not self.woken_last and not self._runner.runq:
@@ -326,27 +323,27 @@ class QuickLoop(trio.abc.Instrument):
             ready = self._epoll.poll(0, AT_ONCE)
         return False
 
-    def _run_on(self, task: Any) -> None:
-        """Run a task to its next wait."""
+    def _step_task(self, task: Any) -> None:
+        """Run a task until it suspends or exits."""
         self._context.task = task
         was_ours = task.custom_sleep_data is _WAIT
         task.custom_sleep_data = None
         try:
-            wants = task.context.run(task.coro.send, None if was_ours else Value(None))
+            trap = task.context.run(task.coro.send, None if was_ours else Value(None))
         except StopIteration as end:
             self._runner.task_exited(task, Value(end.value))
         except BaseException as error:  # it belongs to the task's nursery
             self._runner.task_exited(task, Error(error))
         else:
-            if wants is _WAIT:
+            if trap is _WAIT:
                 pass
-            elif wants is self._checkpoint:
+            elif trap is self._checkpoint:
                 self._runner.reschedule(task)
                 return
-            elif isinstance(wants, self._trap):
-                task._abort_func = wants.abort_func
+            elif isinstance(trap, self._trap):
+                task._abort_func = trap.abort_func
             else:
-                self._runner.task_exited(task, Error(TypeError(f"{wants!r} is nothing of trio to wait for")))
+                self._runner.task_exited(task, Error(TypeError(f"{trap!r} is not a trio awaitable")))
                 return
             if task._cancel_status.effectively_cancelled:
                 task._attempt_delivery_of_any_pending_cancel()

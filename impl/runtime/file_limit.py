@@ -1,8 +1,7 @@
-"""The system's limit on the files and connections that this process may have open at one time.
+"""Reads and raises the limit on this process's open file descriptors.
 
-Each connection, log segment and database file takes a file descriptor. The system gives a process a *soft* limit, 1,024
-on most Linux systems and 256 on macOS, which the process may raise by itself up to the *hard* limit. A process that has
-reached the soft limit can neither accept a connection nor open a file.
+Each connection, log segment and database file takes one. A process may raise its *soft* limit (1,024 on most Linux
+systems, 256 on macOS) up to the *hard* limit. At the soft limit it can neither accept a connection nor open a file.
 """
 
 from __future__ import annotations
@@ -11,13 +10,13 @@ import contextlib
 import sys
 
 OWN_FILES = 128
-"""File descriptors that a node needs besides those of its clients: two streams for each of 32 members, log segments,
-snapshots, the database, the standard streams and the event loop."""
+"""File descriptors that a node needs in addition to client connections: two streams for each of 32 members, log
+segments, snapshots, the database, the standard streams and the event loop."""
 
 
 def open_file_limit(wanted: int = 0) -> int:
-    """The number of descriptors that this process may have open, after raising the soft limit to ``wanted`` or, if the
-    hard limit is lower, to the hard limit. A limit is never lowered; ``sys.maxsize`` stands for no limit."""
+    """Raise the soft limit on open files to ``wanted``, or to the hard limit if that is lower, and return the result.
+    The limit is never lowered; ``sys.maxsize`` means unlimited."""
     if sys.platform == "win32":  # there is no such limit on sockets
         return sys.maxsize
     import resource

@@ -1,4 +1,4 @@
-"""The destination and the format of a process's log."""
+"""Configures the format and destination of structlog's output."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from impl.runtime.output import ERROR
 
 
 def configure_logging() -> None:
-    """Write readable lines on a terminal, JSON lines elsewhere; always on standard error, and dropped if that fails."""
+    """Log to standard error: readable lines on a terminal, otherwise JSON lines. Lines that cannot be written are
+    dropped."""
     on_terminal = sys.stderr is not None and sys.stderr.isatty()
     rendered: list[structlog.typing.Processor] = (
         [structlog.dev.ConsoleRenderer()]

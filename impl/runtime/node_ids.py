@@ -1,6 +1,6 @@
-"""The ids that nodes may have: 1 to ``MAX_NODE_ID``."""
+"""Defines the valid range of node ids: 1 to ``MAX_NODE_ID``."""
 
 from __future__ import annotations
 
 MAX_NODE_ID = 1023
-"""It bounds the memory for the nodes that ever connect."""
+"""The largest node id. It bounds the memory used to track peers."""

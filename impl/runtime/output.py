@@ -1,17 +1,15 @@
-"""Standard output and standard error, which may fail: a full disk under a log file, a pipe without a reader.
+"""Writes to standard output and standard error without failing on a full disk or a broken pipe, and defines the exit
+codes.
 
-Theory of operation
--------------------
-A node must not end because it cannot write its log: the log file is often on the disk that has just become full, and
-the node continues without it (``impl.node.disk_io``). So all output of a running node or a supervisor goes through a
-``Stream``, which drops lines that cannot be written, and counts them. It bypasses Python's buffers, so a failed write
-is not repeated when the interpreter ends. A truncated line is ended before the next one begins, so that a reader of
-JSON lines loses only that line.
+A node must survive being unable to log: the log file is often on the disk that has just filled up, and the node keeps
+running in that case (``impl.node.disk_io``). So nodes and supervisors write through a ``Stream``, which drops and
+counts lines that cannot be written. It bypasses Python's buffers, so a failed write is not retried at interpreter exit.
+A truncated line is terminated before the next one, so that a reader of JSON lines loses only that line.
 
-A command whose purpose is its answer fails if the answer cannot be written (``answer``). A command that has changed
-something reports it on standard error instead (``done``).
+A command whose purpose is its output fails if that cannot be written (``answer``). A command that has changed something
+falls back to standard error (``done``).
 
-A standard stream without a file descriptor (a test that captures it) is written through its own method.
+A stream without a file descriptor, such as one captured by a test, is written through its ``write`` method.
 """
 
 from __future__ import annotations
@@ -25,20 +23,20 @@ from typing import TextIO
 
 
 class Stream:
-    """A standard stream, with the methods that ``structlog`` and this project use. ``name``: ``stdout`` or ``stderr``
-    of ``sys``, looked up at each use, unless ``stream`` is given."""
+    """A standard stream that drops what it cannot write. ``name`` is ``stdout`` or ``stderr``, looked up in ``sys`` at
+    each write unless ``stream`` is given."""
 
     def __init__(self, name: str, stream: TextIO | None = None) -> None:
         self._name = name
         self._stream = stream
-        self._cut = False
+        self._truncated = False
         self.lost = 0
         """Lines, or parts of lines, that could not be written."""
         self.why = ""
         """The reason for the last loss."""
 
     def write(self, text: str) -> int:
-        """Write one or more whole lines, or drop them. Raises nothing."""
+        """Write complete lines, or drop them. Never raises."""
         try:
             self._write(text)
         except (OSError, ValueError) as error:  # the disk is full, the pipe has no reader, or the stream is closed
@@ -49,22 +47,22 @@ class Stream:
     def _write(self, text: str) -> None:
         stream: TextIO | None = self._stream or getattr(sys, self._name)
         if stream is None:
-            raise ValueError("there is no such stream")
+            raise ValueError("the stream does not exist")
         try:
             descriptor = stream.fileno()
         except io.UnsupportedOperation:
             stream.write(text)
             return
         data = text.encode("utf-8", "backslashreplace")
-        if self._cut:
+        if self._truncated:
             data = b"\n" + data
         while data:
             written = os.write(descriptor, data)
-            self._cut = data[written - 1 : written] != b"\n"
+            self._truncated = data[written - 1 : written] != b"\n"
             data = data[written:]
 
     def flush(self) -> None:
-        """Does nothing: there is no buffer."""
+        """Do nothing, since the stream is unbuffered."""
 
     def say(self, line: str) -> None:
         """Write one line."""
@@ -82,41 +80,41 @@ EXIT_CRASHED = 3
 EXIT_INTERRUPTED = 130
 
 
-def answer(words: str, status: int = 0) -> int:
-    """Print the answer of a command. Returns its exit status: ``status``, or ``EXIT_USAGE``."""
+def answer(text: str, status: int = 0) -> int:
+    """Print a command's result. Return ``status``, or ``EXIT_USAGE`` if the result cannot be written."""
     lost = OUT.lost
-    OUT.say(words)
+    OUT.say(text)
     if OUT.lost == lost:
         return status
-    ERROR.say(f"telegraft: the answer cannot be written to standard output: {OUT.why}")
+    ERROR.say(f"telegraft: cannot write the result to standard output: {OUT.why}")
     return EXIT_USAGE
 
 
-def done(words: str) -> None:
-    """Report what a command has done; on standard error, if standard output fails."""
+def done(text: str) -> None:
+    """Print a confirmation on standard output, or on standard error if that fails."""
     lost = OUT.lost
-    OUT.say(words)
+    OUT.say(text)
     if OUT.lost > lost:
-        ERROR.say(words)
+        ERROR.say(text)
 
 
 Errors = tuple[type[BaseException], ...]
 
 
-def explain(raised: BaseException, mendable: Errors, stopping: Errors) -> int:
-    """Print why a process ends, and return its exit status: ``EXIT_FAILED`` if one of the errors is ``stopping``,
-    otherwise ``EXIT_USAGE``. Re-raises an error that is neither ``mendable`` nor ``stopping``."""
+def explain(raised: BaseException, usage_errors: Errors, failures: Errors) -> int:
+    """Print the errors that ended a process and return its exit code: ``EXIT_FAILED`` for an interrupt or a
+    ``failures`` error, ``EXIT_USAGE`` if all are ``usage_errors``. Re-raise any other error."""
     errors = leaves(raised)
-    if not all(isinstance(error, (*mendable, *stopping, KeyboardInterrupt)) for error in errors):
+    if not all(isinstance(error, (*usage_errors, *failures, KeyboardInterrupt)) for error in errors):
         raise raised
     for error in errors:
         if not isinstance(error, KeyboardInterrupt):
             ERROR.say(f"telegraft: {error}")
-    return EXIT_FAILED if any(isinstance(error, (*stopping, KeyboardInterrupt)) for error in errors) else EXIT_USAGE
+    return EXIT_FAILED if any(isinstance(error, (*failures, KeyboardInterrupt)) for error in errors) else EXIT_USAGE
 
 
 def leaves(raised: BaseException) -> list[BaseException]:
-    """The exceptions inside a group, however deep; the exception itself if it is none."""
+    """Flatten nested exception groups into a list of exceptions."""
     if isinstance(raised, BaseExceptionGroup):
         return [leaf for inner in raised.exceptions for leaf in leaves(inner)]
     return [raised]

@@ -1,9 +1,9 @@
-"""Whether a TCP port can be listened on and, if not, which kind of socket has it.
+"""Checks whether a TCP port is free, and diagnoses what is using it.
 
-Another process may listen on the port. Or an outgoing connection has it: the system takes the ports of outgoing
-connections from a range of its own, and Linux keeps such a port for a minute after the connection has ended
-(TIME-WAIT). ``SO_REUSEADDR``, which every listener of this project sets, helps against the remains of its own
-connections only. So a server's port should lie outside that range.
+A port may be held by a listener or by an outgoing connection. The system assigns outgoing connections ports from the
+ephemeral range, and Linux keeps such a port for a minute after the connection closes (TIME-WAIT). ``SO_REUSEADDR``,
+which all our listeners set, only helps with a listener's own earlier connections. So server ports should lie outside
+the ephemeral range.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ OUTGOING_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 SOCKET_TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 
 DEFAULT_OUTGOING = range(32768, 65536)
-"""The range if the system does not report it: it begins at Linux's default, below that of other systems."""
+"""The ephemeral range to assume if the system does not report it. Linux's default starts lowest."""
 
 LISTEN = "0A"
 TIME_WAIT = "06"
@@ -27,8 +27,8 @@ ENDED_CONNECTION = "in use by an outgoing connection that has ended (TIME-WAIT):
 
 
 def taken_by(host: str, port: int) -> str:
-    """The kind of socket that uses the port, and what to do about it, as "in use by ...: ..."; empty if nothing does.
-    Raises ``OSError`` where the address cannot be listened on for another reason."""
+    """Return a message of the form "in use by ...: ..." if the port is taken, otherwise an empty string. Raise
+    ``OSError`` if binding fails for another reason."""
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -41,7 +41,7 @@ def taken_by(host: str, port: int) -> str:
 
 
 def holder(port: int) -> str:
-    """The kind of socket that has a port in use, and what to do about it, as "in use by ...: ..."."""
+    """Describe what is using a port and what to do about it, as "in use by ...: ..."."""
     states = {state for table in SOCKET_TABLES if table.exists() for state in states_of(port, _lines(table))}
     if states == {TIME_WAIT}:
         return ENDED_CONNECTION
@@ -51,7 +51,7 @@ def holder(port: int) -> str:
 
 
 def states_of(port: int, table: Iterable[str]) -> set[str]:
-    """The states of the sockets with this local port, in a table of Linux."""
+    """Return the states of the sockets with this local port, given the lines of ``/proc/net/tcp``."""
     rows = (line.split() for line in table)
     return {row[3] for row in rows if len(row) > 3 and row[1].endswith(f":{port:04X}")}
 
@@ -61,7 +61,7 @@ def _lines(table: Path) -> list[str]:
 
 
 def outgoing_ports() -> range:
-    """The ports that the system gives to outgoing connections."""
+    """Return the ephemeral port range, which the system uses for outgoing connections."""
     try:
         first, last = map(int, OUTGOING_RANGE.read_text().split())
     except (OSError, ValueError):

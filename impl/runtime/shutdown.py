@@ -1,8 +1,8 @@
-"""How the processes of a command end: in order, and no later than the process that has started them.
+"""Shuts a command down gracefully on SIGTERM, and keeps child processes from outliving their parent.
 
-SIGTERM ends a Python process at once: no ``finally`` block runs, so its children go on and its temporary files stay.
-``ended_in_order`` makes it the same as Ctrl-C. Nothing can be done at SIGKILL, but a child that has called
-``end_with_parent`` is killed, too: by the kernel on Linux, and by a thread of its own elsewhere.
+By default SIGTERM kills Python without running ``finally`` blocks, which leaves child processes and temporary files
+behind. ``ended_in_order`` turns it into Ctrl-C. SIGKILL cannot be handled, but a child that has called
+``end_with_parent`` is killed too: by the kernel on Linux, and by a watchdog thread elsewhere.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from functools import partial
 PR_SET_PDEATHSIG = 1  # from <sys/prctl.h>
 
 PARENT_POLL_S = 0.5
-"""Time between two looks for the parent where the kernel does not tell of its end."""
+"""How often the watchdog thread checks for the parent, on systems where the kernel does not report its exit."""
 
 
 @contextmanager
 def ended_in_order() -> Iterator[None]:
-    """Within this block SIGTERM ends the command as Ctrl-C does. For the main thread.
+    """Handle SIGTERM like Ctrl-C within this block. Main thread only.
 
-    A background command of a shell script ignores Ctrl-C, and continues to do so. But trio ends its tasks in order only
-    if it finds Python's handler for Ctrl-C. So this handler is there in any case, and Ctrl-C is blocked instead.
+    A background command of a shell script inherits an ignored SIGINT, and keeps ignoring it. But trio unwinds its tasks
+    cleanly only with Python's default SIGINT handler, so the handler is installed and the signal is blocked instead.
     """
     interrupts = {signal.SIGINT}
     is_ignored = signal.getsignal(signal.SIGINT) is signal.SIG_IGN
@@ -51,33 +51,33 @@ def ended_in_order() -> Iterator[None]:
 
 
 def ending_with_this_process() -> Callable[[], None]:
-    """A ``preexec_fn`` of ``subprocess`` for any program: on Linux, it then ends with this process."""
-    return partial(_ask_kernel, os.getpid())
+    """Return a ``preexec_fn`` that makes Linux kill the child when this process exits."""
+    return partial(_set_parent_death_signal, os.getpid())
 
 
 def end_with_parent(parent_id: int | None = None) -> None:
-    """Have this process killed when its parent ends, so that it does not outlive one that was killed.
+    """Arrange for this process to be killed when its parent exits. Does nothing on Windows.
 
-    On Linux the parent is the *thread* that forked: a supervisor has to start its nodes from a thread that lasts.
-    ``parent_id`` is the process id of the parent, which may be 1 in a container; None: that of the present one. If this
-    process has another parent by now, the expected one has ended. Windows does not tell, and nothing happens there.
+    On Linux the parent is the *thread* that forked, so a supervisor must start its nodes from a long-lived thread.
+    ``parent_id`` is the expected parent's process id (it may be 1 in a container), and defaults to the current parent.
+    If the parent differs, the expected one has already exited.
     """
     expected = parent_id or os.getppid()
     if sys.platform not in ("linux", "win32"):
-        threading.Thread(target=_end_after, args=[expected], daemon=True).start()
-    _ask_kernel(expected)
+        threading.Thread(target=_watch_parent, args=[expected], daemon=True).start()
+    _set_parent_death_signal(expected)
 
 
-def _ask_kernel(expected: int) -> None:
+def _set_parent_death_signal(expected: int) -> None:
     if sys.platform != "linux":
         return
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
     if os.getppid() != expected:
-        sys.exit("telegraft: the process that started this one has ended")
+        sys.exit("telegraft: the parent process has exited")
 
 
-def _end_after(parent_id: int) -> None:
-    """A process whose parent has ended gets another one."""
+def _watch_parent(parent_id: int) -> None:
+    """Kill this process once it has been reparented, which means that its parent has exited."""
     while os.getppid() == parent_id:
         time.sleep(PARENT_POLL_S)
     os.kill(os.getpid(), signal.SIGKILL)

@@ -1,9 +1,8 @@
-"""Random runs of a whole cluster of cores, by kind. ``faults`` has the theory of operation."""
+"""Seeded random simulations of a cluster of Raft cores. ``faults`` explains how a run works."""
 
-from harness.simulation.campaigns.faults import Campaign
+from harness.simulation.campaigns.faults import Campaign, PartialConnectivity
 from harness.simulation.campaigns.leases import Leases
 from harness.simulation.campaigns.membership import Membership
-from harness.simulation.campaigns.partial import PartialConnectivity
 
 CAMPAIGNS: dict[str, type[Campaign]] = {
     campaign.kind: campaign for campaign in (Campaign, PartialConnectivity, Membership, Leases)

@@ -1,19 +1,16 @@
-"""Random runs of a whole cluster, each a pure function of its seed; then healing, and the demand for progress.
+"""Simulates a cluster of Raft cores under random faults, then heals it and checks that it makes progress.
 
-Theory of operation
--------------------
-A seed first draws a *climate*: how often messages are lost, repeated and reordered, how slow the disks are, how often
-nodes crash and links are cut, how fast clocks run. Climates differ a lot between seeds (swarm testing): a run without
-any loss builds long logs, a run of nothing but elections finds what long logs hide. Then it draws a few hundred
-actions. At the end everything is healed, and the cluster has a bounded number of ticks to elect a leader and to bring
-all members to the same log with every request answered.
+A run is a pure function of its seed. The seed first draws the weight of each action: how often messages are dropped,
+duplicated and reordered, how slow disks are, how often nodes crash and links are cut, and how fast clocks run. Weights
+differ widely between seeds (swarm testing): a run without loss builds long logs, and a run full of elections finds what
+long logs hide. The seed then draws a few hundred actions. Finally all faults are healed, and the cluster has a bounded
+number of ticks to elect a leader, converge on one log and answer every request.
 
-To replay a seed, with every action and the state of all members after it::
+A failing run prints the command that replays its seed, with every action and the resulting states::
 
     .venv/bin/python -m harness.simulation.campaigns SEED --nodes 5 --kind faults
 
-A failing run says this line by itself. With ``--runs N`` N seeds are run, beginning with this one, and only what they
-reached is printed.
+``--runs N`` runs N consecutive seeds and prints only counts of the events that they reached.
 """
 
 from __future__ import annotations
@@ -26,32 +23,38 @@ from impl.raft.core import Core
 from impl.raft.messages import AppendEntries, ReadIndexResponse
 
 STEPS = 700
-"""Actions per run: several elections, crashes and cuts at the rates below."""
+"""Actions per run: enough for several elections, crashes and partitions."""
 
 LEADER_ELECTION_TIMEOUTS = 12
-"""The time after healing within which there must be a leader: one election timeout for the followers to give up, and a
-few for split votes and for candidates with shorter logs. The worst of 8,000 runs took two, in groups of two three."""
+"""Election timeouts after healing within which a leader must emerge: one for the followers to time out, and a few for
+split votes and candidates with shorter logs. The worst of 8,000 runs took two, or three in two-node clusters."""
 
 PROGRESS_ELECTION_TIMEOUTS = 2
-"""The time after that within which the logs must be equal: replication needs heartbeats, not elections."""
+"""Further election timeouts within which the logs must converge. Replication needs only heartbeats."""
+
+SETTLE_ELECTION_TIMEOUTS = 12
+"""Election timeouts that a partially connected cluster has to settle."""
+
+STEADY_ELECTION_TIMEOUTS = 6
+"""Further election timeouts during which the same leader must serve in the same term."""
 
 
 @dataclass(frozen=True, slots=True)
-class Climate:
-    """The weights of the actions of one run; relative to each other."""
+class ActionWeights:
+    """The relative weight of each action in one run. The order of the fields determines what a seed draws."""
 
     tick: float
     deliver: float
-    stream: float  # all that is in flight on a link, in order
-    reorder: float  # a message from the middle of a link
+    stream: float  # deliver everything in flight on one link, in order
+    reorder: float  # deliver a message from the middle of a link
     duplicate: float
     drop: float
-    repeat: float  # a message from long ago
-    rush: float  # one member's clock is an election timeout ahead
-    depose: float  # the leader is cut off, and the clocks of a majority of the others run out
-    calm: float  # everything arrives and is written, among a majority, for a while
+    repeat: float  # redeliver an old message
+    advance_clock: float  # advance one member's clock by an election timeout
+    depose: float  # isolate the leader, and let a majority of the others time out
+    settle_majority: float  # deliver and flush everything among a majority
     flush: float
-    flush_one: float  # one batch only
+    flush_one: float  # flush one batch only
     propose: float
     read: float
     unreachable: float
@@ -59,112 +62,112 @@ class Climate:
     restart: float
     cut_link: float
     cut_node: float
-    halve: float
+    bisect: float
     heal: float
-    lose_all: float  # everything in flight on all links
-    store: float  # the driver puts a received piece of a snapshot away
+    lose_all: float  # drop everything in flight on all links
+    store: float  # store a received snapshot chunk
     compact: float
     transfer: float
-    full: float  # a disk is full, or has room again
-    damage: float  # of a snapshot that is being received
-    change: float  # of the group: whatever is possible and sensible
-    mend: float  # of the group: members that lost their memory go, missing ones come back
+    full: float  # fill a disk, or free space on it
+    damage: float  # corrupt a snapshot that is being received
+    change: float  # propose a random membership change
+    repair_membership: float  # remove wiped members, and add or promote missing ones
     join: float
     wipe: float
-    pause: float  # a member's disk hangs, or goes on
-    haunt: float  # readers get answers from long ago: to appends of an earlier term, to earlier questions
-    waver: float  # the leader comes back and is confirmed when the others are about to replace it
+    pause: float  # stall or resume a member's disk
+    stale_responses: float  # during reads, redeliver appends of earlier terms and old read-index responses
+    late_confirmation: float  # confirm a paused leader just as the others are about to replace it
 
 
-def draw_climate(chance: random.Random) -> Climate:
+def draw_weights(rng: random.Random) -> ActionWeights:
     def sometimes(weight: float, probability: float = 0.5) -> float:
-        return weight * chance.random() if chance.random() < probability else 0.0
+        return weight * rng.random() if rng.random() < probability else 0.0
 
     crash = sometimes(1.5, 0.7)
-    return Climate(
-        tick=chance.choice([10, 25, 50]),
-        rush=chance.choice([0.5, 2, 4]),
-        depose=chance.choice([0, 1, 3]),
-        calm=chance.choice([0.2, 2, 4]),
-        deliver=chance.choice([20, 40]),
-        stream=chance.choice([0, 20, 40]),
+    return ActionWeights(
+        tick=rng.choice([10, 25, 50]),
+        advance_clock=rng.choice([0.5, 2, 4]),
+        depose=rng.choice([0, 1, 3]),
+        settle_majority=rng.choice([0.2, 2, 4]),
+        deliver=rng.choice([20, 40]),
+        stream=rng.choice([0, 20, 40]),
         reorder=sometimes(25),
         duplicate=sometimes(8),
         drop=sometimes(12),
         repeat=sometimes(12),
-        flush=chance.choice([2, 10, 30, 60]),
+        flush=rng.choice([2, 10, 30, 60]),
         flush_one=sometimes(20),
-        propose=chance.choice([2, 5, 10]),
-        read=chance.choice([2, 5, 10]),
+        propose=rng.choice([2, 5, 10]),
+        read=rng.choice([2, 5, 10]),
         unreachable=sometimes(2, 0.3),
         crash=crash,
         restart=3.0 if crash else 0.0,
         cut_link=sometimes(2),
         cut_node=sometimes(2),
-        halve=sometimes(1),
-        heal=chance.choice([0.5, 1, 3]),
+        bisect=sometimes(1),
+        heal=rng.choice([0.5, 1, 3]),
         lose_all=sometimes(1, 0.3),
-        store=chance.choice([5, 20, 40]),
+        store=rng.choice([5, 20, 40]),
         compact=sometimes(3),
         transfer=sometimes(2, 0.4),
         full=sometimes(0.6, 0.3),
         damage=sometimes(1, 0.3),
         change=0.0,
-        mend=0.0,
+        repair_membership=0.0,
         join=0.0,
         wipe=0.0,
         pause=sometimes(0.6, 0.3),
-        haunt=chance.choice([0, 1, 3]),
-        waver=0.0,
+        stale_responses=rng.choice([0, 1, 3]),
+        late_confirmation=0.0,
     )
 
 
 class Campaign:
-    """One run. ``run()`` raises ``Violation`` with the replay in its notes."""
+    """One random run. ``run()`` raises ``Violation``, with the replay command in its notes."""
 
     kind = "faults"
     steps = STEPS
     world_class: type[World] = World
-    module = "harness.simulation.campaigns"  # that replays a seed
+    module = "harness.simulation.campaigns"  # for the replay command
 
     def __init__(self, seed: int, nodes: int, core_class: type[Core] = Core, verbose: bool = False) -> None:
         self.seed = seed
-        self.chance = random.Random(seed * 8 + nodes)
+        self.rng = random.Random(seed * 8 + nodes)
         self.verbose = verbose
-        self.climate = draw_climate(self.chance)
+        self.weights = draw_weights(self.rng)
         self.world = self.world_class(
             nodes,
             core_class,
             election_ticks=self.election_ticks(),
             heartbeat_ticks=1,
-            max_entries_per_append=self.chance.choice([1, 2, 5, 256]),
-            max_append_bytes=self.chance.choice([40, 512 * 1024]),
-            max_in_flight_appends=self.chance.choice([1, 3, 64]),
-            max_uncommitted_entries=self.chance.choice([6, 4096]),
-            max_in_flight_bytes=self.chance.choice([40, 8 * 1024 * 1024]),
-            snapshot_chunk_bytes=self.chance.choice([10, 30, 1024]),
+            max_entries_per_append=self.rng.choice([1, 2, 5, 256]),
+            max_append_bytes=self.rng.choice([40, 512 * 1024]),
+            max_in_flight_appends=self.rng.choice([1, 3, 64]),
+            max_uncommitted_entries=self.rng.choice([6, 4096]),
+            max_in_flight_bytes=self.rng.choice([40, 8 * 1024 * 1024]),
+            snapshot_chunk_bytes=self.rng.choice([10, 30, 1024]),
             lease_ms=self.lease_ms(),
-            priorities=tuple(self.chance.choice([1, 2, 2]) for _ in range(nodes)),
+            priorities=tuple(self.rng.choice([1, 2, 2]) for _ in range(nodes)),
         )
         self.leader_ticks = 0
 
     def election_ticks(self) -> int:
-        return self.chance.choice([3, 4, 6])
+        return self.rng.choice([3, 4, 6])
 
     def lease_ms(self) -> int:
         return 0
 
     def run(self) -> World:
-        world, climate = self.world, self.climate
-        names = [name for name in Climate.__slots__ if getattr(climate, name) > 0]
-        weights = [getattr(climate, name) for name in names]
+        world = self.world
+        names = [name for name in ActionWeights.__slots__ if getattr(self.weights, name) > 0]
+        weights = [getattr(self.weights, name) for name in names]
         try:
-            for name in self.chance.choices(names, weights, k=self.steps):
+            for name in self.rng.choices(names, weights, k=self.steps):
                 getattr(self, f"_{name}")()
-                self._narrate()
+                self._print_journal()
             self.demand_progress()
         except Violation as violation:
-            self._narrate()
+            self._print_journal()
             violation.add_note(
                 f"replay: .venv/bin/python -m {self.module} {self.seed} --nodes {world.size} --kind {self.kind}"
             )
@@ -176,10 +179,10 @@ class Campaign:
     def demand_progress(self) -> None:
         timeout = self.world.election_ticks * 2
         self.leader_ticks = self.world.converge(
-            self.chance, LEADER_ELECTION_TIMEOUTS * timeout, PROGRESS_ELECTION_TIMEOUTS * timeout
+            self.rng, LEADER_ELECTION_TIMEOUTS * timeout, PROGRESS_ELECTION_TIMEOUTS * timeout
         )
 
-    def _narrate(self) -> None:
+    def _print_journal(self) -> None:
         if self.verbose:
             for action in self.world.journal:
                 print(*action)
@@ -187,25 +190,25 @@ class Campaign:
                 print(self.world.describe().lstrip("\n"))
             self.world.journal.clear()
 
-    # --- actions, named as in Climate ------------------------------------------------------------------------------
+    # --- actions, named as in ActionWeights ------------------------------------------------------------------------
 
-    def _up(self) -> int | None:
+    def _random_live_node(self) -> int | None:
         up = [node_id for node_id, member in self.world.members.items() if member.up]
-        return self.chance.choice(up) if up else None
+        return self.rng.choice(up) if up else None
 
-    def _link(self) -> tuple[int, int] | None:
+    def _random_busy_link(self) -> tuple[int, int] | None:
         world = self.world
         links = [
             pair for pair, link in world.links.items() if link and pair not in world.cuts and world.members[pair[1]].up
         ]
-        return self.chance.choice(links) if links else None
+        return self.rng.choice(links) if links else None
 
     def _tick(self) -> None:
-        if node := self._up():
-            self.world.tick(node, entropy=self.chance.randrange(1 << 16))
+        if node := self._random_live_node():
+            self.world.tick(node, entropy=self.rng.randrange(1 << 16))
 
-    def _rush(self) -> None:
-        if node := self._up():
+    def _advance_clock(self) -> None:
+        if node := self._random_live_node():
             for _ in range(2 * self.world.election_ticks):
                 self.world.tick(node)
 
@@ -216,92 +219,90 @@ class Campaign:
         quorum = len(world.members) // 2 + 1
         if len(others) < quorum:
             return
-        if leader and self.chance.random() < 0.7:
+        if leader and self.rng.random() < 0.7:
             world.isolate(leader)
-        nodes = self.chance.sample(others, quorum)
+        nodes = self.rng.sample(others, quorum)
         for _ in range(2 * world.election_ticks):
             for node in nodes:
-                world.tick(node, entropy=self.chance.randrange(1 << 16))
-            if self.chance.random() < 0.7:
+                world.tick(node, entropy=self.rng.randrange(1 << 16))
+            if self.rng.random() < 0.7:
                 world.settle(nodes)
 
-    def _calm(self) -> None:
+    def _settle_majority(self) -> None:
         nodes = list(self.world.members)
-        self.world.settle(sorted(self.chance.sample(nodes, len(nodes) // 2 + 1)))
+        self.world.settle(sorted(self.rng.sample(nodes, len(nodes) // 2 + 1)))
 
     def _deliver(self) -> None:
-        if link := self._link():
+        if link := self._random_busy_link():
             self.world.deliver(*link)
 
     def _reorder(self) -> None:
-        if link := self._link():
-            self.world.deliver(*link, self.chance.randrange(len(self.world.links[link])))
+        if link := self._random_busy_link():
+            self.world.deliver(*link, self.rng.randrange(len(self.world.links[link])))
 
     def _duplicate(self) -> None:
-        if link := self._link():
-            self.world.deliver(*link, self.chance.randrange(len(self.world.links[link])), keep=True)
+        if link := self._random_busy_link():
+            self.world.deliver(*link, self.rng.randrange(len(self.world.links[link])), keep=True)
 
     def _stream(self) -> None:
-        if link := self._link():
+        if link := self._random_busy_link():
             self.world.deliver_all(*link)
 
     def _drop(self) -> None:
-        if link := self._link():
-            self.world.drop(*link, self.chance.randrange(len(self.world.links[link])))
+        if link := self._random_busy_link():
+            self.world.drop(*link, self.rng.randrange(len(self.world.links[link])))
 
     def _repeat(self) -> None:
         if self.world.history:
-            self.world.repeat(self.chance.choice(self.world.history))
+            self.world.repeat(self.rng.choice(self.world.history))
 
     def _flush(self) -> None:
-        if node := self._up():
+        if node := self._random_live_node():
             self.world.flush(node)
 
     def _flush_one(self) -> None:
-        if node := self._up():
+        if node := self._random_live_node():
             self.world.flush(node, 1)
 
-    def _leader_mostly(self) -> int | None:
+    def _likely_leader(self) -> int | None:
         leaders = [i for i, member in self.world.members.items() if member.up and member.core.role == "leader"]
-        return self.chance.choice(leaders) if leaders and self.chance.random() < 0.95 else self._up()
+        return self.rng.choice(leaders) if leaders and self.rng.random() < 0.95 else self._random_live_node()
 
     def _propose(self) -> None:
-        if node := self._leader_mostly():
-            self.world.propose(node, self.chance.choice([1, 1, 1, 2, 5]), self.chance.choice([0, 0, 30]))
+        if node := self._likely_leader():
+            self.world.propose(node, self.rng.choice([1, 1, 1, 2, 5]), self.rng.choice([0, 0, 30]))
 
     def _read(self) -> None:
-        if node := self._leader_mostly():
-            self.world.read(node, self.chance.choice([1, 1, 2]))
+        if node := self._likely_leader():
+            self.world.read(node, self.rng.choice([1, 1, 2]))
 
     def _unreachable(self) -> None:
-        if node := self._up():
-            self.world.unreachable(node, self.chance.choice([i for i in self.world.members if i != node] or [node]))
+        if node := self._random_live_node():
+            self.world.unreachable(node, self.rng.choice([i for i in self.world.members if i != node] or [node]))
 
     def _crash(self) -> None:
-        if node := self._up():
+        if node := self._random_live_node():
             member = self.world.members[node]
-            survive = self.chance.randrange(len(member.pending) + 1)
-            self.world.crash(
-                node, survive, self.chance.choice([member.applied, self.chance.randint(0, member.applied)])
-            )
+            survive = self.rng.randrange(len(member.pending) + 1)
+            self.world.crash(node, survive, self.rng.choice([member.applied, self.rng.randint(0, member.applied)]))
 
     def _restart(self) -> None:
         down = [node_id for node_id, member in self.world.members.items() if not member.up]
         if down:
-            self.world.restart(self.chance.choice(down))
+            self.world.restart(self.rng.choice(down))
 
     def _cut_link(self) -> None:
         if len(self.world.members) > 1:
-            self.world.cut(*self.chance.sample(list(self.world.members), 2))
+            self.world.cut(*self.rng.sample(list(self.world.members), 2))
 
     def _cut_node(self) -> None:
         leader = self.world.leader()
-        anyone = self.chance.choice(list(self.world.members))
-        self.world.isolate(leader if leader and self.chance.random() < 0.6 else anyone)
+        anyone = self.rng.choice(list(self.world.members))
+        self.world.isolate(leader if leader and self.rng.random() < 0.6 else anyone)
 
-    def _halve(self) -> None:
+    def _bisect(self) -> None:
         nodes = list(self.world.members)
-        self.world.isolate(*self.chance.sample(nodes, len(nodes) // 2))
+        self.world.isolate(*self.rng.sample(nodes, len(nodes) // 2))
 
     def _heal(self) -> None:
         self.world.heal()
@@ -313,56 +314,92 @@ class Campaign:
     def _store(self) -> None:
         waiting = [node_id for node_id, member in self.world.members.items() if member.up and member.to_store]
         if waiting:
-            self.world.store(self.chance.choice(waiting))
+            self.world.store(self.rng.choice(waiting))
 
     def _damage(self) -> None:
-        if node := self._up():
+        if node := self._random_live_node():
             self.world.damage(node)
 
     def _compact(self) -> None:
-        node = self._up()
+        node = self._random_live_node()
         if not node:
             return
         member = self.world.members[node]
         first = max(member.core.log.base.index, 1)
         if member.applied >= first:
-            index = self.chance.choice([member.applied, self.chance.randint(first, member.applied)])
-            self.world.compact(node, index, self.chance.choice([0, 0, 1, 5]))
+            index = self.rng.choice([member.applied, self.rng.randint(first, member.applied)])
+            self.world.compact(node, index, self.rng.choice([0, 0, 1, 5]))
 
     def _transfer(self) -> None:
-        if node := self._leader_mostly():
-            self.world.transfer(node, self.chance.choice([0, *self.world.members]))
+        if node := self._likely_leader():
+            self.world.transfer(node, self.rng.choice([0, *self.world.members]))
 
     def _full(self) -> None:
         full = [node_id for node_id, member in self.world.members.items() if member.full]
-        if full and self.chance.random() < 0.7:
-            self.world.disk_space(self.chance.choice(full), full=False)
-        elif node := self._up():
+        if full and self.rng.random() < 0.7:
+            self.world.disk_space(self.rng.choice(full), full=False)
+        elif node := self._random_live_node():
             self.world.disk_space(node, full=True)
 
     def _pause(self) -> None:
         hung = [node_id for node_id, member in self.world.members.items() if member.hung]
-        if hung and self.chance.random() < 0.7:
-            self.world.hang(self.chance.choice(hung), hung=False)
-        elif node := self._up():
+        if hung and self.rng.random() < 0.7:
+            self.world.hang(self.rng.choice(hung), hung=False)
+        elif node := self._random_live_node():
             self.world.hang(node)
 
-    def _haunt(self) -> None:
+    def _stale_responses(self) -> None:
         world = self.world
         leader = world.leader()
         if not leader:
             return
-        reader = self._up() or leader
+        reader = self._random_live_node() or leader
         late = [m for m in world.history if isinstance(m, ReadIndexResponse) and m.target == reader]
         world.read(reader)
-        for answer in self.chance.sample(late, min(len(late), 2)):
+        for answer in self.rng.sample(late, min(len(late), 2)):
             world.repeat(answer)
         term = world.core(leader).term
         old = [m for m in world.history if isinstance(m, AppendEntries) and m.source == leader and m.term < term]
         world.read(leader)
-        for message in self.chance.sample(old, min(len(old), 3)):
+        for message in self.rng.sample(old, min(len(old), 3)):
             if world.members[message.target].up:
                 world.repeat(message)
                 world.flush(message.target)
                 while link := world.links[message.target, leader]:
                     world.deliver(message.target, leader, len(link) - 1)
+
+
+class PartialConnectivity(Campaign):
+    """A short random run that ends with links cut permanently.
+
+    Some majority stays fully connected. Each direction of the other links is cut at random, and members outside the
+    majority may be down. The cluster must make progress and keep one leader without being healed.
+    """
+
+    kind = "partial"
+    steps = 150
+
+    def demand_progress(self) -> None:
+        world, rng = self.world, self.rng
+        world.heal()
+        world.repair_disks()
+        nodes = list(world.members)
+        connected = rng.sample(nodes, len(nodes) // 2 + 1)
+        mode = rng.choice(["one-way", "both", "isolate", "down"])
+        for a in nodes:
+            for b in nodes:
+                if a == b or (a in connected and b in connected):
+                    continue
+                if mode in ("isolate", "down") or rng.random() < 0.5:
+                    world.cut(a, b)
+                    if mode == "both":
+                        world.cut(b, a)
+        for node, member in world.members.items():
+            if mode == "down" and node not in connected:
+                if member.up:
+                    world.crash(node)
+            elif not member.up:
+                world.restart(node)
+        world.settle()
+        timeout = 2 * world.election_ticks
+        world.demand_steady_leader(rng, SETTLE_ELECTION_TIMEOUTS * timeout, STEADY_ELECTION_TIMEOUTS * timeout)

@@ -1,4 +1,4 @@
-"""Random runs with clocks that keep nearly the same pace, and reads by the lease."""
+"""Simulates lease reads in a cluster whose clocks drift within the assumed bound."""
 
 from __future__ import annotations
 
@@ -10,19 +10,22 @@ from impl.raft.core import Core
 from impl.raft.messages import RequestVote
 
 LEASE_ELECTION_TICKS = 6
-"""Of the campaign with leases: a lease is then as long as half of that, less the drift of clocks."""
+"""The election timeout in ticks. A lease lasts half as long, minus the allowance for clock drift."""
 
 
 class Leases(Membership):
-    """The same where time passes for all at nearly the same pace, and leaders may answer reads by their clocks."""
+    """A membership campaign in which all clocks run at nearly the same rate and leaders may serve reads from their
+    lease."""
 
     kind = "leases"
 
     def __init__(self, seed: int, nodes: int, core_class: type[Core] = Core, verbose: bool = False) -> None:
         super().__init__(seed, nodes, core_class, verbose)
-        self.climate = replace(self.climate, depose=self.chance.choice([1, 3, 6]), waver=self.chance.choice([1, 2, 4]))
+        self.weights = replace(
+            self.weights, depose=self.rng.choice([1, 3, 6]), late_confirmation=self.rng.choice([1, 2, 4])
+        )
         for member in self.world.members.values():
-            member.rate = 1 + DRIFT * self.chance.choice([-1, 1, self.chance.uniform(-1, 1)])
+            member.rate = 1 + DRIFT * self.rng.choice([-1, 1, self.rng.uniform(-1, 1)])
 
     def election_ticks(self) -> int:
         return LEASE_ELECTION_TICKS
@@ -31,51 +34,51 @@ class Leases(Membership):
         return int((LEASE_ELECTION_TICKS - 3) * TICK_MS * LEASE_SHARE)
 
     def _tick(self) -> None:
-        self.world.elapse(self.chance, self.chance.choice([1, 2, 4]))
+        self.world.elapse(self.rng, self.rng.choice([1, 2, 4]))
 
-    def _rush(self) -> None:
-        """A member's process stands still while its clock runs; ticks that it missed are gone."""
-        if node := self._up():
+    def _advance_clock(self) -> None:
+        """Pause a member's process while its clock keeps running. The missed ticks are lost."""
+        if node := self._random_live_node():
             member = self.world.members[node]
             member.ticked_ms += 3 * TICK_MS
             member.clock_ms += 3 * TICK_MS
 
     def _depose(self) -> None:
-        """What was on its way to the leader when it was cut off may arrive at any time."""
-        world, chance = self.world, self.chance
+        """Isolate the leader. Messages that were in flight to it may still arrive at any time."""
+        world, rng = self.world, self.rng
         leader = world.leader()
-        if leader and chance.random() < 0.7:
-            if chance.random() < 0.7:
-                self._heard_by_all(leader)
+        if leader and rng.random() < 0.7:
+            if rng.random() < 0.7:
+                self._deliver_heartbeats(leader)
             world.isolate(leader)
-        late = chance.choice([3, world.election_ticks, world.election_ticks + 1])
-        for tick in range(chance.choice([1, 2, 3]) * world.election_ticks):
-            world.elapse(chance)
-            if chance.random() < 0.7:
-                self._go_on_without(leader)
-            self._read_by_the_clock(leader, 0.2)
+        late = rng.choice([3, world.election_ticks, world.election_ticks + 1])
+        for tick in range(rng.choice([1, 2, 3]) * world.election_ticks):
+            world.elapse(rng)
+            if rng.random() < 0.7:
+                self._settle_without(leader)
+            self._lease_read(leader, 0.2)
             if leader and tick % late == late - 1:
-                self._answers_arrive(leader)
-                self._read_by_the_clock(leader, 1)
+                self._deliver_responses(leader)
+                self._lease_read(leader, 1)
 
-    def _waver(self) -> None:
-        world, chance = self.world, self.chance
+    def _late_confirmation(self) -> None:
+        world, rng = self.world, self.rng
         world.heal()
         for _ in range(4 * world.election_ticks):
             if (leader := world.leader()) and world.core(leader).statistics().commit_index == len(world.committed):
                 break
-            world.elapse(chance)
+            world.elapse(rng)
             world.settle()
         else:
             return
         others = [node for node in world.members if node != leader]
-        for _ in range(world.election_ticks + chance.choice([2, 4, 6, 8])):
-            world.elapse(chance, paused=leader)
-        for _ in range(chance.choice([2, 3, 4]) * len(others)):
+        for _ in range(world.election_ticks + rng.choice([2, 4, 6, 8])):
+            world.elapse(rng, paused=leader)
+        for _ in range(rng.choice([2, 3, 4]) * len(others)):
             for other in others:
                 if world.members[other].up:
                     world.flush(other)
-            under_way = [
+            in_flight = [
                 (a, b, position)
                 for a in others
                 for b in others
@@ -83,50 +86,50 @@ class Leases(Membership):
                 for position, message in enumerate(world.links[a, b])
                 if not isinstance(message, RequestVote) or message.pre_vote
             ]
-            if under_way:
-                world.deliver(*chance.choice(under_way))
-        self._heard_by_all(leader)
-        self._answers_arrive(leader)
+            if in_flight:
+                world.deliver(*rng.choice(in_flight))
+        self._deliver_heartbeats(leader)
+        self._deliver_responses(leader)
         world.isolate(leader)
-        for _ in range(chance.choice([1, 2, 3])):
-            self._read_by_the_clock(leader, 1)
+        for _ in range(rng.choice([1, 2, 3])):
+            self._lease_read(leader, 1)
             for a, b in [(a, b) for a in others for b in others if a != b]:
                 for _ in range(len(world.links[a, b])):
-                    world.deliver(a, b, chance.randrange(len(world.links[a, b])))
+                    world.deliver(a, b, rng.randrange(len(world.links[a, b])))
                     world.flush(b)
-            self._go_on_without(leader)
-            self._read_by_the_clock(leader, 1)
-            world.elapse(chance, 1)
+            self._settle_without(leader)
+            self._lease_read(leader, 1)
+            world.elapse(rng, 1)
 
-    def _heard_by_all(self, leader: int) -> None:
-        """A round of the leader arrives everywhere; the answers are on their way."""
+    def _deliver_heartbeats(self, leader: int) -> None:
+        """Deliver a heartbeat round to all followers, leaving their responses in flight."""
         world = self.world
-        world.elapse(self.chance, 5)
+        world.elapse(self.rng, 5)
         for other in world.members:
             if other != leader and world.members[other].up:
                 world.deliver_all(leader, other)
                 world.flush(other)
 
-    def _answers_arrive(self, leader: int) -> None:
-        """From some: another may tell it that its time is over."""
+    def _deliver_responses(self, leader: int) -> None:
+        """Deliver the responses of a random subset of followers, since any other might depose the leader."""
         for other in self.world.members:
-            if other != leader and self.chance.random() < 0.6:
+            if other != leader and self.rng.random() < 0.6:
                 self.world.deliver_all(other, leader)
 
-    def _go_on_without(self, leader: int | None) -> None:
-        """All reaches all the others, who elect and commit what they can."""
+    def _settle_without(self, leader: int | None) -> None:
+        """Let the other members exchange all messages, elect a leader and commit."""
         world = self.world
         others = [node for node in world.members if node != leader]
         world.settle(others)
         leading = [node for node in others if world.members[node].up and world.core(node).role == "leader"]
-        if leading and self.chance.random() < 0.5:
-            world.propose(self.chance.choice(leading))
+        if leading and self.rng.random() < 0.5:
+            world.propose(self.rng.choice(leading))
             world.settle(others)
 
-    def _read_by_the_clock(self, leader: int | None, probability: float) -> None:
-        if leader and self.world.members[leader].up and self.chance.random() < probability:
+    def _lease_read(self, leader: int | None, probability: float) -> None:
+        if leader and self.world.members[leader].up and self.rng.random() < probability:
             self.world.read(leader, lease=True)
 
     def _read(self) -> None:
-        if node := self._leader_mostly():
-            self.world.read(node, self.chance.choice([1, 1, 2]), lease=self.chance.random() < 0.8)
+        if node := self._likely_leader():
+            self.world.read(node, self.rng.choice([1, 1, 2]), lease=self.rng.random() < 0.8)

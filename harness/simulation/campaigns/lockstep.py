@@ -10,20 +10,98 @@ A failing run prints the command that replays its seed, with every action and th
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
 from harness.simulation.campaigns import CAMPAIGNS, Campaign
-from harness.simulation.campaigns.command import main
-from harness.simulation.lockstep_world import LockstepWorld
+from harness.simulation.campaigns.__main__ import main
+from harness.simulation.world import Member, Violation, World
+from impl.raft.core import Core
+from impl.raft.events import Effects, Event
+from impl.raft.messages import Base, InstallSnapshot, Message, NodeId
+from impl.raft.observation import hidden_state, observed
+from model_checks.conformance.lockstep import Lockstep, NotRefined
+
+MAX_SERVERS = 9
+"""The number of servers in the specification, including those that join later."""
+
+
+Watcher = Callable[[Core, Event, Effects], None]
+
+
+def watched(core_class: type[Core]) -> type[Core]:
+    """Return a subclass of ``core_class`` that reports each step to its ``watcher``. Injected bugs stay in effect."""
+
+    class Watched(core_class):  # type: ignore[valid-type, misc]
+        watcher: Watcher | None = None
+
+        def step(self, event: Event) -> Effects:
+            effects: Effects = super().step(event)
+            if self.watcher is not None:
+                self.watcher(self, event, effects)
+            return effects
+
+    return Watched
+
+
+@dataclass(slots=True)
+class LockstepWorld(World):
+    """A simulated cluster in which each step of a core must refine a step of the specification."""
+
+    lockstep: Lockstep = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.core_class = watched(self.core_class)
+        self.lockstep = Lockstep(MAX_SERVERS, tuple(range(1, self.size + 1)))
+        World.__post_init__(self)
+
+    def _watch(self, member: Member) -> None:
+        node_id = member.node_id
+
+        def watcher(core: Core, event: Event, effects: Effects) -> None:
+            try:
+                self.lockstep.step(node_id, event, effects, observed(core), hidden_state(core))
+            except NotRefined as problem:
+                raise Violation("refinement", str(problem)) from problem
+
+        member.core.watcher = watcher  # type: ignore[attr-defined]
+        self.lockstep.hidden[node_id] = hidden_state(member.core)
+
+    def _add(self, node_id: NodeId, incarnation: int, base: Base) -> Member:
+        member = World._add(self, node_id, incarnation, base)
+        self._watch(member)
+        return member
+
+    def restart(self, node_id: NodeId) -> None:
+        World.restart(self, node_id)
+        member = self.members[node_id]
+        self._watch(member)
+        try:
+            self.lockstep.restarted(
+                node_id,
+                member.disk_hard_state,
+                member.disk_entries[member.disk_base.index :],
+                observed(member.core),
+                hidden_state(member.core),
+            )
+        except NotRefined as problem:
+            raise Violation("refinement", str(problem)) from problem
+
+    def _send(self, message: Message) -> None:
+        if isinstance(message, InstallSnapshot):
+            self.lockstep.sends(message)
+        World._send(self, message)
 
 
 def in_lockstep(campaign: type[Campaign]) -> type[Campaign]:
-    """The campaign in a world with the specification beside it."""
+    """Return a subclass of the campaign that checks each step against the specification."""
 
     class InLockstep(campaign):  # type: ignore[valid-type, misc]
         world_class = LockstepWorld
         module = "harness.simulation.campaigns.lockstep"
 
         def _wipe(self) -> None:
-            """No disk is lost."""
+            """Never wipe a disk."""
 
     return InLockstep
 

@@ -30,7 +30,7 @@ class Steps(trio.abc.Instrument):
 
 @pytest.fixture(params=["quick", "trio"])
 async def either_loop(request):
-    """What a task may do is the same with the quick loop and without it."""
+    """What a task may do is the same with the inner loop and without it."""
     if request.param == "quick":
         assert event_loop.install()
 
@@ -189,7 +189,7 @@ async def test_a_task_that_waits_for_something_of_another_library_ends_with_an_e
 
 
 async def test_a_timeout_of_trio_ends_in_time(quick, pipe):
-    """Also while nothing else happens, and in a task that the quick loop has run."""
+    """Also while nothing else happens, and in a task that the inner loop has run."""
     begin = trio.current_time()
     os.write(pipe[1], b".")
     with trio.move_on_after(0.01) as scope:

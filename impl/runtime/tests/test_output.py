@@ -71,5 +71,5 @@ def test_an_answer_that_cannot_be_written_is_no_success_and_no_verdict(monkeypat
         monkeypatch.setattr("impl.runtime.output.OUT", Stream("stdout", pipe))
         assert answer("healthy", 1) == EXIT_USAGE
         done("formatted")
-    said = "telegraft: the answer cannot be written to standard output: Broken pipe\nformatted\n"
+    said = "telegraft: cannot write the result to standard output: Broken pipe\nformatted\n"
     assert capsys.readouterr().err == said

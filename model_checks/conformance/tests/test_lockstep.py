@@ -16,8 +16,7 @@ from typing import Any, ClassVar
 import pytest
 
 from harness.simulation.campaigns import CAMPAIGNS
-from harness.simulation.campaigns.lockstep import LOCKSTEP_CAMPAIGNS
-from harness.simulation.lockstep_world import LockstepWorld
+from harness.simulation.campaigns.lockstep import LOCKSTEP_CAMPAIGNS, LockstepWorld
 from harness.simulation.seed_search import first_found, seeds_from
 from harness.simulation.world import Violation, World
 from impl.raft.core import Core

@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 from harness.simulation.campaigns import CAMPAIGNS, Campaign
-from harness.simulation.lockstep_world import watched
+from harness.simulation.campaigns.lockstep import watched
 from harness.simulation.seed_search import first_found, seeds_from
 from harness.simulation.world import Member, Violation, World
 from impl.raft.core import Core

@@ -1,15 +1,14 @@
-"""The single changes that can be made to one source file, each a replacement of a few bytes of its text.
+"""Generates the mutants of a source file, each a replacement of a few bytes.
 
-Theory of operation
--------------------
-The syntax tree says where the text of an operator, a condition or a statement is; the change is made in the text, so
-that its diff is as small as the change. The changes are those that imitate wrong wiring: a comparison off by one, a
-condition left out, a step that is not taken, an argument that is not passed on or exchanged with its neighbour.
+The syntax tree locates operators, conditions and statements, but the replacement is made in the text, which keeps the
+diff minimal. Mutants imitate wiring mistakes: an off-by-one comparison, a missing condition or statement, a dropped or
+swapped argument.
 
-Code that cannot alter behaviour is not changed: annotations, decorators, the arguments of a class, logging,
-``__repr__``, the texts of errors, assertions, and code that only a type checker reads.
+Code that cannot affect behavior is skipped: annotations, decorators, class arguments, logging, ``__repr__``, error
+messages, assertions and type-checking blocks.
 
-The name of a change is a digest of its own text and its function: it stays when lines move or other functions change.
+A mutant's id is a digest of its file's path, its function's name and its text, so it survives edits elsewhere in the
+file, but not a rename.
 """
 
 from __future__ import annotations
@@ -34,18 +33,18 @@ COMPARISONS = {
 }
 ARITHMETIC = {ast.Add: ("+", "-"), ast.Sub: ("-", "+"), ast.Mult: ("*", "+"), ast.FloorDiv: ("//", "*")}
 LARGEST_CONSTANT = 2
-"""Larger numbers are sizes and times, where one more makes no noticeable difference."""
+"""The largest integer that is incremented. Larger ones are sizes and timeouts, where one more makes no difference."""
 
-IDLE_ARGUMENTS = {"description", "stacklevel", "strict"}
-"""Keyword arguments that are for readers, or matter only when there is a bug already."""
+IGNORED_ARGUMENTS = {"description", "stacklevel", "strict"}
+"""Keyword arguments that are never dropped: they only document, or matter only if there is already a bug."""
 
 SYMMETRIC = {"max", "min", "suppress"}
-"""Functions whose arguments may come in any order."""
+"""Functions whose argument order does not matter."""
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
-    """Replace the bytes ``start`` to ``end`` of the text of the file ``path`` by ``new``."""
+class Mutant:
+    """A replacement of bytes ``start`` to ``end`` of the file at ``path`` with ``new``."""
 
     id: str
     path: str  # relative to the root, with forward slashes
@@ -57,20 +56,20 @@ class Change:
     source: bytes = field(repr=False)
 
     def applied(self) -> bytes:
-        """The text of the file with the change in it."""
+        """Return the mutated contents of the file."""
         return self.source[: self.start] + self.new.encode() + self.source[self.end :]
 
 
-def changes_of(path: str, source: bytes) -> list[Change]:
-    """All changes of one file, in the order of its text."""
+def mutants_of(path: str, source: bytes) -> list[Mutant]:
+    """Return all mutants of one file, in source order."""
     finder = _Finder(path, source)
     finder.visit(ast.parse(source))
-    return sorted(finder.found, key=lambda change: (change.start, change.end, change.new))
+    return sorted(finder.found, key=lambda mutant: (mutant.start, mutant.end, mutant.new))
 
 
 class _Finder(ast.NodeVisitor):
     def __init__(self, path: str, source: bytes) -> None:
-        self.found: list[Change] = []
+        self.found: list[Mutant] = []
         self._path, self._source = path, source
         self._lines = [0]
         for line in source.splitlines(keepends=True):
@@ -78,7 +77,7 @@ class _Finder(ast.NodeVisitor):
         self._inside: list[str] = []
         self._same: Counter[str] = Counter()
 
-    # --- texts and places --------------------------------------------------------------------------------------------
+    # --- source positions --------------------------------------------------------------------------------------------
 
     def _span(self, node: ast.expr | ast.stmt) -> tuple[int, int]:
         assert node.end_lineno is not None
@@ -89,25 +88,25 @@ class _Finder(ast.NodeVisitor):
         start, end = self._span(node)
         return self._source[start:end].decode()
 
-    def _add(self, whole: ast.expr | ast.stmt, start: int, end: int, new: str) -> None:
-        """``whole`` is the node that the change belongs to; its text tells the change from others of the function."""
+    def _add(self, enclosing: ast.expr | ast.stmt, start: int, end: int, new: str) -> None:
+        """Record a mutant. The text of ``enclosing`` distinguishes it from others in the same function."""
         where = ".".join(self._inside)
-        context = " ".join(self._text(whole).split())
+        context = " ".join(self._text(enclosing).split())
         known_by = "\n".join((self._path, where, context, self._source[start:end].decode(), new))
         self._same[known_by] += 1
         name = hashlib.sha256(f"{known_by}\n{self._same[known_by]}".encode()).hexdigest()[:10]
         line = self._source.count(b"\n", 0, start) + 1
-        self.found.append(Change(name, self._path, where, line, start, end, new, self._source))
+        self.found.append(Mutant(name, self._path, where, line, start, end, new, self._source))
 
     def _replace(self, node: ast.expr | ast.stmt, new: str) -> None:
         self._add(node, *self._span(node), new)
 
-    def _between(self, whole: ast.expr, left: ast.expr, right: ast.expr, old: str, new: str) -> None:
-        """Change the operator between two operands; parentheses around these stand there, too."""
+    def _between(self, enclosing: ast.expr, left: ast.expr, right: ast.expr, old: str, new: str) -> None:
+        """Replace the operator between two operands, skipping any parentheses around them."""
         start = self._source.index(old.encode(), self._span(left)[1], self._span(right)[0])
-        self._add(whole, start, start + len(old), new)
+        self._add(enclosing, start, start + len(old), new)
 
-    # --- code that is left alone -------------------------------------------------------------------------------------
+    # --- skipped code ------------------------------------------------------------------------------------------------
 
     def _function(self, node: ast.FunctionDef | ast.AsyncFunctionDef) -> None:
         if node.name in ("__repr__", "__str__"):
@@ -127,10 +126,10 @@ class _Finder(ast.NodeVisitor):
         self._inside.pop()
 
     def visit_JoinedStr(self, node: ast.JoinedStr) -> None:
-        """A text; before Python 3.12, the places of its parts are not known either."""
+        """Skip f-strings: they are messages, and their parts have no positions before Python 3.12."""
 
     def visit_Assert(self, node: ast.Assert) -> None:
-        """Assertions are for the type checker."""
+        """Skip assertions, which serve the type checker."""
 
     # --- statements --------------------------------------------------------------------------------------------------
 
@@ -165,23 +164,23 @@ class _Finder(ast.NodeVisitor):
     def visit_Expr(self, node: ast.Expr) -> None:
         call = node.value.value if isinstance(node.value, ast.Await) else node.value
         if not isinstance(call, ast.Call) or ast.unparse(call.func).startswith(("log.", "super().__init__")):
-            return  # an error passes its text to ``super().__init__``
+            return  # exceptions pass their message to ``super().__init__``
         self._replace(node, "pass")
         self.visit(call)
 
     def visit_If(self, node: ast.If) -> None:
         if not ast.unparse(node.test).endswith("TYPE_CHECKING"):
-            self._negated(node.test)
+            self._negate(node.test)
             self.generic_visit(node)
 
     # --- expressions -------------------------------------------------------------------------------------------------
 
     def visit_IfExp(self, node: ast.IfExp) -> None:
-        self._negated(node.test)
+        self._negate(node.test)
         self.generic_visit(node)
 
-    def _negated(self, test: ast.expr) -> None:
-        if not isinstance(test, ast.Compare | ast.UnaryOp):  # these are negated by a change of their own
+    def _negate(self, test: ast.expr) -> None:
+        if not isinstance(test, ast.Compare | ast.UnaryOp):  # other mutants already negate these
             self._replace(test, f"not ({self._text(test)})")
 
     def visit_UnaryOp(self, node: ast.UnaryOp) -> None:
@@ -200,7 +199,7 @@ class _Finder(ast.NodeVisitor):
         self.generic_visit(node)
 
     def visit_BoolOp(self, node: ast.BoolOp) -> None:
-        """Exchange one operator, or replace one operand by the neutral value."""
+        """Swap one operator, or replace one operand with the neutral value."""
         old, new, neutral = ("and", "or", "True") if isinstance(node.op, ast.And) else ("or", "and", "False")
         for left, right in zip(node.values, node.values[1:], strict=False):
             self._between(node, left, right, old, new)
@@ -218,19 +217,19 @@ class _Finder(ast.NodeVisitor):
         symmetric = isinstance(node.func, ast.Name) and node.func.id in SYMMETRIC
         for left, right in [] if symmetric else zip(node.args, node.args[1:], strict=False):
             if not isinstance(left, ast.Starred) and not isinstance(right, ast.Starred):
-                self._exchanged(node, left, right)
+                self._swap_arguments(node, left, right)
         for keyword in node.keywords:
-            if keyword.arg is not None and keyword.arg not in IDLE_ARGUMENTS:
-                self._left_out(node, keyword)
+            if keyword.arg is not None and keyword.arg not in IGNORED_ARGUMENTS:
+                self._drop_keyword(node, keyword)
         self.generic_visit(node)
 
-    def _exchanged(self, call: ast.Call, left: ast.expr, right: ast.expr) -> None:
+    def _swap_arguments(self, call: ast.Call, left: ast.expr, right: ast.expr) -> None:
         (start, left_end), (right_start, end) = self._span(left), self._span(right)
         if self._text(left) != self._text(right):
             between = self._source[left_end:right_start].decode()
             self._add(call, start, end, self._text(right) + between + self._text(left))
 
-    def _left_out(self, call: ast.Call, keyword: ast.keyword) -> None:
+    def _drop_keyword(self, call: ast.Call, keyword: ast.keyword) -> None:
         start, end = self._lines[keyword.lineno - 1] + keyword.col_offset, self._span(keyword.value)[1]
         comma = re.compile(rb"\s*,\s*").match(self._source, end)
         self._add(call, start, comma.end() if comma else end, "")

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from harness.tools import api_fuzzing
-from harness.tools.api_fuzzing import command, environment, prepared, register
+from harness.tools.api_fuzzing import command, create_fixtures, environment, register
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.fake_service import FakeCluster
@@ -39,7 +39,7 @@ async def test_the_api_does_what_its_description_says(tmp_path, cheap_hashes):
         address = await nursery.start(partial(serve, app, "127.0.0.1:0"))
         url = f"http://{address}"
         named, _ = await trio.to_thread.run_sync(register, url, "ann")
-        known = await trio.to_thread.run_sync(prepared, url, "ann", named)
+        known = await trio.to_thread.run_sync(create_fixtures, url, "ann", named)
         words = command(tmp_path, url, named, known, *FEW)
         done = await trio.run_process(words, cwd=tmp_path, env=environment(), capture_stdout=True, check=False)
         nursery.cancel_scope.cancel()

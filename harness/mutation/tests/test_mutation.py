@@ -1,4 +1,4 @@
-"""The mutation run on small invented projects: what is changed, what is caught, and what survives."""
+"""The mutation run on small invented projects: what is changed, what is killed, and what survives."""
 
 import os
 import re
@@ -9,16 +9,16 @@ import pytest
 import trio
 
 from harness.mutation import __main__ as command
-from harness.mutation import executions, run
-from harness.mutation.changes import changes_of
-from harness.mutation.copies import Copy
-from harness.mutation.marks import block_at, blocks_of, marked
+from harness.mutation import coverage, runner
+from harness.mutation.coverage import block_at, blocks_of, instrumented
+from harness.mutation.mutants import mutants_of
+from harness.mutation.project_copy import ProjectCopy
 
 
 def changed(source):
     """Every changed text of a source of one statement in a function."""
     text = f"def f(a, b):\n    {source}\n".encode()
-    return {change.applied().decode().splitlines()[1].strip() for change in changes_of("m.py", text)}
+    return {change.applied().decode().splitlines()[1].strip() for change in mutants_of("m.py", text)}
 
 
 @pytest.mark.parametrize(
@@ -69,15 +69,15 @@ class Point(Base, tag=1):
     def __repr__(self) -> str:
         return "a" + "b"
 '''
-    assert changes_of("m.py", source) == []
+    assert mutants_of("m.py", source) == []
 
 
 def test_names_stay_when_lines_move_and_other_functions_change():
     one = b"def f(a):\n    return a < 1\n\n\ndef g(a):\n    return a + 1\n"
     other = b"# new\n\ndef h(a):\n    return a < 1\n\n\ndef f(a):\n    return a < 1\n"
-    names = [{change.id for change in changes_of("m.py", text) if change.where == "f"} for text in (one, other)]
+    names = [{change.id for change in mutants_of("m.py", text) if change.where == "f"} for text in (one, other)]
     assert names[0] == names[1]
-    assert len({change.id for change in changes_of("m.py", other)}) == 6
+    assert len({change.id for change in mutants_of("m.py", other)}) == 6
 
 
 def test_each_block_of_a_function_is_marked():
@@ -99,7 +99,7 @@ def f(a):
     assert [block_at(blocks, line) for line in (1, 6, 7, 9, 13)] == [None, 0, 1, 2, 0]
     marks = [0] * len(blocks)
     names = {}
-    text = marked(source, 0).decode().replace("from telegraft_marks import marks as _marks", "")
+    text = instrumented(source, 0).decode().replace("from telegraft_marks import marks as _marks", "")
     exec(text, {"_marks": marks}, names)
     assert names["f"].__doc__ == "Words."
     assert names["f"](1) == 1
@@ -143,7 +143,7 @@ def shop(tmp_path, monkeypatch):
     (tmp_path / "shop" / "prices.py").write_text(PRICES)
     (tmp_path / "shop" / "tests" / "test_prices.py").write_text(TESTS)
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(executions, "CACHE", tmp_path / ".cache")
+    monkeypatch.setattr(coverage, "CACHE", tmp_path / ".cache")
     return tmp_path
 
 
@@ -154,7 +154,7 @@ def test_planted_survivors_are_named_and_the_rest_is_caught(shop, capsys):
     assert sorted(re.findall(r"^\+ +(.*)$", printed, re.MULTILINE)) == ["if discount >= 50:", "return None"]
     assert "shop/prices.py:3 in total: 2 tests execute it" in printed
     assert "shop/prices.py:9 in nobody_calls: no test executes it" in printed
-    assert "shop: 6 of 8 changes caught" in printed
+    assert "shop: 6 of 8 mutants killed" in printed
     assert (shop / "shop" / "prices.py").read_text() == PRICES
 
 
@@ -163,7 +163,7 @@ def test_a_change_that_hangs_a_test_is_caught(shop):
     (shop / "shop" / "tests" / "test_prices.py").write_text("def test_hangs():\n    while True:\n        pass\n")
 
     async def answer():
-        copy = Copy(shop, shop.parent / "copy")
+        copy = ProjectCopy(shop, shop.parent / "copy")
         try:
             return await copy.run_tests({"files": ["shop/tests/test_prices.py"], "limit_s": 1})
         finally:
@@ -173,9 +173,9 @@ def test_a_change_that_hangs_a_test_is_caught(shop):
 
 
 def test_the_same_seed_draws_the_same_changes(shop):
-    drawn = [[change.id for _, change in run.draw(shop, ["shop"], seed, 5)] for seed in (1, 2)]
+    drawn = [[change.id for _, change in runner.draw(shop, ["shop"], seed, 5)] for seed in (1, 2)]
     assert drawn[0] != drawn[1]
-    program = "import pathlib; from harness.mutation.run import draw\n"
+    program = "import pathlib; from harness.mutation.runner import draw\n"
     program += "print(*(change.id for _, change in draw(pathlib.Path(), ['shop'], 1, 5)))"
     environment = os.environ | {"PYTHONHASHSEED": "77"}
     there = subprocess.run([sys.executable, "-P", "-c", program], env=environment, capture_output=True, check=True)
@@ -183,16 +183,16 @@ def test_the_same_seed_draws_the_same_changes(shop):
 
 
 def test_an_equivalent_change_is_not_drawn(shop, monkeypatch):
-    every = {change.id for change in run.all_changes(shop, "shop")}
+    every = {change.id for change in runner.all_mutants(shop, "shop")}
     listed = min(every)
     (shop / "equivalent.txt").write_text(f"# why\n{listed} shop/prices.py: a reason\n")
-    monkeypatch.setattr(run, "EQUIVALENT", shop / "equivalent.txt")
-    assert {change.id for _, change in run.draw(shop, ["shop"], 1, 1000)} == every - {listed}
+    monkeypatch.setattr(runner, "EQUIVALENT", shop / "equivalent.txt")
+    assert {change.id for _, change in runner.draw(shop, ["shop"], 1, 1000)} == every - {listed}
 
 
-@pytest.mark.parametrize(("caught", "tried", "below"), [(1, 4, False), (9, 10, False), (10, 30, True), (20, 30, False)])
-def test_a_rate_fails_only_where_chance_does_not_reach(caught, tried, below, capsys):
-    change = changes_of("m.py", b"A = 1")[0]
-    trials = [run.Trial("impl", change, "a test" if number < caught else None, 1) for number in range(tried)]
+@pytest.mark.parametrize(("killed", "tried", "below"), [(1, 4, False), (9, 10, False), (10, 30, True), (20, 30, False)])
+def test_a_rate_fails_only_where_chance_does_not_reach(killed, tried, below, capsys):
+    change = mutants_of("m.py", b"A = 1")[0]
+    trials = [runner.Trial("impl", change, "a test" if number < killed else None, 1) for number in range(tried)]
     assert command.print_rate("impl", trials, 70) is below
-    assert f"{caught} of {tried}" in capsys.readouterr().out
+    assert f"{killed} of {tried}" in capsys.readouterr().out
