@@ -1,30 +1,4 @@
-"""A standalone linearizability checker: does some order of the operations explain a recorded history?
-
-    from linearizability import check
-    from linearizability.formats import jsonl
-    from linearizability.models import find
-
-    result = check(find("cas-register"), jsonl.read("history.jsonl").operations, deadline_s=60)
-    print(result.verdict, result.reason)
-
-Theory of operation
--------------------
-How a history passes through this package:
-
-    formats       reads it from a file; ``recording`` takes it from a running program
-    history       defines an operation; refuses operations that contradict themselves
-    model         defines what the system may do; ``models`` holds the built-in ones
-    checker       ``check()`` looks for one order of the operations that the model and the recorded times allow
-      fast        ... with a polynomial check written for the model (``fast_paths``, ``log``)
-      search      ... or with the general search
-      monitors    ... which is cut short if a condition is broken that every linearizable history keeps
-      inherited   ... but a subclass with rules of its own is not judged by those of the model in the box
-      explanation if there is none: the few operations that contradict each other, and the state before
-      review      refuses or warns where a built-in model seems to have misread the history
-    verdict       the result
-    command       the command line; ``report`` writes the page
-      follow      reads a file still being written, and ``watch`` checks it meanwhile, by ``watched_parts``
-"""
+"""A standalone linearizability checker: ``check(model, operations)`` returns a verdict with its reason."""
 
 from importlib import import_module
 from typing import TYPE_CHECKING
@@ -63,8 +37,8 @@ __all__ = [
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        """Import on first use. ``python -m linearizability`` runs this file before it can catch a crash, and Python's
-        exit code for one, 1, means invalid."""
+        """Import on first use. ``python -m linearizability`` runs this file before it can catch a crash, and an
+        uncaught crash exits with 1, which means invalid."""
         for module in ("history", "model", "verdict", "checker") if name in __all__ else ():
             found = vars(import_module(f"{__name__}.{module}"))
             if name in found:

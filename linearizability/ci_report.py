@@ -1,4 +1,4 @@
-"""JUnit XML and Markdown reports for CI, shared by every command that gives a verdict.
+"""Writes JUnit XML and Markdown reports for CI, for every command that gives a verdict.
 
 In JUnit, ``invalid`` is a failure and ``unknown`` is an error, never a skipped test: CI systems show skipped tests as
 passing. Names and reasons may quote user data, so both formats escape them.
@@ -37,7 +37,7 @@ class CheckResult:
 
 
 def overall_verdict(results: Sequence[CheckResult]) -> Verdict:
-    """``invalid`` if any check is; ``valid`` if there are checks and all are valid; otherwise ``unknown``."""
+    """Return ``invalid`` if any check is, ``valid`` if there are checks and all are valid, else ``unknown``."""
     verdicts = {result.verdict for result in results}
     if Verdict.INVALID in verdicts:
         return Verdict.INVALID
@@ -45,7 +45,7 @@ def overall_verdict(results: Sequence[CheckResult]) -> Verdict:
 
 
 def junit_report(title: str, results: Sequence[CheckResult]) -> str:
-    """One test suite with a test case for each check."""
+    """Return JUnit XML with one test case for each check."""
     totals = {
         "name": _printable(title),
         "tests": str(len(results)),
@@ -71,7 +71,7 @@ def junit_report(title: str, results: Sequence[CheckResult]) -> str:
 
 
 def markdown_report(title: str, results: Sequence[CheckResult], notes: Sequence[str] = ()) -> str:
-    """A table of the checks, the notes, and the reason and details of each check that is not valid or the only one."""
+    """Return a Markdown table of the checks, with details of the only check or of those that are not valid."""
     lines = [f"## {_text(title)}: {overall_verdict(results)}", "", "| check | result | time | command |"]
     lines.append("|---|---|--:|---|")
     for result in results:
@@ -121,5 +121,5 @@ def _text(text: str) -> str:
 
 
 def _fence(code: str, minimum: int) -> str:
-    """A run of backticks longer than any in ``code``."""
+    """Return a run of backticks longer than any in ``code``."""
     return "`" * max([minimum, *(len(run) + 1 for run in re.findall("`+", code))])

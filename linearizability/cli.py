@@ -1,35 +1,29 @@
-"""``telegraft check``: the command as a part of another application (see ``command``)."""
+"""Registers ``telegraft check`` with typer. The options and the logic are in ``command``."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from inspect import Parameter, Signature
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
-from linearizability.command import DEADLINE_S, Help, Inquiry, run
+from linearizability.command import DESCRIPTION, HISTORY_HELP, OPTIONS, Arguments, run
 
 
 def register(app: typer.Typer) -> None:
-    """Add ``check`` to this application."""
-    app.command("check", help=Help.COMMAND)(check_command)
+    """Add the ``check`` command to ``app``."""
 
+    def check(**arguments: Any) -> None:
+        raise typer.Exit(run(Arguments(**arguments)))
 
-def check_command(
-    history: Annotated[Path, typer.Argument(help=Help.HISTORY, show_default=False)],
-    model: Annotated[str, typer.Option(help=Help.MODEL, show_default=False)] = "",
-    format: Annotated[str, typer.Option(help=Help.FORMAT, show_default="recognised")] = "",
-    partition: Annotated[str, typer.Option(help=Help.PARTITION, metavar="KEY", show_default=False)] = "",
-    deadline: Annotated[float, typer.Option(help=Help.DEADLINE, min=0)] = DEADLINE_S,
-    out: Annotated[Path | None, typer.Option(help=Help.OUT, metavar="FILE", show_default=False)] = None,
-    as_json: Annotated[bool, typer.Option("--json", help=Help.AS_JSON)] = False,
-    explain: Annotated[bool, typer.Option("--explain", help=Help.EXPLAIN)] = False,
-    follow: Annotated[bool, typer.Option("--follow", help=Help.FOLLOW)] = False,
-    initial: Annotated[str, typer.Option(help=Help.INITIAL, metavar="JSON", show_default=False)] = "",
-    replies: Annotated[str, typer.Option(help=Help.REPLIES, metavar="MEANING", show_default=False)] = "",
-    junit: Annotated[Path | None, typer.Option(help=Help.JUNIT, metavar="FILE", show_default=False)] = None,
-    markdown: Annotated[Path | None, typer.Option(help=Help.MARKDOWN, metavar="FILE", show_default=False)] = None,
-) -> None:
-    inquiry = Inquiry(history, model, format, partition, deadline, out, as_json, explain, follow, initial=initial)
-    raise typer.Exit(run(replace(inquiry, replies=replies, junit=junit, markdown=markdown)))
+    history = Annotated[Path, typer.Argument(help=HISTORY_HELP, show_default=False)]
+    parameters = [Parameter("history", Parameter.KEYWORD_ONLY, annotation=history)]
+    defaults = Arguments(Path())
+    for flag, field, kind, metavar, help in OPTIONS:
+        default = getattr(defaults, field)
+        minimum = 0 if kind is float else None
+        option = typer.Option(flag, metavar=metavar, help=help, min=minimum, show_default=bool(default))
+        parameters.append(Parameter(field, Parameter.KEYWORD_ONLY, default=default, annotation=Annotated[kind, option]))
+    vars(check)["__signature__"] = Signature(parameters)  # typer reads the options from the signature
+    app.command("check", help=DESCRIPTION)(check)

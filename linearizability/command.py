@@ -1,14 +1,9 @@
-"""The command ``check``: a recorded history and a model in, a verdict out.
+"""Implements the ``check`` command for both entry points, ``cli`` and ``__main__``.
 
-Theory of operation
--------------------
-The exit code is the verdict: 0 valid, 1 invalid, 2 the history or the command cannot be understood, 3 unknown. With
-``--json`` exactly one object goes to standard output, and words go to standard error. No error ends in a traceback: a
-damaged file is named with its line, and a model that crashes leaves the verdict unknown, because nothing was proved. So
-do an interrupt, running out of memory and any other crash. Code 2 also means that the verdict could not be written to
-standard output, or that a requested report could not be written. The reports for CI are written however the check ends.
-
-``cli`` and ``__main__`` parse the command line into an ``Inquiry``.
+The exit code is the verdict (``ExitCode``). With ``--json``, exactly one object goes to stdout and the text goes to
+stderr. No error ends in a traceback: a malformed file is reported with its line, and a crash, an interrupt or running
+out of memory gives the verdict unknown. Exit code 2 also means that the verdict or a requested report could not be
+written. CI reports are written however the check ends.
 """
 
 from __future__ import annotations
@@ -30,9 +25,9 @@ from typing import Any, NamedTuple
 from linearizability import formats, models
 from linearizability.checker import check, name_of
 from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
-from linearizability.explanation import described
+from linearizability.explanation import format_state
 from linearizability.history import CheckError, History, HistoryError, Operation
-from linearizability.model import Model, beginning_of
+from linearizability.model import Model, initial_operations
 from linearizability.models.keyed import Keyed
 from linearizability.models.register import Register
 from linearizability.models.reply_modes import MEANINGS
@@ -40,13 +35,13 @@ from linearizability.online.follow import End, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
 from linearizability.report.formatting import NS_PER_S, clock_of
-from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict, checked, statements
+from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict, describe_check, reason_lines
 
 DEADLINE_S = 60.0
-"""Long enough for any history that can be decided in practice, short enough to wait for."""
+"""The default deadline: enough for any history that can be decided in practice."""
 
 OPERATION = re.compile(r"operation (-?\d+)\b")
-"""The beginning of a model's error message about one operation."""
+"""Matches the start of a model's error message about one operation."""
 
 STANDARD_INPUT = Path("/dev/stdin")
 
@@ -58,33 +53,43 @@ ENDINGS = {
 }
 
 
-class Help:
-    """The help text of each argument and option."""
+DESCRIPTION = (
+    "Check whether a recorded history is linearizable. Exit code: 0 valid, 1 invalid, 2 unusable input, 3 unknown."
+)
+HISTORY_HELP = "The history file; - reads standard input."
 
-    COMMAND = (
-        "Check whether a recorded history is linearizable. Exit code: 0 valid, 1 invalid, 2 unusable input, 3 unknown."
-    )
-    HISTORY = "The recorded history; - reads standard input."
-    MODEL = f"What the system should be: {', '.join(models.BUILT_IN)}, or one that a package brings."
-    FORMAT = f"The format of the file, where it is not recognised: {', '.join(formats.FORMATS)}."
-    PARTITION = "Check each KEY by itself: a field of the values, or a position in them from 0."
-    DEADLINE = "Seconds after which to give up."
-    OUT = "Also write a report: one HTML file."
-    AS_JSON = "Print the result as one JSON object on stdout."
-    EXPLAIN = "Also draw what contradicts what."
-    INITIAL = "What the object held before the first call, as JSON: 0, '\"a\"', '[1, 2]'."
-    REPLIES = f"What the replies to updates say, so that they are checked: {', '.join(MEANINGS)}."
-    JUNIT = JUNIT_HELP
-    MARKDOWN = MARKDOWN_HELP
-    FOLLOW = "The history is still being written: stop at the first violation, the end-of-run mark, or Ctrl-C."
+
+class Option(NamedTuple):
+    """A command-line option, from which both parsers are built. It sets the ``field`` of ``Arguments``."""
+
+    flag: str
+    field: str
+    type: type
+    metavar: str | None
+    help: str
+
+
+_MODELS, _FORMATS, _MEANINGS = (", ".join(names) for names in (models.BUILT_IN, formats.FORMATS, MEANINGS))
+
+OPTIONS = (
+    Option("--model", "model", str, "NAME", f"The model to check against: {_MODELS}, or one from a plug-in."),
+    Option("--format", "format", str, "NAME", f"The file format, detected by default: {_FORMATS}."),
+    Option("--partition", "partition", str, "KEY", "Check each KEY separately: a field name, or a position from 0."),
+    Option("--deadline", "deadline_s", float, "SECONDS", "Give up with the verdict unknown after this time."),
+    Option("--out", "out", Path, "FILE", "Also write an HTML report."),
+    Option("--json", "as_json", bool, None, "Print the result as one JSON object on stdout."),
+    Option("--explain", "explain", bool, None, "Also draw the operations that contradict each other."),
+    Option("--follow", "follow", bool, None, "Check a growing file until a violation, the end-of-run mark or Ctrl-C."),
+    Option("--initial", "initial", str, "JSON", "The initial value of the object, as JSON: 0, '\"a\"', '[1, 2]'."),
+    Option("--replies", "replies", str, "MEANING", f"Check replies to updates with this meaning: {_MEANINGS}."),
+    Option("--junit", "junit", Path, "FILE", JUNIT_HELP),
+    Option("--markdown", "markdown", Path, "FILE", MARKDOWN_HELP),
+)
 
 
 @dataclass(frozen=True, slots=True)
-class Inquiry:
-    """The arguments of the command. An empty string means that the argument was not given.
-
-    ``out`` is the path of the report to write. ``program`` is the command's name in a shell, which the report quotes.
-    """
+class Arguments:
+    """The parsed command line; see ``OPTIONS``. An empty string means not given. Reports quote ``program``."""
 
     history: Path
     model: str = ""
@@ -110,20 +115,20 @@ class _Outcome(NamedTuple):
     details: str = ""
 
 
-def run(inquiry: Inquiry) -> ExitCode:
-    """Check, print the result, and return the exit code."""
+def run(arguments: Arguments) -> ExitCode:
+    """Check the history, print the result, and return the exit code."""
     started_s = time.monotonic()
-    if str(inquiry.history) == "-":
-        inquiry = replace(inquiry, history=STANDARD_INPUT)
+    if str(arguments.history) == "-":
+        arguments = replace(arguments, history=STANDARD_INPUT)
     try:
-        _spare_the_history(inquiry)
+        _require_distinct_files(arguments)
     except CheckError as error:
-        return _refuse(error, inquiry).code
-    outcome = _guarded(inquiry, lambda: _run(inquiry))
-    return _guarded(inquiry, lambda: _write_ci_reports(inquiry, outcome, time.monotonic() - started_s)).code
+        return _report_error(error, arguments).code
+    outcome = _guarded(arguments, lambda: _run(arguments))
+    return _guarded(arguments, lambda: _write_ci_reports(arguments, outcome, time.monotonic() - started_s)).code
 
 
-def _guarded(inquiry: Inquiry, work: Callable[[], _Outcome]) -> _Outcome:
+def _guarded(arguments: Arguments, work: Callable[[], _Outcome]) -> _Outcome:
     """Turn any crash into the verdict unknown. By default Python would exit with 1, which means invalid."""
     try:
         return work()
@@ -135,58 +140,58 @@ def _guarded(inquiry: Inquiry, work: Callable[[], _Outcome]) -> _Outcome:
         traceback.clear_frames(error.__traceback__)  # the cause may be a lack of memory under another name
         why = f"the checker crashed, no verdict: {type(error).__name__}: {error}"
     gc.collect()  # the traceback has kept the history alive until here
-    if inquiry.as_json:
+    if arguments.as_json:
         with suppress(OutputLost), writing_to(sys.stdout):
-            print(json.dumps({"verdict": str(Verdict.UNKNOWN), "history": str(inquiry.history), "reason": why}))
-    _say(why)
+            print(json.dumps({"verdict": str(Verdict.UNKNOWN), "history": str(arguments.history), "reason": why}))
+    _print_stderr(why)
     return _Outcome(ExitCode.UNKNOWN, why)
 
 
-def _write_ci_reports(inquiry: Inquiry, outcome: _Outcome, seconds: float) -> _Outcome:
-    if inquiry.junit is None and inquiry.markdown is None:
+def _write_ci_reports(arguments: Arguments, outcome: _Outcome, seconds: float) -> _Outcome:
+    if arguments.junit is None and arguments.markdown is None:
         return outcome
-    verdict = next((verdict for verdict, code in EXIT_CODES.items() if code is outcome.code), Verdict.UNKNOWN)
-    options = _options(inquiry, "model", "format", "partition", "replies", "initial")
-    deadline = "" if inquiry.deadline_s == DEADLINE_S else f" --deadline {inquiry.deadline_s:g}"
-    command = f"{inquiry.program} {shlex.quote(str(inquiry.history))}{options}{deadline} --explain"
-    result = CheckResult(str(inquiry.history), verdict, seconds, command, outcome.reason, outcome.details)
-    errors = write_ci_reports(inquiry.program, [result], junit=inquiry.junit, markdown=inquiry.markdown)
+    verdict = next((verdict for verdict in Verdict if EXIT_CODES[verdict] is outcome.code), Verdict.UNKNOWN)
+    options = _format_options(arguments, "model", "format", "partition", "replies", "initial")
+    deadline = "" if arguments.deadline_s == DEADLINE_S else f" --deadline {arguments.deadline_s:g}"
+    command = f"{arguments.program} {shlex.quote(str(arguments.history))}{options}{deadline} --explain"
+    result = CheckResult(str(arguments.history), verdict, seconds, command, outcome.reason, outcome.details)
+    errors = write_ci_reports(arguments.program, [result], junit=arguments.junit, markdown=arguments.markdown)
     for error in errors:
-        _say(f"error: {error}")
+        _print_stderr(f"error: {error}")
     return outcome._replace(code=ExitCode.USAGE) if errors else outcome
 
 
-def _options(inquiry: Inquiry, *names: str) -> str:
-    """Those of these options that were given, as they are typed, each with a space before it."""
-    return "".join(f" --{name} {shlex.quote(value)}" for name in names if (value := getattr(inquiry, name)))
+def _format_options(arguments: Arguments, *names: str) -> str:
+    """Format the named options for a shell, each with a leading space. Options not given are skipped."""
+    return "".join(f" --{name} {shlex.quote(value)}" for name in names if (value := getattr(arguments, name)))
 
 
-def _run(inquiry: Inquiry) -> _Outcome:
-    file = inquiry.history
+def _run(arguments: Arguments) -> _Outcome:
+    file = arguments.history
     try:
-        model = _model(inquiry)
-        initial = _initial(model, inquiry)
-        recorded = None if inquiry.follow else formats.read(file, inquiry.format or None)
+        model = _find_model(arguments)
+        initial = _parse_initial(model, arguments)
+        recorded = None if arguments.follow else formats.read(file, arguments.format or None)
     except CheckError as error:
-        return _refuse(error, inquiry)
+        return _report_error(error, arguments)
     except OSError as error:
-        return _refuse(_unreadable(file, error), inquiry)
+        return _report_error(_unreadable(file, error), arguments)
 
     end: End | None = None
     try:
         if recorded is None:
-            recorded, result, end = _follow(model, inquiry, initial)
+            recorded, result, end = _follow(model, arguments, initial)
         else:
             # If every operation failed, check the failed ones: the result then says why there is nothing to check.
             operations = recorded.operations or recorded.failed
-            result = check(model, operations, deadline_s=inquiry.deadline_s, initial=initial)
-        recorded = _with_beginning(model, recorded, initial)
-        told = report(model, recorded, result, inquiry, end)
-        words = _in_words(model, recorded, result, inquiry.explain, end)
+            result = check(model, operations, deadline_s=arguments.deadline_s, initial=initial)
+        recorded = _with_initial_operations(model, recorded, initial)
+        reported = _json_report(model, recorded, result, arguments, end)
+        text = _text_report(model, recorded, result, arguments.explain, end)
     except HistoryError as error:
-        return _refuse(_with_line(error, model, inquiry), inquiry)
+        return _report_error(_with_line(error, model, arguments), arguments)
     except OSError as error:
-        return _refuse(_unreadable(file, error), inquiry)
+        return _report_error(_unreadable(file, error), arguments)
     except MemoryError:
         raise
     except Exception as error:
@@ -194,54 +199,54 @@ def _run(inquiry: Inquiry) -> _Outcome:
         why = f"the model {name_of(model)!r} failed on this history: {what}"
         recorded = recorded or History(str(file), ())
         result = Result(Verdict.UNKNOWN, name_of(model), len(recorded.operations), 0.0, reason=why, progress=why)
-        told = report(model, recorded, result, inquiry, end)
-        words = _in_words(model, recorded, result, False, end)
-    unwritten = _write_report(model, recorded, result, inquiry)
+        reported = _json_report(model, recorded, result, arguments, end)
+        text = _text_report(model, recorded, result, False, end)
+    unwritten = _write_report(model, recorded, result, arguments)
     try:
         with writing_to(sys.stdout):
-            print(json.dumps(told) if inquiry.as_json else "\n".join(words))
+            print(json.dumps(reported) if arguments.as_json else "\n".join(text))
     except OutputLost as lost:
         unwritten = f"the verdict ({result.verdict}) cannot be written to standard output: {lost}"
     else:
-        if inquiry.as_json:
-            _say("\n".join(words))
+        if arguments.as_json:
+            _print_stderr("\n".join(text))
     if unwritten:
-        _say(f"error: {unwritten}")
-        return _Outcome(ExitCode.USAGE, unwritten, "\n".join(words))
-    return _Outcome(EXIT_CODES[result.verdict], words[1], "\n".join([words[0], *words[2:]]))
+        _print_stderr(f"error: {unwritten}")
+        return _Outcome(ExitCode.USAGE, unwritten, "\n".join(text))
+    return _Outcome(EXIT_CODES[result.verdict], text[1], "\n".join([text[0], *text[2:]]))
 
 
-def _initial(model: Model[Any], inquiry: Inquiry) -> Any:
-    """The value that the object held at the start; None if none was given. Raises ``CheckError``."""
+def _parse_initial(model: Model[Any], arguments: Arguments) -> Any:
+    """Return the value of ``--initial``, or None. Raise ``CheckError`` if it is invalid."""
     try:
-        initial = json.loads(inquiry.initial) if inquiry.initial else None
+        initial = json.loads(arguments.initial) if arguments.initial else None
     except ValueError:
-        raise CheckError(f"--initial {inquiry.initial} is not JSON. Write text as '\"text\"'") from None
+        raise CheckError(f"--initial {arguments.initial} is not JSON. Write text as '\"text\"'") from None
     if initial is not None:
         model.beginning(initial, ())  # reports an unusable value before the file is read
     return initial
 
 
-def _with_beginning(model: Model[Any], recorded: History, initial: Any) -> History:
-    """The history with the operations that stand for the initial value: a contradiction may name them."""
-    before = beginning_of(model, initial, recorded.operations)
+def _with_initial_operations(model: Model[Any], recorded: History, initial: Any) -> History:
+    """Prepend the operations that establish the initial value, since a contradiction may name them."""
+    before = initial_operations(model, initial, recorded.operations)
     return replace(recorded, operations=(*before, *recorded.operations)) if before else recorded
 
 
-def _follow(model: Model[Any], inquiry: Inquiry, initial: Any) -> tuple[History, Result, End]:
+def _follow(model: Model[Any], arguments: Arguments, initial: Any) -> tuple[History, Result, End]:
     def began() -> None:
-        _say(f"following {inquiry.history}; Ctrl-C ends it with a last check of what is there by then")
+        _print_stderr(f"following {arguments.history}; Ctrl-C ends it with a last check of what is there by then")
 
-    file, format, deadline_s = inquiry.history, inquiry.format or None, inquiry.deadline_s
-    return follow(model, file, format, deadline_s=deadline_s, began=began, initial=initial, waiting=_say)
+    file, format, deadline_s = arguments.history, arguments.format or None, arguments.deadline_s
+    return follow(model, file, format, deadline_s=deadline_s, began=began, initial=initial, waiting=_print_stderr)
 
 
-def _write_report(model: Model[Any], recorded: History, result: Result, inquiry: Inquiry) -> str:
-    """Write the report, if one is wanted. Returns why it could not be written; "" if it was."""
-    out = inquiry.out
+def _write_report(model: Model[Any], recorded: History, result: Result, arguments: Arguments) -> str:
+    """Write the HTML report if one was requested. Return an error message, or "" on success."""
+    out = arguments.out
     if out is None:
         return ""
-    command = inquiry.program + _options(inquiry, "partition", "replies")
+    command = arguments.program + _format_options(arguments, "partition", "replies")
     try:
         write_report(out, model, recorded, result, command)
     except OSError as error:
@@ -254,20 +259,20 @@ def _write_report(model: Model[Any], recorded: History, result: Result, inquiry:
     return ""
 
 
-def report(
-    model: Model[Any], recorded: History, result: Result, inquiry: Inquiry, end: End | None = None
+def _json_report(
+    model: Model[Any], recorded: History, result: Result, arguments: Arguments, end: End | None = None
 ) -> dict[str, Any]:
-    """The object of ``--json``. ``core`` holds the indices of operations, ``seconds`` the time of the check alone."""
+    """Return the object that ``--json`` prints. ``core`` holds operation indices; ``seconds`` excludes reading."""
     offending = result.offending
-    told: dict[str, Any] = {
+    reported: dict[str, Any] = {
         "verdict": str(result.verdict),
         "model": result.model,
         "history": recorded.source,
         "format": recorded.format,
-        "partition": inquiry.partition or None,
+        "partition": arguments.partition or None,
         "operations": result.operations,
         "partitions": len(result.partitions),
-        "where": _where(model, result),
+        "where": _invalid_partition(model, result),
         "seconds": round(result.seconds, 6),
         "class": result.anomaly,
         "clock_error_ns": result.clock_error,
@@ -278,20 +283,20 @@ def report(
         "progress": result.progress,
     }
     if result.warnings:
-        told["warnings"] = list(result.warnings)
+        reported["warnings"] = list(result.warnings)
     if end is not None:
-        told["followed_to"] = str(end)
-    if inquiry.explain:
-        told["contradiction"] = [_line(model, op) for op in result.core]
-        told["explained_order"] = [op.index for op in result.explained_order]
-        told["states"] = [described(model, state) for state in result.states]
-    return told
+        reported["followed_to"] = str(end)
+    if arguments.explain:
+        reported["contradiction"] = [_format_operation(model, op) for op in result.core]
+        reported["explained_order"] = [op.index for op in result.explained_order]
+        reported["states"] = [format_state(model, state) for state in result.states]
+    return reported
 
 
-def _spare_the_history(inquiry: Inquiry) -> None:
-    """Raises ``CheckError`` if a report would overwrite the history or another report."""
-    files = {"the history itself": inquiry.history}
-    for option, path in (("--out", inquiry.out), ("--junit", inquiry.junit), ("--markdown", inquiry.markdown)):
+def _require_distinct_files(arguments: Arguments) -> None:
+    """Raise ``CheckError`` if a report would overwrite the history or another report."""
+    files = {"the history itself": arguments.history}
+    for option, path in (("--out", arguments.out), ("--junit", arguments.junit), ("--markdown", arguments.markdown)):
         if path is not None:
             for what, other in files.items():
                 if _is_same_file(path, other):
@@ -306,47 +311,47 @@ def _is_same_file(one: Path, other: Path) -> bool:
         return os.path.realpath(one) == os.path.realpath(other)
 
 
-def _model(inquiry: Inquiry) -> Model[Any]:
-    if not inquiry.model:
+def _find_model(arguments: Arguments) -> Model[Any]:
+    if not arguments.model:
         known = ", ".join(models.names())
         raise CheckError(f"no model was named. Name one with --model; known models: {known}")
-    model = models.find(inquiry.model, replies=inquiry.replies)
-    return Keyed(model, inquiry.partition) if inquiry.partition else model
+    model = models.find(arguments.model, replies=arguments.replies)
+    return Keyed(model, arguments.partition) if arguments.partition else model
 
 
-def _where(model: Model[Any], result: Result) -> str | None:
-    """The partition that is invalid, in words; None if there is none, or only one."""
+def _invalid_partition(model: Model[Any], result: Result) -> str | None:
+    """Describe the invalid partition. Return None if there is none, or the history has only one."""
     bad = [part.label for part in result.partitions if part.verdict is Verdict.INVALID]
     return model.describe_partition(bad[0]) if bad and len(result.partitions) > 1 else None
 
 
-def _in_words(model: Model[Any], recorded: History, result: Result, explain: bool, end: End | None) -> list[str]:
-    reason, *more = statements(result)
-    where = _where(model, result)
+def _text_report(model: Model[Any], recorded: History, result: Result, explain: bool, end: End | None) -> list[str]:
+    reason, *more = reason_lines(result)
+    where = _invalid_partition(model, result)
     is_named = where is None or where in reason
-    words = [
-        f"{result.verdict} ({checked(result)}, {result.seconds:.2f} s)",
+    text = [
+        f"{result.verdict} ({describe_check(result)}, {result.seconds:.2f} s)",
         reason if is_named else f"in {where}: {reason}",
         *more,
     ]
-    if result.verdict is Verdict.INVALID and (first := _read_before_writes(model, recorded)):
-        words.append(f"if the register held {first} before the first call, add --initial {shlex.quote(first)}")
+    if result.verdict is Verdict.INVALID and (first := _likely_initial_value(model, recorded)):
+        text.append(f"if the register held {first} before the first call, add --initial {shlex.quote(first)}")
     if result.clock_error is not None:
-        words.append(
+        text.append(
             f"clocks that were off by {clock_of(recorded).duration(result.clock_error)} each way would excuse it"
         )
     if end is not None:
-        words.append(ENDINGS[end])
-    words += [f"warning: {warning}" for warning in result.warnings]
+        text.append(ENDINGS[end])
+    text += [f"warning: {warning}" for warning in result.warnings]
     if explain and result.core:
         heading = "what cannot all be true" + ("" if result.core_is_minimal else " (there may be less)")
-        words.append("the reply, and the calls behind the state:" if result.core_is_of_state else f"{heading}:")
-        words += ["", *contradiction_text(model, recorded, result)]
-    return words
+        text.append("the reply, and the calls behind the state:" if result.core_is_of_state else f"{heading}:")
+        text += ["", *contradiction_text(model, recorded, result)]
+    return text
 
 
-def _read_before_writes(model: Model[Any], recorded: History) -> str:
-    """The number or text, as JSON, that a register's reads returned before any write was called; "" if none."""
+def _likely_initial_value(model: Model[Any], recorded: History) -> str:
+    """Return, as JSON, the number or string that a register returned before any write; else ""."""
     if not isinstance(model, Register):
         return ""
     written_from = min((op.call for op in recorded.operations if op.input[0] != "read"), default=None)
@@ -355,7 +360,7 @@ def _read_before_writes(model: Model[Any], recorded: History) -> str:
     return next(map(json.dumps, values), "")
 
 
-def _line(model: Model[Any], op: Operation) -> str:
+def _format_operation(model: Model[Any], op: Operation) -> str:
     call_s = op.call / NS_PER_S
     span = f"from {call_s:.9f} s on" if op.ret is None else f"{call_s:.9f} to {op.ret / NS_PER_S:.9f} s"
     return f"operation {op.index}, process {op.process}, {span}: {model.describe_operation(op)}"
@@ -365,10 +370,10 @@ def _unreadable(file: Path, error: OSError) -> HistoryError:
     return HistoryError(f"cannot be read: {error.strerror}", source=str(file))
 
 
-def _with_line(error: HistoryError, model: Model[Any], inquiry: Inquiry) -> HistoryError:
-    """A model's error about an operation, with the line of the file that shows the fault."""
+def _with_line(error: HistoryError, model: Model[Any], arguments: Arguments) -> HistoryError:
+    """Add the file and line number to a model's error about an operation."""
     named = OPERATION.match(error.fault)
-    if named is None or error.line or not inquiry.history.is_file():  # a pipe can be read only once
+    if named is None or error.line or not arguments.history.is_file():  # a pipe can be read only once
         return error
 
     def is_refused(op: Operation) -> bool:
@@ -380,26 +385,26 @@ def _with_line(error: HistoryError, model: Model[Any], inquiry: Inquiry) -> Hist
             return True
         return False
 
-    line = formats.line_of(inquiry.history, inquiry.format or None, is_refused)
+    line = formats.line_of(arguments.history, arguments.format or None, is_refused)
     # An operation that is refused only beside others: the line of its call.
-    line = line or formats.line_of(inquiry.history, inquiry.format or None, lambda op: op.index == int(named[1]))
-    return HistoryError(error.fault, source=str(inquiry.history), line=line, advice=error.advice)
+    line = line or formats.line_of(arguments.history, arguments.format or None, lambda op: op.index == int(named[1]))
+    return HistoryError(error.fault, source=str(arguments.history), line=line, advice=error.advice)
 
 
-def _refuse(error: CheckError, inquiry: Inquiry) -> _Outcome:
-    """Report unusable input."""
+def _report_error(error: CheckError, arguments: Arguments) -> _Outcome:
+    """Print an input error, and return the outcome for a usage error."""
     source, line = (error.source, error.line) if isinstance(error, HistoryError) else ("", 0)
     message = str(error)
     if isinstance(error, HistoryError) and not source:
-        message = f"{inquiry.history}: {message}"
-    if inquiry.as_json:
+        message = f"{arguments.history}: {message}"
+    if arguments.as_json:
         with suppress(OutputLost), writing_to(sys.stdout):
-            print(json.dumps({"error": message, "file": source or str(inquiry.history), "line": line or None}))
-    _say(f"error: {message}")
+            print(json.dumps({"error": message, "file": source or str(arguments.history), "line": line or None}))
+    _print_stderr(f"error: {message}")
     return _Outcome(ExitCode.USAGE, message)
 
 
-def _say(words: str) -> None:
-    """Print to standard error; if that fails, the exit code has to suffice."""
+def _print_stderr(text: str) -> None:
+    """Print to stderr, ignoring write errors."""
     with suppress(OutputLost), writing_to(sys.stderr):
-        print(words, file=sys.stderr)
+        print(text, file=sys.stderr)

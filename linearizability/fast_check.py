@@ -1,19 +1,9 @@
-"""Fast checks: polynomial checks for particular models, whose exact verdicts replace the general search.
+"""Defines the interfaces of model-specific checks: fast checks, monitors and online checks.
 
-Theory of operation
--------------------
-Deciding linearizability is NP-complete for models in general, but for some (an append-only log, a register whose
-values are written once) an exact check takes near-linear time, under *assumptions* about the history: that messages
-are unique, say. A model offers such a check as ``Model.fast_check``. It is called once for each partition, before any
-search begins, and returns
-
-* ``None`` if an assumption does not hold, or if it cannot decide: the general search takes over. A fast check verifies
-  its assumptions by itself; it never trusts the history.
-* ``FastResult`` otherwise, and the verdict is final. ``valid`` comes with an order, which the checker replays like one
-  that the search found, unless the fast check has already replayed it with its own sequential model. ``invalid`` comes
-  with the contradiction; without one, the general explanation looks for the core.
-
-The tests compare every fast check with the general search and with brute force.
+Deciding linearizability is NP-complete in general, but some models have an exact near-linear check under assumptions
+about the history, such as unique values. ``Model.fast_check`` is called once per partition, before any search. It
+verifies its own assumptions, and returns None if one fails or it cannot decide; the search then takes over. Otherwise
+its ``FastResult`` is final. The tests compare every fast check with the search and with brute force.
 """
 
 from __future__ import annotations
@@ -31,15 +21,12 @@ OPERATIONS_PER_TICK = 4_096
 
 @dataclass(frozen=True, slots=True)
 class Contradiction:
-    """Operations that cannot all be true, and why.
+    """Operations that cannot all be true.
 
-    ``operations``  as the partition holds them.
-    ``words``       the reason, in one sentence.
-    ``anomaly``     the class of the violation, such as "stale-read"; None if it has no name.
-    ``offending``   the operation whose return is the first that no order explains; None if that is not known.
-    ``is_minimal``  whether none of the operations can be left out.
-    ``clock_error`` the least number of units of the history's clock by which the recorded instants would have to be
-                    off, each way, for the violation to vanish; None if no clock error excuses it, or if not known.
+    ``operations`` are in their partition's form, and ``words`` is the reason in one sentence. ``anomaly`` names the
+    class of violation, such as "stale-read". ``offending``, if known, is the first operation whose return no order
+    explains. ``is_minimal`` means that no operation can be removed. ``clock_error``, if known, is the smallest error in
+    the recorded instants, in clock units and in each direction, that would excuse the violation.
     """
 
     operations: tuple[Operation, ...]
@@ -52,15 +39,13 @@ class Contradiction:
 
 @dataclass(frozen=True, slots=True)
 class FastResult:
-    """The final verdict on one partition, ``valid`` or ``invalid``.
+    """The final verdict of the fast check ``method`` on one partition.
 
-    ``method``        the name of the check, for reports and tests.
-    ``order``         if valid: an order that explains everything, as ``search.witness.objection`` takes it.
-    ``is_replayed``   whether the fast check has already replayed that order, against a sequential model and the
-                      operations' instants. If False, the checker replays it.
-    ``contradiction`` if invalid: which operations contradict each other; None leaves this to the general explanation.
-    ``offending``     if invalid, and there is no contradiction: the operation whose return is the first that no order
-                      explains; None if that is not known. The explanation can then ignore everything later.
+    If valid, ``order`` is a witness in the form that ``search.witness.objection`` takes. The checker replays it, unless
+    ``is_replayed`` says that the fast check did so against a sequential model and the recorded instants.
+
+    If invalid, ``contradiction`` is the reason; None leaves that to ``explanation``, which can ignore everything after
+    the return of ``offending``.
     """
 
     verdict: Verdict
@@ -72,38 +57,38 @@ class FastResult:
 
 
 FastCheck: TypeAlias = Callable[[Sequence[Operation], Callable[[], None]], "FastResult | None"]
-"""From the operations and ``tick``."""
+"""A fast check: takes the operations and ``tick``."""
 
 
-class Online(Protocol):
-    """Follows one history from its beginning. It has no false alarms, but may report a violation late, or not at all:
-    the final verdict is that of a check of the whole history.
+class Observer(Protocol):
+    """Receives the calls and completions of a history in time order. Those of one instant are concurrent."""
 
-    ``contradiction``  None until a violation is found.
+    def called(self, operation: Operation, /) -> None:
+        """Record a call. May raise ``HistoryError`` if the model does not know the operation."""
+
+    def ended(self, operation: Operation, /) -> None:
+        """Record a completion: ok, fail or unknown. An operation without a return may still take effect."""
+
+
+class Monitor(Observer, Protocol):
+    """Checks necessary conditions of linearizability for one partition, without a search.
+
+    Proving that no order exists can take very long with many clients or lost replies, but most real violations are
+    simple, such as a read of a value that was never written. A monitor finds those. It has no false positives and may
+    miss violations. ``check`` runs it when a search takes long; ``--follow`` runs it on every record.
+
+    It gets projected operations, with calls before completions at the same instant. A call may arrive as pending or
+    with its final outcome. Of a failed operation, only the index may be used.
+    """
+
+    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
+        """Return a violation among the operations so far, if one is found. ``tick`` is as for a fast check."""
+
+
+class Online(Observer, Protocol):
+    """A monitor of a whole history that replaces the search during ``--follow``. It gets operations as recorded.
+
+    ``contradiction`` is None until a violation is found. It may be set late or never; the final check decides.
     """
 
     contradiction: Contradiction | None
-
-    def called(self, operation: Operation) -> None:
-        """A call starts: an operation without a return. Raises ``HistoryError`` if the model does not know it."""
-
-    def ended(self, operation: Operation) -> None:
-        """A call ends: ok, fail or unknown. Calls and ends come in the order of their instants; those of one instant
-        are concurrent."""
-
-
-class Monitor(Protocol):
-    """Holds one partition against conditions that every linearizable history keeps (``monitors``). It has no false
-    alarms, and may miss violations.
-
-    Operations come as the model projects them, calls and ends in the order of their instants, calls first.
-    """
-
-    def called(self, operation: Operation) -> None:
-        """A call starts. It may come as pending, or as it will end."""
-
-    def ended(self, operation: Operation) -> None:
-        """A call ends. Of one that failed only the index is looked at. One without a return may still take effect."""
-
-    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
-        """A violation in what was told so far, if one is found. ``tick`` is as for a fast check."""

@@ -1,33 +1,17 @@
-"""Histories: the requests of clients to a system, the replies, and the times of both.
+"""Defines operations, histories and the errors for malformed ones.
 
-Theory of operation
--------------------
-An *operation* is one call of one client: the interval from the instant before the request left (``call``) to the
-instant after the reply had arrived (``ret``), the request (``input``) and the reply (``output``). Operation *a*
-precedes *b* if and only if ``a.ret < b.call``: intervals are closed, and two operations that share an instant are
-concurrent.
+An *operation* is one call by one client: the request (``input``), the reply (``output``), and the interval from before
+the request was sent (``call``) to after the reply arrived (``ret``). *a* precedes *b* if and only if ``a.ret <
+b.call``, so operations that share an instant are concurrent. There are four outcomes:
 
-Every operation ends in one of four ways, and the difference decides verdicts:
-
-* **ok**: it happened, and ``output`` is the reply that the client got.
+* **ok**: it happened.
 * **fail**: it certainly did not happen. The checker drops it.
-* **unknown**: the client gave up, or never got a reply. It may have happened, may happen at any later time, or never:
-  such an operation has no ``ret``, its interval is open to the right and it is never forced to take effect. If it is
-  known that the operation cannot happen after some instant, that instant may be given as its ``ret``: it happened by
-  then, or never.
-* **pending**: the call was still open when the recording ended. It may have happened or not, like an unknown one, but
-  the client had not given up. It has no ``ret``.
+* **unknown**: the client gave up. It may take effect at any later time, or never, so it has no ``ret``. If it is known
+  that it cannot take effect after some instant, that instant may be given as ``ret``.
+* **pending**: it was still in progress when the recording ended. It is treated as unknown, and has no ``ret``.
 
-An unknown *output* is the sentinel ``UNKNOWN``. Outcome and output are independent: an operation that was acknowledged,
-but whose reply was not recorded, is ok with the output ``UNKNOWN``; one that may not have happened, but whose reply
-would be known, is unknown with that output.
-
-A *history* holds the operations of one recording, and the records that are not operations of clients: injected faults
-(process ``nemesis``) and observations of the system (process ``cluster``). These do not affect the verdict and are kept
-for reports.
-
-A damaged history is refused by a ``HistoryError`` that names the file, the line and the fault. A verdict on a history
-that was read wrongly is worth nothing.
+Outcome and output are independent. An acknowledged operation whose reply was not recorded is ok with the output
+``UNKNOWN``. One that may not have happened, but whose reply would be known, is unknown with that output.
 """
 
 from __future__ import annotations
@@ -44,7 +28,7 @@ Process: TypeAlias = int | str
 
 
 class Unknown(enum.Enum):
-    """The type of the sentinel ``UNKNOWN``; an enumeration, so that it survives pickling and type checkers know it."""
+    """The type of the sentinel ``UNKNOWN``. An enum survives pickling, and type checkers understand it."""
 
     UNKNOWN = "unknown"
 
@@ -55,11 +39,11 @@ class Unknown(enum.Enum):
 
 
 UNKNOWN: Final = Unknown.UNKNOWN
-"""The output of an operation whose reply is not known: a model must allow every reply that it could have had."""
+"""The output of an operation whose reply is not known. A model must allow every possible reply."""
 
 
 class Outcome(enum.StrEnum):
-    """How an operation ended; see the module's theory of operation."""
+    """How an operation ended; see the module docstring."""
 
     OK = "ok"
     FAIL = "fail"
@@ -70,23 +54,20 @@ class Outcome(enum.StrEnum):
 OK, FAIL, PENDING = Outcome.OK, Outcome.FAIL, Outcome.PENDING
 
 by_call = attrgetter("call", "index")
-"""Sorts operations by call, and by index at the same instant: the order of all lists of operations in this package."""
+"""The sort key of all lists of operations in this package: call time, then index."""
 
 
 class CheckError(Exception):
-    """The base of all errors that this library raises on purpose; its message says what to do next."""
+    """The base class of all errors that this library raises on purpose. The message says what to do next."""
 
 
 class HistoryError(CheckError):
-    """A history that cannot be checked. Names the file and line, or the operation, what is wrong, and what to do.
-
-    ``source`` is the file's path ("" for operations that came from no file), ``line`` counts from 1 (0: no line),
-    ``fault`` is what is wrong and ``advice`` what to do about it.
-    """
+    """A malformed history. ``fault`` is what is wrong and ``advice`` how to fix it. ``source`` is the file's path or
+    "", and ``line`` counts from 1, or is 0."""
 
     def __init__(self, fault: str, *, source: str = "", line: int = 0, advice: str = "") -> None:
-        place = source + (f", line {line}" if line else "")
-        super().__init__((f"{place}: " if place else "") + fault + (f". {advice}" if advice else ""))
+        position = source + (f", line {line}" if line else "")
+        super().__init__((f"{position}: " if position else "") + fault + (f". {advice}" if advice else ""))
         self.fault = fault
         self.source = source
         self.line = line
@@ -95,13 +76,11 @@ class HistoryError(CheckError):
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One call of one client.
+    """One call by the client ``process``.
 
-    ``index``   unique in its history, and its name in reports; in recorded files that of the ``invoke`` record.
-    ``process`` the client that called.
-    ``call``, ``ret`` integer instants of one clock, usually nanoseconds; ``ret`` is None if the operation may still
-    happen at any later time.
-    ``input``, ``output`` whatever the model understands; ``output`` is ``UNKNOWN`` if the reply is not known.
+    ``index`` is unique in the history; in a file it is that of the ``invoke`` record. ``call`` and ``ret`` are instants
+    of one clock, usually nanoseconds; ``ret`` is None if the operation may still take effect. ``input`` and ``output``
+    are interpreted by the model.
     """
 
     index: int
@@ -113,16 +92,16 @@ class Operation:
     outcome: Outcome = Outcome.OK
 
     def precedes(self, other: Operation) -> bool:
-        """Whether this operation had returned before the other was called (strictly: ties are concurrent)."""
+        """Return whether this operation returned strictly before ``other`` was called."""
         return self.ret is not None and self.ret < other.call
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """One line of a recorded history: the start or the end of a call, a fault, or an observation.
+    """One record of a history file: a call, a completion, a fault or an observation.
 
-    ``time`` in ns from the start of the run; ``type`` is "invoke", "ok", "fail" or "info"; ``line`` is its line in the
-    file; ``utc`` is the time of day as the recorder wrote it, if it did.
+    ``time`` is in nanoseconds from the start of the run. ``type`` is "invoke", "ok", "fail" or "info". ``utc`` is the
+    wall-clock time, if the recorder wrote it.
     """
 
     index: int
@@ -137,12 +116,11 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The operations of one recording, in the order of their calls.
+    """The contents of one recording.
 
-    ``operations`` are those that happened or may have happened (ok, unknown and pending): the input of a checker.
-    ``failed`` are those that certainly did not happen, ``faults`` the records of process ``nemesis``, ``observations``
-    those of process ``cluster``, ``records`` the number of lines read. ``counts_lines``: the recording has no times,
-    and its instants are the numbers of lines or records.
+    ``operations`` are the checker's input: ok, unknown and pending ones, in call order. ``failed`` ones, ``faults``
+    (process ``nemesis``) and ``observations`` (process ``cluster``) are kept for reports only. ``records`` is the
+    number of records read. ``counts_lines`` means that the file has no times, so instants are line or record numbers.
     """
 
     source: str
@@ -156,10 +134,10 @@ class History:
 
 
 def validated(operations: Iterable[Operation]) -> list[Operation]:
-    """The operations that a checker has to explain, in the order of their calls; ``fail`` ones are left out.
+    """Return the operations in call order, without the failed ones.
 
-    Raises ``HistoryError`` naming the operation if an index is used twice, a return lies before its call, an operation
-    that is ok has no return, or a pending one has a return.
+    Raise ``HistoryError`` for a duplicate index, a return before its call, an ok operation without a return, or a
+    pending one with a return.
     """
     kept: list[Operation] = []
     is_sorted, latest = True, -math.inf
@@ -170,7 +148,7 @@ def validated(operations: Iterable[Operation]) -> list[Operation]:
         if op.outcome is not OK or ret is None or ret < call:
             if op.outcome is FAIL:
                 continue
-            _refuse_contradictory(op)
+            _reject_inconsistent(op)
         if call <= latest and (call, index) < (latest, kept[-1].index):
             is_sorted = False
         latest = call
@@ -185,8 +163,8 @@ def validated(operations: Iterable[Operation]) -> list[Operation]:
     return kept
 
 
-def _refuse_contradictory(op: Operation) -> None:
-    """Raises ``HistoryError`` if the return of an operation that may have happened contradicts its outcome or call."""
+def _reject_inconsistent(op: Operation) -> None:
+    """Raise ``HistoryError`` if an operation's return contradicts its outcome or its call."""
     if op.ret is None and op.outcome is not OK:
         return
     name = f"operation {op.index} of process {op.process}"

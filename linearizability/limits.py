@@ -1,24 +1,12 @@
-"""The bounds of a check: time and memory.
+"""Enforces the time and memory limits of a check. A check that reaches one has the verdict ``unknown``.
 
-Theory of operation
--------------------
-Deciding linearizability is NP-complete, so every check has bounds, and a check that reaches one ends with the verdict
-``unknown``. One ``Limits`` object is shared by all parts of a check. The engine reports its work with ``tick`` (a call
-of the model) and ``claim`` (a configuration to be remembered); either raises ``Exhausted`` as soon as a bound is
-reached. The only thing that cannot be interrupted is a single call of the model that does not return. Much work is done
-on each operation before the first search begins, some of it by the model: so a long history is passed around as a list
-that calls ``tick`` while it is iterated (``watched``).
+All parts of a check share one ``Limits``. The search reports its work with ``tick`` (a call of the model) and ``claim``
+(a stored configuration), which raise ``Exhausted`` at a limit. To make the passes before the search interruptible too,
+a long history is passed around as a list that calls ``tick`` during iteration (``Limits.watched``).
 
-Memory has two caps. The cap on configurations depends only on the history, so a check that reaches it does so every
-time. But the size of a configuration depends on the model's states, so a second cap, in bytes, limits the growth of the
-process. The process's memory is read more often when less is left: at most a quarter of the rest is used up before the
-next reading, if configurations keep the size that they had since the last one.
-
-Clock and memory are passed as functions, so that tests can control them.
-
-*The garbage collector is paused* where a check creates many objects at once (``collector_paused``): some for every
-operation, which it keeps, and no cycles. The collector would scan all of them again and again, for a third of the time,
-and find nothing. Objects that are not part of a cycle are still freed at once.
+Memory has two caps. The cap on configurations is deterministic, but their size depends on the model's states, so a
+second cap limits the growth of the process in bytes. Memory is sampled more often as the headroom shrinks: at the
+recent rate, at most a quarter of it is used between two samples.
 """
 
 from __future__ import annotations
@@ -34,19 +22,16 @@ from typing import TypeVar
 Item = TypeVar("Item")
 
 MAX_CONFIGURATIONS = 2_000_000
-"""The most configurations that one check remembers: under 1 GB, at the 400 bytes that each was measured to take on a
-key-value history (its dictionary entry, its share of the trail, of the states and of the memoised steps)."""
+"""The default cap on stored configurations: under 1 GB, at the 400 bytes each measured on a key-value history."""
 
 MAX_BYTES = 2 << 30
-"""The most bytes by which the process may grow in one check."""
+"""The default cap on the growth of the process during one check."""
 
 CONFIGURATIONS_PER_CLOCK_READING = 128
-"""Configurations that the search visits between two readings of the clock, each a few microseconds of work when
-no step of the model is called (which reads the clock by itself)."""
+"""Configurations between two clock readings. Each takes a few microseconds; a model step also reads the clock."""
 
 STEPS_PER_MEMORY_READING = 1_024
-"""Configurations and calls of the model between two readings of the memory, at most. A reading takes
-some ten microseconds, and a step seldom less than one."""
+"""The most configurations and model calls (a microsecond or more each) between two memory samples (ten each)."""
 
 
 STATM_BYTES = 256
@@ -54,15 +39,15 @@ STATM_BYTES = 256
 
 
 OPERATIONS_AT_ONCE = 2_048
-"""Elements of a long list that are iterated between two ticks: a few milliseconds at a microsecond or two for each."""
+"""List elements iterated between two ticks: a few milliseconds of work."""
 
 
 class Exhausted(Exception):
-    """A bound was reached; the message says which, in words that complete "the check ended because"."""
+    """A limit was reached. The message completes the sentence "the check ended because ..."."""
 
 
 def process_bytes() -> int | None:
-    """The memory that this process holds, in bytes; None if the system does not tell."""
+    """Return the RSS of this process in bytes, or None if it is not available."""
     try:
         statm = os.open("/proc/self/statm", os.O_RDONLY)  # takes a third of the time of a file object
         try:
@@ -80,17 +65,17 @@ def process_bytes() -> int | None:
 
 
 def ticking(items: Sequence[Item], tick: Callable[[], None]) -> Iterator[Item]:
-    """The items one after the other, as fast as a plain list, with a ``tick`` before each few thousand of them."""
-    return chain.from_iterable(_pieces(items, tick))
+    """Iterate over ``items`` as fast as over a plain list, calling ``tick`` every few thousand items."""
+    return chain.from_iterable(_chunks(items, tick))
 
 
-def _pieces(items: Sequence[Item], tick: Callable[[], None]) -> Iterator[Sequence[Item]]:
+def _chunks(items: Sequence[Item], tick: Callable[[], None]) -> Iterator[Sequence[Item]]:
     for start in range(0, len(items), OPERATIONS_AT_ONCE):
         tick()
         yield items[start : start + OPERATIONS_AT_ONCE]
 
 
-class _Watched(list[Item]):
+class _TickingList(list[Item]):
     """A list that calls ``tick`` while it is iterated, and is as fast as a plain one."""
 
     __slots__ = ("tick",)
@@ -104,13 +89,12 @@ class _Watched(list[Item]):
 
 
 def watched_like(items: list[Item], given: Sequence[object]) -> list[Item]:
-    """The same items, watched if ``given`` is: for lists that a model makes from the operations that it was given."""
-    return _Watched(items, given.tick) if isinstance(given, _Watched) else items
+    """Return ``items`` as a list that ticks during iteration if ``given`` does; see ``Limits.watched``."""
+    return _TickingList(items, given.tick) if isinstance(given, _TickingList) else items
 
 
 class Limits:
-    """Counts configurations and watches the clock and the memory. ``deadline_s`` is counted from the creation of this
-    object, and so is the growth that ``max_bytes`` bounds."""
+    """Counts configurations and enforces the deadline and the memory cap, both measured from its creation."""
 
     def __init__(
         self,
@@ -136,7 +120,7 @@ class Limits:
         return self.clock() - self.started_s
 
     def tick(self) -> None:
-        """Read the clock, and now and then the memory. Raises ``Exhausted`` at the deadline or at the cap."""
+        """Read the clock, and periodically the memory. Raise ``Exhausted`` at a limit."""
         if self.deadline_s is not None and self.elapsed_s() >= self.deadline_s:
             raise Exhausted(f"the deadline of {self.deadline_s:g} s had come")
         self._until_reading -= 1
@@ -144,12 +128,12 @@ class Limits:
             self._read_memory()
 
     def tick_of_many(self) -> None:
-        """Like ``tick``, after work on thousands of operations: always reads the memory as well."""
+        """Like ``tick``, but always sample the memory. Call it after work on thousands of operations."""
         self._until_reading = 0
         self.tick()
 
     def claim(self) -> None:
-        """Account for one more configuration. Raises ``Exhausted`` at the deadline or at a cap."""
+        """Count one stored configuration. Raise ``Exhausted`` at a limit."""
         self.configurations += 1
         self._until_reading -= 1
         if self.configurations % CONFIGURATIONS_PER_CLOCK_READING == 0 or self._until_reading <= 0:
@@ -158,11 +142,11 @@ class Limits:
             raise Exhausted(f"the cap of {self.max_configurations} configurations was reached")
 
     def watched(self, items: Sequence[Item]) -> Sequence[Item]:
-        """The same items; if they are many, walking through them raises ``Exhausted`` at the deadline or at the cap."""
-        return items if len(items) <= OPERATIONS_AT_ONCE else _Watched(items, self.tick_of_many)
+        """Return ``items``; if there are many, as a list whose iteration raises ``Exhausted`` at a limit."""
+        return items if len(items) <= OPERATIONS_AT_ONCE else _TickingList(items, self.tick_of_many)
 
     def within(self, max_configurations: int) -> Limits:
-        """Limits for a part of the work: the same clock and end, and at most ``max_configurations``."""
+        """Return limits for a subtask, with the same deadline and memory cap and its own configuration cap."""
         part = Limits(self.clock, None, max_configurations, None, self.memory)
         part.started_s = self.started_s
         part.deadline_s = self.deadline_s
@@ -186,7 +170,10 @@ class Limits:
 
 @contextmanager
 def collector_paused() -> Iterator[None]:
-    """Pause the garbage collector in this context; as a decorator, in every call."""
+    """Pause the garbage collector, as a context manager or a decorator.
+
+    Use it where a check creates many long-lived objects without cycles. Scanning them would take a third of the time.
+    """
     was_enabled = gc.isenabled()
     gc.disable()
     try:

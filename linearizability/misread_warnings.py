@@ -1,7 +1,7 @@
-"""Look over a checked history for signs that a built-in model has misread it.
+"""Detects signs that a built-in model has misinterpreted a history.
 
-``Model.partition`` refuses what is wrong with one operation. The signs here take the whole history, or the verdict.
-Where the verdict cannot be trusted the history is refused; otherwise the result gets a warning.
+``Model.partition`` rejects single operations. The signs here need the whole history or the verdict. If the verdict
+cannot be trusted, the history is rejected; otherwise the result gets a warning.
 """
 
 from __future__ import annotations
@@ -13,28 +13,26 @@ from typing import Any
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
 from linearizability.model import INITIAL, Model
 from linearizability.models import BUILT_IN, kv
-from linearizability.models import map as map_model
-from linearizability.models.collection import Collection
 from linearizability.models.keyed import Keyed
-from linearizability.models.keys import key_and_value, refuse_misread_keys
+from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
+from linearizability.models.queue import Collection
 from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
-from linearizability.models.update_replies import YES, is_word
 from linearizability.values import Keyword, Tagged, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
 
-KEY_VALUE = {"kv": kv.KNOWN, "kv-whole": kv.KNOWN, "map": map_model.KNOWN}
+KEY_VALUE = {"kv": kv.KV_OPERATIONS, "kv-whole": kv.KV_OPERATIONS, "map": kv.MAP_OPERATIONS}
 
 WITH_KEYS = (*KEY_VALUE, "logs", "joined-logs")
-"""The models whose requests have keys of their own."""
+"""The models whose requests already contain a key."""
 
 ELEMENTS = {"set": ("add", ("contains", "remove")), "log": ("append", ("contains",))}
-"""For models of elements: the operation that adds one, and those that look for one."""
+"""By model: the operation that adds an element, and those that look one up."""
 
 WITHOUT_ARGUMENT = ("read", "dequeue", "pop", "peek", "acquire", "generate", "size")
 
 
-def reviewed(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
-    """The result of a check, with its warnings. Raises ``HistoryError`` instead of returning a false verdict."""
+def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
+    """Return ``result`` with its warnings. Raise ``HistoryError`` if its verdict cannot be trusted."""
     if result.verdict is Verdict.UNKNOWN:
         return result
     warnings = _warnings(model, [op for op in operations if op.outcome is not FAIL], result.verdict)
@@ -51,23 +49,22 @@ def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
     if keyed is not None:
         return warnings
     if base.name in KEY_VALUE:
-        refuse_misread_keys(operations, KEY_VALUE[base.name])
+        reject_misread_keys(operations, KEY_VALUE[base.name])
     if base.name in ELEMENTS:
-        _refuse_wrapped_elements(operations, *ELEMENTS[base.name])
+        _reject_wrapped_elements(operations, *ELEMENTS[base.name])
     if (missing := missing_partition(model, operations)) is not None:
         if verdict is Verdict.INVALID:
             raise missing
         warnings.append(str(missing))
     if verdict is Verdict.INVALID:
         if isinstance(base, Collection):
-            _refuse_empty_replies(base, operations)
+            _reject_empty_markers(base, operations)
         warnings += _likely_causes(base, operations)
     return warnings
 
 
 def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> HistoryError | None:
-    """The error for a history in which every request has a key, such as ``[key, null]`` for a read, although the model
-    is that of a single object. None for any other history."""
+    """Return an error if every request seems to have a key but the model is a single object; else None."""
     if model.name not in BUILT_IN or model.name in WITH_KEYS or isinstance(model, Keyed):
         return None
     fields, sign = set(), None
@@ -118,7 +115,7 @@ def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequenc
 
 
 def _is_informative(name: str, op: Operation) -> bool:
-    """Whether a reply says more than "done" and is not one that the model reads by default."""
+    """Return whether a reply is more than an acknowledgment, and is ignored by the model by default."""
     (f, sent), reply = op.input, op.output
     if type(reply) is bool:
         return reply and name == "set"
@@ -127,12 +124,14 @@ def _is_informative(name: str, op: Operation) -> bool:
         if equal(reply, key if f == "delete" else written):
             return False
     word = reply.name if isinstance(reply, Keyword) else reply
-    return not (reply in (None, "", {}) or equal(reply, sent) or (isinstance(word, str) and word.lower() in YES))
+    return not (
+        reply in (None, "", {}) or equal(reply, sent) or (isinstance(word, str) and word.lower() in SUCCESS_WORDS)
+    )
 
 
-def _refuse_wrapped_elements(operations: Sequence[Operation], adds: str, looks: tuple[str, ...]) -> None:
-    """Raise ``HistoryError`` for a request such as ``contains [element, null]`` or ``contains {"value": element}``, if
-    the element was added and nothing of that shape was. It finds nothing, so it would hide every lost element."""
+def _reject_wrapped_elements(operations: Sequence[Operation], adds: str, looks: tuple[str, ...]) -> None:
+    """Raise ``HistoryError`` for a lookup such as ``contains [element, null]`` if only the bare element was added. Such
+    a lookup finds nothing, so it would hide every lost element."""
     suspects = [op for op in operations if op.input[0] in looks and _wrapped_element(op.input[1]) is not None]
     added = [op.input[1] for op in operations if op.input[0] == adds] if suspects else []
     if any(_wrapped_element(element) is not None for element in added):
@@ -149,8 +148,8 @@ def _wrapped_element(value: Any) -> Any:
     return value[0] if type(value) in (list, tuple) and len(value) == 2 and value[1] is None else None
 
 
-def _refuse_empty_replies(model: Collection[Any], operations: Sequence[Operation]) -> None:
-    """Raise ``HistoryError`` for a take that was answered false or "empty", unless that value was put in."""
+def _reject_empty_markers(model: Collection[Any], operations: Sequence[Operation]) -> None:
+    """Raise ``HistoryError`` for a removal that returned false or "empty", unless that value was inserted."""
 
     def is_mark(value: Any) -> bool:
         return value is False or is_word(value, "empty")
@@ -164,7 +163,7 @@ def _refuse_empty_replies(model: Collection[Any], operations: Sequence[Operation
 
 
 def _likely_causes(model: Model[Any], operations: Sequence[Operation]) -> list[str]:
-    """Differences between a recording and the model that would make a correct system look invalid."""
+    """Return warnings about recording conventions that would make a correct system look invalid."""
     for op in operations:
         f, value = op.input
         if model.name in ("log", "logs", "joined-logs") and f == "append" and equal(op.output, 0):

@@ -1,37 +1,38 @@
-"""Models around other models.
-
-Theory of operation
--------------------
-``Wrapped`` forwards every method to another model; a subclass overrides what it changes.
-
-``Copying`` is for a model whose states cannot be hashed, such as lists and dictionaries. Each of them is held in a
-``Held``, which is hashed and compared by content, and every step gets a copy of its own, so a step may change its state
-in place. That costs a copy for each step that is computed.
-"""
+"""Wraps models: forwards their methods, makes their states hashable, and validates inherited fast checks."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from copy import deepcopy
+from dataclasses import replace
 from typing import Any
 
-from linearizability.fast_check import FastResult, Monitor, Online
+from linearizability.fast_check import FastCheck, FastResult, Monitor, Online
 from linearizability.history import Operation
-from linearizability.inheritance import about_of, fast_check_of, fast_whole_of, monitor_of, online_of
-from linearizability.log.claims import Claims
 from linearizability.model import Model
-from linearizability.overrides import can_look_ahead
-from linearizability.search.step_validation import require_states
+from linearizability.overrides import (
+    about_of,
+    built_in_wrapper,
+    can_look_ahead,
+    fast_whole_of,
+    is_invalidated,
+    monitor_of,
+    online_of,
+)
+from linearizability.search.step_validation import require_choice, require_states
+from linearizability.search.witness import objection
 from linearizability.values import ByContent
+from linearizability.verdict import Verdict
 
 
-class Wrapped(Model[Any]):
-    """Forwards everything to ``model``."""
+@built_in_wrapper
+class ModelWrapper(Model[Any]):
+    """Forwards every method to ``model``. A subclass overrides what it changes."""
 
     def __init__(self, model: Model[Any]) -> None:
         self.model = model
         self.name = model.name or type(model).__name__
-        self._is_blind = not can_look_ahead(model, type(model).leads_to)
+        self._no_lookahead = not can_look_ahead(model, type(model).leads_to)
 
     def init(self) -> Any:
         return self.model.init()
@@ -72,11 +73,11 @@ class Wrapped(Model[Any]):
     def new_monitor(self) -> Monitor | None:
         return monitor_of(self.model)
 
-    def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
+    def logs(self, operations: Sequence[Operation]) -> Mapping[str, Any]:
         return self.model.logs(operations)
 
     def leads_to(self, state: Any, read: Operation) -> bool:
-        return self._is_blind or self.model.leads_to(state, read)
+        return self._no_lookahead or self.model.leads_to(state, read)
 
     def rescues(self, other: Operation, read: Operation) -> bool:
         return self.model.rescues(other, read)
@@ -109,41 +110,55 @@ class Wrapped(Model[Any]):
         return self.model.classify(core)
 
 
-class Held(ByContent):
-    """A state of the model that cannot be hashed."""
+class HashableState(ByContent):
+    """Wraps an unhashable state, so that it is hashed and compared by content."""
 
 
-class Copying(Wrapped):
-    """The same model with states that can be hashed, whatever its own are."""
+@built_in_wrapper
+class CopyingModel(ModelWrapper):
+    """Adapts a model with unhashable states. Each step gets a copy of the state, which it may modify."""
 
     def init(self) -> Hashable:
-        return _held(deepcopy(self.model.init()))
+        return _hashable(deepcopy(self.model.init()))
 
     def step(self, state: Hashable, input: Any, output: Any) -> Iterable[Hashable]:
         given = _copy(state)
         answer = self.model.step(given, input, output)
         require_states(self.model, (given,), input, output, answer)
-        held = map(_held, answer)
-        return tuple(held) if type(answer) is tuple else list(held)  # ``search.answers`` looks at pairs again
+        held = map(_hashable, answer)
+        return tuple(held) if type(answer) is tuple else list(held)  # ``step_validation`` inspects tuples
 
     def leads_to(self, state: Hashable, read: Operation) -> bool:
-        return self._is_blind or self.model.leads_to(_copy(state), read)
+        return self._no_lookahead or self.model.leads_to(_copy(state), read)
 
     def describe_state(self, state: Hashable) -> str:
         return self.model.describe_state(_copy(state))
 
     def explanation_model(self) -> Model[Any] | None:
         variant = self.model.explanation_model()
-        return None if variant is None else Copying(variant)
+        return None if variant is None else CopyingModel(variant)
 
 
-def _held(state: Any) -> Hashable:
+def _hashable(state: Any) -> Hashable:
     try:
         hash(state)
     except TypeError:
-        return Held(state)
+        return HashableState(state)
     return state  # type: ignore[no-any-return]
 
 
 def _copy(state: Any) -> Any:
-    return deepcopy(state.value) if type(state) is Held else state
+    return deepcopy(state.value) if type(state) is HashableState else state
+
+
+def fast_check_of(model: Model[Any]) -> FastCheck:
+    """Return the model's fast check. An invalidated one (``overrides``) may only return orders that pass a replay."""
+
+    def replayed(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        found = model.fast_check(operations, tick)
+        if found is None or found.verdict is not Verdict.VALID or objection(model, operations, found.order, tick):
+            return None
+        require_choice(model, found.order)
+        return replace(found, is_replayed=True)
+
+    return replayed if is_invalidated(model, type(model).fast_check) else model.fast_check

@@ -1,8 +1,7 @@
-"""Writing to a standard stream that may be a full disk or a closed pipe, or lack some characters.
+"""Writes to a standard stream that may be a full disk or a closed pipe.
 
-A command whose output was lost must say so by its exit code. By default it ends with a traceback and exit code 1, which
-means *invalid* if the exit code is a verdict. Nor may Python try to write the rest again when the process ends: that
-would replace the exit code. Characters that the stream cannot encode are written as escapes.
+By default a failed write ends in a traceback and exit code 1, which means *invalid*. Python also retries the write at
+exit, which would replace the exit code. Characters that the stream cannot encode are written as escapes.
 """
 
 from __future__ import annotations
@@ -20,21 +19,18 @@ class OutputLost(Exception):
 
 @contextmanager
 def writing_to(stream: TextIO) -> Iterator[None]:
-    """Write to ``stream`` within: all of it is written when this ends, or ``OutputLost`` is raised.
-
-    A stream that failed swallows everything from then on.
-    """
+    """Flush ``stream`` when the block ends. If a write fails, raise ``OutputLost`` and discard all later output."""
     try:
         if isinstance(stream, TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
         yield
         stream.flush()
     except OSError as error:
-        _let_swallow(stream)
+        _redirect_to_null(stream)
         raise OutputLost(error.strerror or str(error)) from error
 
 
-def _let_swallow(stream: TextIO) -> None:
+def _redirect_to_null(stream: TextIO) -> None:
     with suppress(OSError, ValueError):  # ValueError: closed, or without a descriptor
         nowhere = os.open(os.devnull, os.O_WRONLY)
         try:

@@ -1,50 +1,85 @@
-"""Tells a model in the box from a subclass of it with rules of its own; see ``inherited``."""
+"""Disables the inherited optimizations of a subclass that overrides a built-in model's ``init`` or ``step``.
+
+Fast checks, online checks and monitors hard-code their model's rules and never call ``step``, so they are *invalidated*
+for a subclass with other rules, such as a lossy queue. So are ``about``, ``leads_to`` and ``prepares``. Partitioning by
+key or element is still inherited, because it defines what a state is.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from typing import Any, TypeVar
 
+from linearizability.fast_check import FastCheck, Monitor, Online
+from linearizability.history import Operation
 from linearizability.model import Model
 
 Method = TypeVar("Method")
 
-IN_THE_BOX = "linearizability.models."
+Class = TypeVar("Class", bound=type)
 
-OURS = (IN_THE_BOX, "linearizability.model_wrappers")
-
-
-def has_own_step(model: Model[Any]) -> bool:
-    """Whether its ``step`` is not that of a model in the box."""
-    return not _is_ours(type(model).step)
+_BUILT_IN_METHODS: set[object] = set()
 
 
-def has_own_rules(model: Model[Any]) -> bool:
-    """Whether its ``init`` or its ``step`` is not that of a model in the box."""
-    return has_own_step(model) or not _is_ours(type(model).init)
+def built_in(cls: Class) -> Class:
+    """Class decorator: register the methods that ``cls`` defines as written for the built-in rules."""
+    _BUILT_IN_METHODS.update(filter(callable, vars(cls).values()))
+    return cls
 
 
-def is_foreign(model: Model[Any], method: object) -> bool:
-    """Whether this method of the model was written for other rules. One that ``holds_from_any_state`` minds only the
-    ``step``."""
-    is_other = has_own_step if getattr(method, "holds_from_any_state", False) else has_own_rules
-    return _is_ours(method) and is_other(model)
+def built_in_wrapper(cls: Class) -> Class:
+    """Like ``built_in``, but leave out ``partition``, which a wrapper may forward to a user's model."""
+    _BUILT_IN_METHODS.update(method for name, method in vars(cls).items() if callable(method) and name != "partition")
+    return cls
 
 
-def holds_from_any_state(method: Method) -> Method:
-    """Marks a method of a model in the box that is right for any ``init``."""
-    vars(method)["holds_from_any_state"] = True
+def overrides_step(model: Model[Any]) -> bool:
+    """Return whether the model's ``step`` is not a built-in one."""
+    return type(model).step not in _BUILT_IN_METHODS
+
+
+def overrides_rules(model: Model[Any]) -> bool:
+    """Return whether the model's ``init`` or ``step`` is not a built-in one."""
+    return overrides_step(model) or type(model).init not in _BUILT_IN_METHODS
+
+
+def is_invalidated(model: Model[Any], method: object) -> bool:
+    """Return whether ``method`` is built-in, but the model overrides rules that the method depends on."""
+    is_other = overrides_step if getattr(method, "valid_for_any_init", False) else overrides_rules
+    return method in _BUILT_IN_METHODS and is_other(model)
+
+
+def valid_for_any_init(method: Method) -> Method:
+    """Mark a built-in method that stays correct when a subclass overrides ``init``."""
+    vars(method)["valid_for_any_init"] = True
     return method
 
 
 def can_look_ahead(model: Model[Any], method: object) -> bool:
-    """Whether the model's ``leads_to`` or ``prepares``, which speak of steps alone, were written for its ``step``."""
-    return not (_is_ours(method) and has_own_step(model))
+    """Return whether ``method``, the model's ``leads_to`` or ``prepares``, was written for its ``step``."""
+    return not (method in _BUILT_IN_METHODS and overrides_step(model))
 
 
-def splits_as_in_the_box(model: Model[Any]) -> bool:
-    """Whether its ``partition`` is that of a model in the box."""
-    return _is_ours(type(model).partition, (IN_THE_BOX,))
+def has_built_in_partition(model: Model[Any]) -> bool:
+    """Return whether the model's ``partition`` is a built-in one."""
+    return type(model).partition in _BUILT_IN_METHODS
 
 
-def _is_ours(method: object, modules: tuple[str, ...] = OURS) -> bool:
-    return str(getattr(method, "__module__", "")).startswith(modules)
+def fast_whole_of(model: Model[Any]) -> FastCheck:
+    """Return ``model.fast_whole``, or a check that never decides if that is invalidated."""
+    return (lambda operations, tick: None) if is_invalidated(model, type(model).fast_whole) else model.fast_whole
+
+
+def online_of(model: Model[Any]) -> Online | None:
+    """Return ``model.online()``, or None if that is invalidated."""
+    return None if is_invalidated(model, type(model).online) else model.online()
+
+
+def about_of(model: Model[Any], operation: Operation) -> tuple[Hashable, int] | None:
+    """Return ``model.about(operation)``, or None if that is invalidated."""
+    return None if is_invalidated(model, type(model).about) else model.about(operation)
+
+
+def monitor_of(model: Model[Any]) -> Monitor | None:
+    """Return ``model.new_monitor()``, or None if that is invalidated."""
+    return None if is_invalidated(model, type(model).new_monitor) else model.new_monitor()

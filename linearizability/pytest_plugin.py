@@ -1,18 +1,12 @@
-"""A fixture for pytest: concurrent calls on any object are recorded, and checked at the end of the test.
+"""Provides the pytest fixture ``linearizable``, which records concurrent calls and checks them after the test.
 
     def test_counter(linearizable):
         counter = linearizable(Counter(), "counter")
         threads = [threading.Thread(target=counter.add, args=(1,)) for _ in range(4)]
         ...
 
-Theory of operation
--------------------
-The fixture is a function that takes an object and a model and returns a stand-in for the object (``recording``). If the
-body of the test ends without an error, all recorded calls are checked. A violation fails the test, with the few calls
-that contradict each other. So does an undecided check, and an object on which no call ended: a test that proves nothing
-should not pass. Calls that are still open then may have happened or not, so a test should wait for its threads.
-
-This is the only module that imports pytest. It is found by the entry point ``pytest11``.
+A violation fails the test. So does an undecided check, or an object on which no call completed, because such a test
+proves nothing. Calls still in progress may or may not have happened, so a test should join its threads.
 """
 
 from __future__ import annotations
@@ -45,13 +39,13 @@ class Linearizable:
         deadline_s: float | None = DEADLINE_S,
         initial: Any = None,
     ) -> T:
-        """A stand-in for ``subject``, whose calls are recorded and checked against ``model``; see ``Recording``."""
+        """Return a proxy for ``subject`` whose calls are checked against ``model``; see ``Recording``."""
         recording = Recording(model, names=names, raised=raised, initial=initial)
         self._recordings.append((recording, deadline_s))
         return recording.of(subject)
 
     def verify(self) -> None:
-        """Check all calls recorded so far; fails the test if they are not known to be linearizable."""
+        """Check all calls recorded so far, and fail the test unless they are known to be linearizable."""
         failures = []
         for recording, deadline_s in self._recordings:
             try:
@@ -69,7 +63,7 @@ RECORDED: pytest.StashKey[Linearizable] = pytest.StashKey()
 
 @pytest.fixture
 def linearizable(request: pytest.FixtureRequest) -> Linearizable:
-    """Records concurrent calls on any object; what cannot be explained at the end of the test fails it."""
+    """Record concurrent calls on any object, and fail the test if they are not linearizable."""
     recorded = Linearizable()
     request.node.stash[RECORDED] = recorded
     return recorded

@@ -1,26 +1,18 @@
-"""Recording concurrent calls on any object, in the process that makes them.
+"""Records concurrent calls on any object in the current process, and checks them.
 
     recording = Recording("queue", names={"put": "enqueue", "get_nowait": "dequeue"}, raised={queue.Empty: None})
     shared = recording.of(queue.Queue())
     ...                                # threads or tasks call shared.put(1), shared.get_nowait()
-    failure = recording.failure()      # None, or why this cannot be explained
+    failure = recording.failure()      # None, or why the calls are not linearizable
 
-Theory of operation
--------------------
-``of`` returns a stand-in that forwards every call and records it: the caller, the request, the reply, and the instants
-of both. Instants are the numbers of one shared counter, so no two are equal. One is taken before the call is forwarded
-and one after it has returned, so the recorded interval contains the real one.
+``of`` returns a proxy, through which all concurrent use must go. It takes an instant from a shared counter before and
+after each call, so the recorded interval contains the real one. The *process* is the trio or asyncio task that awaits
+the result, or else the thread.
 
-*The caller* is the trio or asyncio task that awaits the result, or else the thread. *The request* is ``(name, value)``;
-the value is None without an argument, the argument if there is one, a tuple of several. An argument passed by name
-counts as if it had been passed by position; those without a position are in a dictionary after the others.
-
-*The reply* is the returned or awaited value. An exception leaves the outcome unknown, because the call may have had its
-effect all the same, unless ``raised`` says what its type means: a reply, or ``Outcome.FAIL`` for "it certainly did not
-happen". Lists, dictionaries and sets are copied, since they may change later.
-
-The object must start with the model's initial value, or with ``initial``, and all concurrent use of it must go through
-the stand-in.
+The *input* is ``(name, value)``. The value is None without arguments, the argument if there is one, and a tuple of
+several. Keyword arguments become positional where possible; the rest follow in a dictionary. The *output* is the
+returned or awaited value. An exception makes the outcome unknown, unless ``raised`` maps its type. Lists, dictionaries
+and sets are copied, since they may change later.
 """
 
 from __future__ import annotations
@@ -29,7 +21,7 @@ import asyncio
 import inspect
 import sys
 import threading
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeVar, cast
@@ -38,22 +30,20 @@ from linearizability.checker import check
 from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.model import Model
 from linearizability.models import find
-from linearizability.text_timeline import drawn
-from linearizability.verdict import Result, Verdict, checked
+from linearizability.verdict import Result, Verdict, describe_check
 
 T = TypeVar("T")
 
 DEADLINE_S = 30.0
-"""Seconds for the check of a recording; a test whose recording takes longer fails and says so."""
+"""The default deadline for checking a recording."""
 
 
 class Recording:
-    """The calls on one object, and whether ``model`` (or the model of this name) explains them.
+    """The calls on one object, to be checked against ``model`` (a model or its name).
 
-    ``names``   the methods to record, each with its operation of the model; None: all whose name does not begin with an
-                underscore, under their own names. Other calls are forwarded without being recorded.
-    ``raised``  the meaning of an exception, by its type: a reply, or ``Outcome.FAIL``. The first type that fits counts.
-    ``initial`` the object's value before the first call, as for ``check``.
+    ``names`` maps the methods to record to the model's operations; by default all public methods are recorded under
+    their own names. ``raised`` maps exception types to a reply or to ``Outcome.FAIL``; the first match counts.
+    ``initial`` is the object's value before the first call, as for ``check``.
     """
 
     def __init__(
@@ -74,32 +64,32 @@ class Recording:
         self._operations: list[Operation] = []  # by index; replaced when they end
 
     def of(self, subject: T) -> T:
-        """A stand-in for the object that is to be called in its place."""
+        """Return a proxy for ``subject`` that records calls."""
         return cast("T", Recorded(subject, self))
 
     def operations(self) -> list[Operation]:
-        """The operations recorded so far; calls that are still open are pending."""
+        """Return the operations recorded so far. Calls in progress are pending."""
         with self._lock:
             return list(self._operations)
 
     def check(self, deadline_s: float | None = DEADLINE_S) -> Result:
-        """The verdict on the operations recorded so far. Raises what ``check`` raises."""
+        """Check the operations recorded so far, as ``linearizability.check`` does."""
         return check(self.model, self.operations(), deadline_s=deadline_s, initial=self._initial)
 
     def failure(self, deadline_s: float | None = DEADLINE_S) -> str | None:
-        """The reason, in some lines, why the recording is not known to be linearizable; None if it is."""
+        """Return None if the recording is known to be linearizable, and a multi-line explanation otherwise."""
         result = self.check(deadline_s)
         if result.verdict is Verdict.VALID:
             return None
         if result.verdict is Verdict.UNKNOWN:
-            return f"not known to be linearizable ({checked(result)}): {result.progress}"
-        lines = [f"not linearizable ({checked(result)})", result.reason]
+            return f"not known to be linearizable ({describe_check(result)}): {result.progress}"
+        lines = [f"not linearizable ({describe_check(result)})", result.reason]
         if result.core:
-            lines += ["", *drawn(result.core, self.model.describe_operation)]
+            lines += ["", *_draw_timeline(result.core, self.model.describe_operation)]
         return "\n".join(lines)
 
     def operation_of(self, method: str) -> str | None:
-        """The operation as which calls of this method are recorded; None if they are not recorded."""
+        """Return the operation name under which ``method`` is recorded, or None if it is not recorded."""
         if self._names is not None:
             return self._names.get(method)
         return None if method.startswith("_") else method
@@ -117,19 +107,21 @@ class Recording:
 
         If ``has_reply`` is False, or the object returns itself, None is recorded as the reply.
         """
-        index = self._called((operation, copied(_value_of(*_by_position(call, args, named)))))
+        index = self._called((operation, copied(_request_value(*_normalize_arguments(call, args, named)))))
         try:
             found = call(*args, **named)
         except BaseException as error:
             self._failed(index, error)
             raise
         if inspect.isawaitable(found):
-            return self._awaited(index, found, call, has_reply)
+            return self._await_and_record(index, found, call, has_reply)
         self._ended(index, Outcome.OK, _reply(found, call) if has_reply else None)
         return found
 
-    async def _awaited(self, index: int, waiting: Awaitable[Any], call: Callable[..., Any], has_reply: bool) -> Any:
-        self._taken_over(index)
+    async def _await_and_record(
+        self, index: int, waiting: Awaitable[Any], call: Callable[..., Any], has_reply: bool
+    ) -> Any:
+        self._assign_to_caller(index)
         try:
             found = await waiting
         except BaseException as error:
@@ -139,7 +131,7 @@ class Recording:
         return found
 
     def _called(self, input: tuple[str, Any]) -> int:
-        who = _caller()
+        who = _current_caller()
         with self._lock:
             self._instant += 1
             process = self._processes.setdefault(who, len(self._processes))
@@ -147,9 +139,9 @@ class Recording:
             self._operations.append(Operation(index, process, self._instant, None, input, UNKNOWN, Outcome.PENDING))
         return index
 
-    def _taken_over(self, index: int) -> None:
+    def _assign_to_caller(self, index: int) -> None:
         """Assign the call to the task that awaits it, which need not be the one that made it."""
-        who = _caller()
+        who = _current_caller()
         with self._lock:
             process = self._processes.setdefault(who, len(self._processes))
             self._operations[index] = replace(self._operations[index], process=process)
@@ -173,7 +165,7 @@ class Recording:
 
 
 class Recorded:
-    """Stands in for an object: its attributes are those of the object, and calls of its methods are recorded."""
+    """A proxy that forwards attribute access to an object and records its method calls."""
 
     __slots__ = ("_recording", "_subject")
 
@@ -196,19 +188,19 @@ class Recorded:
         setattr(self._subject, name, value)
 
     def __getitem__(self, key: Any) -> Any:
-        return self._special("__getitem__", key)
+        return self._dunder_call("__getitem__", key)
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        self._special("__setitem__", key, value)
+        self._dunder_call("__setitem__", key, value)
 
     def __delitem__(self, key: Any) -> None:
-        self._special("__delitem__", key)
+        self._dunder_call("__delitem__", key)
 
     def __contains__(self, key: Any) -> bool:
-        return bool(self._special("__contains__", key))
+        return bool(self._dunder_call("__contains__", key))
 
     def __len__(self) -> int:
-        return int(self._special("__len__"))
+        return int(self._dunder_call("__len__"))
 
     def __bool__(self) -> bool:  # otherwise ``while stack:`` would never end
         return bool(self._subject)
@@ -217,47 +209,44 @@ class Recorded:
         return iter(self._subject)
 
     def __call__(self, *args: Any, **named: Any) -> Any:
-        return self._special("__call__", *args, **named)
+        return self._dunder_call("__call__", *args, **named)
 
     def __enter__(self) -> Any:
-        return self._around("__enter__", "acquire")
+        return self._context_call("__enter__", "acquire")
 
     def __exit__(self, *raised: Any) -> Any:
-        return self._around("__exit__", "release", *raised)
+        return self._context_call("__exit__", "release", *raised)
 
     async def __aenter__(self) -> Any:
-        return await self._around("__aenter__", "acquire")
+        return await self._context_call("__aenter__", "acquire")
 
     async def __aexit__(self, *raised: Any) -> Any:
-        return await self._around("__aexit__", "release", *raised)
+        return await self._context_call("__aexit__", "release", *raised)
 
     def __repr__(self) -> str:
         return f"<recorded {self._subject!r}>"
 
-    def _around(self, name: str, method: str, *raised: Any) -> Any:
-        """Enter or leave a ``with`` statement: for a lock another way to call ``method``, and recorded as such.
-
-        The returned value is not a reply: the statement binds it, or it says whether an exception is swallowed.
-        """
+    def _context_call(self, name: str, method: str, *raised: Any) -> Any:
+        """Enter or exit a ``with`` statement, recorded as a call of the lock's ``method``, without a reply."""
         found = getattr(self._subject, name)
         operation = self._recording.operation_of(method) if hasattr(self._subject, method) else None
         if operation is None:
             return found(*raised)
         return self._recording.call(operation, lambda: found(*raised), (), {}, has_reply=False)
 
-    def _special(self, name: str, *args: Any, **named: Any) -> Any:
+    def _dunder_call(self, name: str, *args: Any, **named: Any) -> Any:
         found = getattr(self._subject, name)
         operation = self._recording.operation_of(name)
         return found(*args, **named) if operation is None else self._recording.call(operation, found, args, named)
 
 
 def _reply(found: Any, call: Callable[..., Any]) -> Any:
-    """The value that a call returned, as it is recorded."""
+    """Return the reply to record: a copy of the result, or None if the object returned itself."""
     return None if found is not None and found is getattr(call, "__self__", None) else copied(found)
 
 
 def copied(value: Any) -> Any:
-    """The value, with lists, dictionaries, sets and tuples copied at all depths; other objects are shared."""
+    """Return a deep copy of lists, dictionaries, sets and tuples. Other objects are shared."""
     kind = type(value)
     if kind is dict:
         return {key: copied(field) for key, field in value.items()}
@@ -266,10 +255,10 @@ def copied(value: Any) -> Any:
     return bytes(value) if kind is bytearray else value
 
 
-def _by_position(
+def _normalize_arguments(
     call: Callable[..., Any], args: tuple[Any, ...], named: dict[str, Any]
 ) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """The same arguments, as many as possible by position: a model must not depend on how a call was written."""
+    """Make as many arguments positional as possible, so that the input does not depend on call style."""
     if named:
         with suppress(TypeError, ValueError):  # wrong arguments, which the call itself reports, or no known signature
             bound = inspect.signature(call).bind(*args, **named)
@@ -277,13 +266,13 @@ def _by_position(
     return args, named
 
 
-def _value_of(args: tuple[Any, ...], named: dict[str, Any]) -> Any:
+def _request_value(args: tuple[Any, ...], named: dict[str, Any]) -> Any:
     parts = (*args, named) if named else args
     return None if not parts else parts[0] if len(parts) == 1 else parts
 
 
-def _caller() -> Any:
-    """The task that is running, else the thread."""
+def _current_caller() -> Any:
+    """Return the running trio or asyncio task, or else the current thread."""
     trio = sys.modules.get("trio")
     if trio is not None:
         try:
@@ -295,3 +284,33 @@ def _caller() -> Any:
     except RuntimeError:
         task = None
     return task if task is not None else threading.current_thread()
+
+
+TIMELINE_COLUMN_WIDTH = 4
+
+MAX_TIMELINE_OPERATIONS = 20
+
+
+def _draw_timeline(operations: Sequence[Operation], describe: Callable[[Operation], str]) -> list[str]:
+    """Return one line per operation, with a bar from call to return. Each distinct instant is a column.
+
+    operation 0, process 0   |---|               write 1
+    operation 4, process 1     |---...           write 3, perhaps
+    """
+    shown = operations[:MAX_TIMELINE_OPERATIONS]
+    instants = sorted({at for op in shown for at in (op.call, op.ret) if at is not None})
+    column = {at: position * TIMELINE_COLUMN_WIDTH for position, at in enumerate(instants)}
+    end = len(instants) * TIMELINE_COLUMN_WIDTH
+    names = [f"operation {op.index}, process {op.process}" for op in shown]
+    width = max(map(len, names), default=0)
+    lines = []
+    for name, op in zip(names, shown, strict=True):
+        start = column[op.call]
+        if op.ret is None:
+            bar = "|" + "-" * (end - start - 4) + "..."
+        else:
+            bar = "|" + "-" * (column[op.ret] - start - 1) + "|" if op.ret > op.call else "|"
+        lines.append(f"{name:{width}}   {' ' * start + bar:{end}}  {describe(op)}")
+    if len(operations) > len(shown):
+        lines.append(f"... and {len(operations) - len(shown)} more")
+    return lines

@@ -1,31 +1,64 @@
-"""The values in histories: when two are equal, and how they are printed.
+"""Defines equality of the values in histories, and formats them for messages.
 
-Equality
---------
-``value_key`` defines it for every format, model and depth; ``as_value`` and ``as_key`` wrap it for use in states.
+``value_key`` defines equality for every format and model; ``as_value`` and ``as_key`` wrap it for use in states.
 
 * Numbers are compared by value: 12 equals 12.0. NaN equals NaN. A boolean is not a number.
 * Lists and tuples (JSON arrays, EDN vectors and lists) are compared element by element. Sets and maps are unordered.
-* A keyword equals no string, and a set no list.
+* A keyword never equals a string, nor a set a list.
 * Other Python objects are compared with ``==``. Named tuples must also have the same type.
 
-``class_key`` is not a second equality. It is a cache key for the arguments and states of any model, and a user's model
-may distinguish 1 from 1.0 or a list from a tuple.
+``class_key`` is stricter. It is a cache key for the arguments and states of any model, and a user's model may
+distinguish 1 from 1.0 or a list from a tuple.
 """
 
 from __future__ import annotations
 
 import json
 import math
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
-from linearizability.descriptions import in_reading_order
-from linearizability.history import UNKNOWN, Unknown
+from linearizability.history import UNKNOWN, Operation, Unknown
+
+Item = TypeVar("Item")
+
+MAX_DESCRIPTION_CHARACTERS = 160
+"""Longer descriptions lose their middle, since the ends of queues, logs and strings matter most."""
+
+
+def shorten(text: str) -> str:
+    """Put a description on one line, and elide its middle if it is long."""
+    text = " ".join(text.split())
+    if len(text) <= MAX_DESCRIPTION_CHARACTERS:
+        return text
+    half = MAX_DESCRIPTION_CHARACTERS // 2
+    first, last = text[:half], text[-half:]
+    if ", " in first[half // 2 :] and ", " in last[: half // 2]:  # a list: part of a number would pass for another one
+        first, last = first[: first.rindex(", ") + 1], last[last.index(", ") + 2 :]
+    return f"{first} ... {last}"
+
+
+def sorted_for_display(values: Iterable[Item]) -> list[Item]:
+    """Sort values of mixed types: numbers by size, tuples by their parts, the rest by ``repr``."""
+    return sorted(
+        values, key=lambda value: [*map(_sort_key, value if isinstance(value, tuple) else (value,)), _sort_key(value)]
+    )
+
+
+def _sort_key(value: object) -> tuple[int, object]:
+    if isinstance(value, int | float) and value == value:  # not NaN, which has no place among numbers
+        return 0, value
+    return 1, repr(value)
+
+
+def name_operation(op: Operation, describe: Callable[[Operation], str]) -> str:
+    """Return "operation N of process P (description)", for use in a sentence."""
+    return f"operation {op.index} of process {op.process} ({shorten(describe(op))})"
+
 
 MISMATCH = "mismatch"
 """The output of a compare-and-set that found another value."""
@@ -33,7 +66,7 @@ MISMATCH = "mismatch"
 
 @dataclass(frozen=True, slots=True)
 class Keyword:
-    """The keyword ``:name`` of EDN, the namespace included: equal to no string."""
+    """The EDN keyword ``:name``, including its namespace. It never equals a string."""
 
     name: str
 
@@ -53,15 +86,14 @@ class Tagged:
 
 
 PLAIN = frozenset((str, int, type(None), Unknown))
-"""Types whose values are their own stand-ins: a value of one equals no value of another. Neither such a value nor a
-tuple of stand-ins equals the stand-in of anything else, which is a tuple that begins with a type."""
+"""Types whose values are their own keys. Keys of other values are tuples that start with a type, so none collide."""
 
 NONE = (type(None), None)
-"""The stand-in for None by itself, so that no stand-in is ever None."""
+"""The ``class_key`` of None, so that no key is ever None."""
 
 
 def value_key(value: Any) -> Hashable:
-    """A hashable key that is equal for two values if and only if the values are equal."""
+    """Return a hashable key that is equal for two values if and only if the values are equal."""
     kind = type(value)
     key: Hashable = value
     if kind in PLAIN or kind is Keyword:
@@ -89,7 +121,7 @@ def value_key(value: Any) -> Hashable:
     try:
         hash(value)
     except TypeError:
-        return (object, Alike(value))
+        return (object, ByEquality(value))
     return key
 
 
@@ -98,7 +130,7 @@ def equal(one: Any, other: Any) -> bool:
 
 
 def as_value(value: Any) -> Hashable:
-    """The value in a form that ``==`` and ``hash`` treat correctly: a scalar, or a ``Value``."""
+    """Return a form of the value that ``==`` and ``hash`` treat correctly: a scalar or a ``Value``."""
     kind = type(value)
     if kind in PLAIN or kind is Value:
         return value  # type: ignore[no-any-return]
@@ -107,7 +139,7 @@ def as_value(value: Any) -> Hashable:
 
 
 def as_key(value: Any) -> Hashable:
-    """For the keys of partitions and the messages of logs: like ``as_value``, but never None, and a list is a tuple."""
+    """Like ``as_value``, for partition keys and log messages: never return None, and turn lists into tuples."""
     if isinstance(value, ByContent):
         value = value.value
     if type(value) in (list, tuple):
@@ -116,13 +148,13 @@ def as_key(value: Any) -> Hashable:
 
 
 def as_integer(value: Any) -> Any:
-    """The ``int`` that equals this number, such as 12 for 12.0. Any other value is returned unchanged."""
+    """Return the ``int`` that equals a number, such as 12 for 12.0. Return other values unchanged."""
     is_whole = type(value) in (float, Decimal) and math.isfinite(value) and value == int(value)
     return int(value) if is_whole else value
 
 
 def literal(value: Any, in_map: bool = False) -> str:
-    """A value for messages: null, true, lists and maps as in JSON, and keywords and sets as in EDN."""
+    """Format a value for messages: null, true, lists and maps as in JSON, keywords and sets as in EDN."""
     part = partial(literal, in_map=in_map or isinstance(value, dict))
     if isinstance(value, ByContent):
         return literal(value.value, in_map)
@@ -133,7 +165,7 @@ def literal(value: Any, in_map: bool = False) -> str:
     if type(value) in (list, tuple):
         return f"[{', '.join(map(part, value))}]"
     if isinstance(value, set | frozenset):
-        return f"#{{{', '.join(map(part, in_reading_order(value)))}}}"
+        return f"#{{{', '.join(map(part, sorted_for_display(value)))}}}"
     if isinstance(value, dict):
         return "{" + ", ".join(f"{part(name)}: {part(field)}" for name, field in value.items()) + "}"
     if isinstance(value, Decimal | Fraction):
@@ -142,17 +174,14 @@ def literal(value: Any, in_map: bool = False) -> str:
 
 
 def field_name(key: Any) -> str:
-    """A key as the name of a field in JSON, which has only strings for names."""
+    """Return a key as a JSON field name, which must be a string."""
     if isinstance(key, Keyword):
         return key.name
     return key if isinstance(key, str) else literal(as_integer(key))
 
 
 def class_key(value: Any) -> Hashable:
-    """A hashable stand-in for ``value``: equal for two values only if they have equal types and contents throughout.
-
-    Takes time and space in proportion to the size of ``value``, whose depth is bounded by Python's recursion limit.
-    """
+    """Return a hashable key that is equal only for values with equal types and contents at every depth."""
     kind = type(value)
     if kind in PLAIN:
         return NONE if value is None else value
@@ -172,13 +201,12 @@ def class_key(value: Any) -> Hashable:
     try:
         hash(value)
     except TypeError:
-        return Alike(value)
+        return ByEquality(value)
     return (kind, value)
 
 
-class Alike:
-    """Stands for an object that cannot be hashed, and compares like it with others of its type. All of one type share a
-    hash, so thousands of them are slow."""
+class ByEquality:
+    """Wraps an unhashable object and compares it with ``==``. Objects of one type share a hash, so many are slow."""
 
     __slots__ = ("value",)
 
@@ -189,14 +217,13 @@ class Alike:
         return hash(type(self.value))
 
     def __eq__(self, other: object) -> bool:
-        if not isinstance(other, Alike) or type(self.value) is not type(other.value):
+        if not isinstance(other, ByEquality) or type(self.value) is not type(other.value):
             return False
         return self.value is other.value or bool(self.value == other.value)
 
 
 class ByContent:
-    """Holds a value that Python cannot hash, or treats as equal to different ones. Equal to another one with the same
-    ``class_key``; its ``repr`` is that of the value."""
+    """Wraps a value that Python cannot hash or would confuse with others, and compares it by ``class_key``."""
 
     __slots__ = ("_hash", "_key", "value")
 

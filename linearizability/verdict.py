@@ -1,12 +1,8 @@
-"""Verdicts: the result of a check, per history and per partition.
+"""Defines verdicts, exit codes and the results of a check.
 
-Theory of operation
--------------------
-There are three verdicts. ``valid``: an order that explains every reply was found, and replayed against the model.
-``invalid``: no order exists. ``unknown``: the check did not finish, or there was nothing to check; it is never
-reported as one of the others, and ``progress`` says how far it got.
-
-The history is invalid if one partition is, and valid only if all are.
+``valid``: an order that explains every reply was found and replayed against the model. ``invalid``: no order exists.
+``unknown``: the check did not finish, or there was nothing to check. A history is invalid if one partition is, and
+valid only if all are.
 """
 
 from __future__ import annotations
@@ -19,7 +15,7 @@ from typing import Any
 from linearizability.history import Operation
 
 NO_VERDICT = "no verdict: "
-"""The beginning of the reason of an unknown verdict."""
+"""The prefix of the reason for an unknown verdict."""
 
 
 class Verdict(enum.StrEnum):
@@ -46,12 +42,10 @@ EXIT_CODES: Mapping[str, ExitCode] = {verdict: ExitCode[verdict.name] for verdic
 class PartitionResult:
     """The result for one partition.
 
-    ``operations`` is the number of its operations; ``events`` that of the returns, which must be explained in order;
-    ``explained`` the number of returns that some order explains; ``configurations`` the number that the search visited.
-    ``offending``: if invalid, the operation whose return is the first that no order explains.
-    ``witness``: if valid and asked for, the operations in an order that explains everything (unknown ones only if
-    they are taken to have happened).
-    ``method``: how it was decided, "search" or the name of the model's fast check (see ``fast``).
+    ``events`` counts its returns, ``explained`` those that some order explains, and ``configurations`` those that the
+    search visited. If invalid, ``offending`` is the first operation whose return no order explains. If valid and
+    requested, ``witness`` is an order of the operations taken to have happened. ``method`` is "search" or the name of a
+    fast check.
     """
 
     label: Hashable
@@ -70,21 +64,19 @@ class PartitionResult:
 class Result:
     """The result for a history.
 
-    ``operations`` is the number checked (without ``fail`` ones), ``seconds`` the time it took.
-    ``core``: if invalid, operations that cannot all be true, as the model's ``partition`` gave them, in the order of
-    their calls: by themselves, or together with everything that others were told; ``reason`` says which.
-    ``core_is_of_state``: they are rather the offending operation and the calls behind the state before it, which need
-    not contradict each other.
-    ``core_is_minimal`` tells whether none of them can be left out.
-    ``explained_order``: if invalid, an order that explains every reply before the first that no order explains
-    (``offending``), in the invalid partition; empty if it was not found, or not looked for in a long history.
-    ``states``: the states to which all such orders lead, each once, as the model made them: ``Model.describe_state``
-    puts them into words. Empty if they are too many.
-    ``anomaly``: the class of the violation, if the model has a name for it.
-    ``clock_error``: by how many units of its clock, each way, the recorded instants would have to be off for the
-    violation to vanish; None if no clock error excuses it, or if that is not known.
-    ``reason``: the verdict in words; ``progress``: if unknown, how far the check got and why it ended.
-    ``warnings``: what the model did not check or may have misread, each with the option that changes it.
+    ``operations`` counts the operations checked, without failed ones. ``reason`` explains the verdict. If unknown,
+    ``progress`` says how far the check got. ``warnings`` list what the model ignored or may have misread. If invalid:
+
+    * ``core``: partitioned operations that cannot all be true, in call order; ``reason`` says whether alone or given
+      all other replies. With ``core_is_minimal``, none can be removed. With ``core_is_of_state``, they are instead the
+      offending operation and the calls that produced the state before it.
+    * ``explained_order``: an order of the invalid partition that explains every reply before ``offending``. Empty if it
+      was not found, or not sought in a long history.
+    * ``states``: the distinct states that such orders lead to (see ``Model.describe_state``). Empty if there are too
+      many.
+    * ``anomaly``: the class of violation, if the model names it.
+    * ``clock_error``: the error in the recorded instants, in clock units and in each direction, that would excuse the
+      violation. None if there is none or it is not known.
     """
 
     verdict: Verdict
@@ -105,18 +97,18 @@ class Result:
 
     @property
     def offending(self) -> Operation | None:
-        """The operation whose return is the first that no order explains (of the earliest such partition)."""
+        """Return the earliest operation whose return no order explains, if known."""
         found = [p.offending for p in self.partitions if p.offending is not None]
         return min(found, key=lambda op: (op.ret or 0, op.index), default=None)
 
 
-def checked(result: Result) -> str:
-    """The subject of the check: ``3 operations, model register``."""
+def describe_check(result: Result) -> str:
+    """Return a phrase such as "3 operations, model register"."""
     return f"{result.operations} operation{'' if result.operations == 1 else 's'}, model {result.model}"
 
 
-def statements(result: Result) -> list[str]:
-    """The reason and the progress of a result, without repeating what both say."""
+def reason_lines(result: Result) -> list[str]:
+    """Return the reason and the progress of a result, without the text that they share."""
     why = result.reason.removeprefix(NO_VERDICT)
     if result.progress.startswith(why):
         return [result.reason + result.progress.removeprefix(why)]

@@ -4,7 +4,7 @@ from typing import get_args
 
 from impl.cli.options import JsonOption
 from impl.runtime import output
-from linearizability.command import Help
+from linearizability.command import OPTIONS
 from linearizability.verdict import EXIT_CODES, ExitCode
 
 
@@ -17,4 +17,4 @@ def test_exit_codes_agree() -> None:
 
 def test_json_options_agree() -> None:
     _, option = get_args(JsonOption)
-    assert option.help == Help.AS_JSON
+    assert [option.help] == [other.help for other in OPTIONS if other.flag == "--json"]

@@ -21,7 +21,7 @@ from linearizability.fast_paths.intervals import NEVER, end
 from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
-from linearizability.model_wrappers import Wrapped
+from linearizability.model_wrappers import ModelWrapper
 from linearizability.search.just_in_time import Search
 from linearizability.verdict import Verdict
 
@@ -45,7 +45,7 @@ class _Times(NamedTuple):
     take_end: float
 
 
-class _Guided(Wrapped):
+class _Guided(ModelWrapper):
     """The model from a state with a known capacity, without the enqueues that the dequeues rule out."""
 
     def __init__(self, model: Model[Any], start: Any, times: dict[Any, _Times]) -> None:

@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability.descriptions import shortened
 from linearizability.fast_check import Contradiction
 from linearizability.fast_paths.intervals import end
 from linearizability.fast_paths.removal_deadlines import TooLate
@@ -27,7 +26,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.minimal_core import irreducible_core
-from linearizability.values import literal
+from linearizability.values import literal, shorten
 
 SHORT = 30
 """The most operations of a history that is explained by the general means: their number is that of the operations to be
@@ -62,8 +61,7 @@ def with_arrivals(found: Contradiction, history: Sequence[Operation], verbs: Ver
     drawn = {op.index for op in found.operations}
     puts = [op for op in history if op.input[0] == verbs.puts and op.input[1] in values and op.index not in drawn]
     arrivals = [
-        f"; {shortened(literal(op.input[1]))} was {verbs.was_put} by operation {op.index}"
-        for op in puts[:ARRIVALS_NAMED]
+        f"; {shorten(literal(op.input[1]))} was {verbs.was_put} by operation {op.index}" for op in puts[:ARRIVALS_NAMED]
     ]
     return replace(found, words=found.words + "".join(arrivals))
 

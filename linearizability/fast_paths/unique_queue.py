@@ -36,7 +36,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from linearizability.descriptions import shortened
 from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
 from linearizability.fast_paths.intervals import (
     NEVER,
@@ -62,7 +61,7 @@ from linearizability.fast_paths.value_lifetimes import (
 from linearizability.history import OK, UNKNOWN, Operation, by_call
 from linearizability.limits import collector_paused
 from linearizability.model import Model
-from linearizability.values import literal
+from linearizability.values import literal, shorten
 from linearizability.verdict import Verdict
 
 METHOD = "unique-queue"
@@ -134,7 +133,7 @@ def _reduced(
     values = {value_of(op, VERBS) for op in core}
     puts = [op for op in operations if op.input[0] == VERBS.puts and op.input[1] in values]
     if len(puts) == 2 and end(puts[0]) < puts[1].call:
-        first, later = (shortened(literal(op.input[1])) for op in puts)
+        first, later = (shorten(literal(op.input[1])) for op in puts)
         found = replace(found, words=f"{IN_ANOTHER_ORDER}: {first} came before {later}")
     return with_arrivals(found, operations, VERBS)
 

@@ -1,11 +1,4 @@
-"""Recorded histories as files: the formats by name, and how to tell them apart.
-
-Theory of operation
--------------------
-Each format is a module with ``NAME``, ``recognises(head)``, ``read(path)`` and a ``Reader`` that takes a file line by
-line (``reader``). The head of a file is enough to tell them apart; if the guess would be wrong, the caller names the
-format.
-"""
+"""Reads history files. Each format is a module with ``NAME``, ``recognises``, ``read`` and a ``Reader``."""
 
 from __future__ import annotations
 
@@ -15,9 +8,8 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from linearizability.formats import jepsen_edn, jepsen_log, jsonl, porcupine_kv
-from linearizability.formats.lines import HEAD_BYTES as HEAD_BYTES
-from linearizability.formats.lines import lines_of, opened
-from linearizability.formats.reader import Reader, told
+from linearizability.formats.reader import HEAD_BYTES as HEAD_BYTES
+from linearizability.formats.reader import Reader, numbered_lines, open_history, read_stream
 from linearizability.history import History, HistoryError, Operation
 
 
@@ -35,20 +27,19 @@ FORMATS: dict[str, Format] = {
 
 
 def read(path: str | Path, format: str | None = None) -> History:
-    """The history in this file, read in the format of this name, or else in the recognised one.
+    """Read a history file in the named format, or else in the detected one.
 
-    Raises ``HistoryError`` for a file that is empty, of no known format or damaged, and for an unknown name of a
-    format; ``OSError`` if the file cannot be read.
+    Raise ``HistoryError`` for an empty or malformed file or an unknown format, and ``OSError`` if it cannot be read.
     """
     with _opened_as(Path(path), format) as (file, name):
-        return told(FORMATS[name].reader, file, str(path))
+        return read_stream(FORMATS[name].reader, file, str(path))
 
 
 def line_of(path: Path, format: str | None, is_wanted: Callable[[Operation], bool]) -> int:
-    """The line at which the first operation that is wanted begins or ends; 0 if there is none. Raises as ``read``."""
+    """Return the first line that invokes or completes an operation for which ``is_wanted`` is true, or 0."""
     with _opened_as(path, format) as (file, name):
         reader = FORMATS[name].reader(str(path))
-        for line, text in lines_of(file, str(path)):
+        for line, text in numbered_lines(file, str(path)):
             if any(map(is_wanted, reader.take(line, text))):
                 return line
     return 0
@@ -56,10 +47,10 @@ def line_of(path: Path, format: str | None, is_wanted: Callable[[Operation], boo
 
 @contextmanager
 def _opened_as(path: Path, format: str | None) -> Iterator[tuple[IO[bytes], str]]:
-    """The file from its first character on, and the name of its format."""
+    """Open a history file, and yield it with the name of its format."""
     if format is not None and format not in FORMATS:
         raise unknown_format(format)
-    with opened(path) as file:
+    with open_history(path) as file:
         beginning = file.tell()
         head = file.read(HEAD_BYTES).decode("utf-8", errors="replace")
         if not head.strip():
@@ -74,12 +65,12 @@ def _opened_as(path: Path, format: str | None) -> Iterator[tuple[IO[bytes], str]
 
 
 def recognised(head: str) -> str | None:
-    """The name of the format of a file that begins like this; None if it is none of them."""
+    """Return the name of the format of a file that starts with ``head``, or None."""
     return next((name for name, found in FORMATS.items() if found.recognises(head)), None)
 
 
 def unknown_format(name: str | None, source: str = "") -> HistoryError:
-    """The error for an unknown name of a format, or (``name`` None) for a file of no known format."""
+    """Return the error for an unknown format name or, if ``name`` is None, for a file of unknown format."""
     known = ", ".join(FORMATS)
     if name is not None:
         return HistoryError(f"no format is called {name!r}", advice=f"Known formats: {known}")

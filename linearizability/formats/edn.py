@@ -1,52 +1,45 @@
-"""EDN, the notation of Clojure's values: a reader that takes a text piece by piece.
+r"""Parses EDN, Clojure's data notation, incrementally.
 
-Theory of operation
--------------------
-One regular expression cuts the text into tokens. Collections that are still open are kept on a stack, so nesting needs
-no recursion, and a value may continue in the next piece of text. A value at the top level is returned as soon as it is
-complete, and so are the elements of a list or vector around the whole text: a file may hold its records one after the
-other, or all of them in one vector. A line that is one plain map takes a quicker way (``plain_edn``).
+Open collections are kept on a stack, so nesting needs no recursion and a value may span lines. Top-level values are
+returned as soon as they are complete, and so are the elements of a list or vector that encloses the whole text.
 
     nil, true, 2.5, 1M, 1/3, "text"          None, True, 2.5, Decimal, Fraction, str
     17, 17N, 0x11, 021, 2r10001, 34/2        17
-    \\a                                        str
-    :name, name                              Keyword, Symbol: equal to no string
-    [..], (..)                               tuple, equal to each other as they are in Clojure
-    {..}                                     dict; keys that are keywords become plain strings, as they are in JSON
+    \a                                       str
+    :name, name                              Keyword, Symbol: never equal to a string
+    [..], (..)                               tuple; the two are equal, as in Clojure
+    {..}                                     dict; keyword keys become strings, as in JSON
     #{..}                                    frozenset
     #tag value, #"pattern"                   Tagged
     #:name{:key 1}                           the dict of {:name/key 1}
-    #<Type text>, #'name                     Symbol: how older versions of Clojure print what has no notation
-    #_ value, ; to the end of the line       nothing
+    #<Type text>, #'name                     Symbol: how older Clojure prints objects without a notation
+    #_ value, ; to the end of the line       ignored
 
-Any value can be an element of a set or a key of a map. There a map is a ``FrozenMap``, and values that only Python
-takes for equal, such as 0 and false, are each held by a ``ByContent``. A keyword remains one if its map also has the
-same name as a string key. Equal elements or keys (``values``), such as 1 and 1.0, are refused. Metadata (``^``) and
-reader macros are not EDN.
-
-A reader of records names the ``keys`` that it uses. Unreadable values of other keys are skipped: programs write objects
-there that have no notation.
+Any value can be a set element or a map key. There, a map becomes a ``FrozenMap``, and values that only Python considers
+equal, such as 0 and false, are wrapped in ``ByContent``. A keyword key stays a keyword if its map has a string key of
+the same name. Equal elements or keys (``values``), such as 1 and 1.0, are rejected. Metadata (``^``) and reader macros
+are not EDN.
 """
 
 from __future__ import annotations
 
+import json
 import re
 from collections import Counter
-from collections.abc import Collection, Hashable
+from collections.abc import Callable, Collection, Hashable
 from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal, InvalidOperation
 from fractions import Fraction
 from typing import Any, NamedTuple
 
-from linearizability.formats.edn_fast_path import PlainMaps
 from linearizability.history import HistoryError
 from linearizability.values import ByContent, value_key
 from linearizability.values import Keyword as Keyword
 from linearizability.values import Tagged as Tagged
 
-MOST_NESTED = 100
-"""Deeper values are refused, because the code that processes values is recursive."""
+MAX_DEPTH = 100
+"""Deeper values are rejected, because the code that processes values is recursive."""
 
 SHOWN_CHARACTERS = 60
 
@@ -67,8 +60,8 @@ TOKEN = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
-PLAIN = re.compile(r" *(?:#([A-Za-z][\w.]*) *)?(?=\{)")
-"""The beginning of a line that may be a plain map, perhaps with a tag."""
+MAP_START = re.compile(r" *(?:#([A-Za-z][\w.]*) *)?(?=\{)")
+"""Matches the start of a line that may be a simple map, with an optional tag."""
 
 CLOSED_BY = {"[": "]", "(": ")", "{": "}", "#{": "}"}
 CONSTANTS = {"nil": None, "true": True, "false": False}
@@ -76,12 +69,12 @@ NOT_FINITE = {"##Inf": float("inf"), "##-Inf": float("-inf"), "##NaN": float("na
 CHARACTERS = {"newline": "\n", "return": "\r", "space": " ", "tab": "\t", "formfeed": "\f", "backspace": "\b"}
 ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "f": "\f", "b": "\b", '"': '"', "\\": "\\"}
 
-WHOLE_NUMBER = re.compile(r"([-+]?)(?:(0|[1-9][0-9]*)|0[xX]([0-9a-fA-F]+)|0([0-7]+)|([1-9][0-9]?)[rR]([0-9a-zA-Z]+))N?")
+INTEGER = re.compile(r"([-+]?)(?:(0|[1-9][0-9]*)|0[xX]([0-9a-fA-F]+)|0([0-7]+)|([1-9][0-9]?)[rR]([0-9a-zA-Z]+))N?")
 REAL_NUMBER = re.compile(r"[-+]?[0-9]+(?:\.[0-9]*)?(?:[eE][-+]?[0-9]+)?")
 EXACT_NUMBER = re.compile(r"([-+]?[0-9]+(?:\.[0-9]*)?(?:[eE][-+]?[0-9]+)?)M")
 RATIO = re.compile(r"[-+]?[0-9]+/[0-9]+")
 ESCAPE = re.compile(r"\\(u[0-9a-fA-F]{4}|[0-3]?[0-7]{1,2}|.)", re.DOTALL)
-HALF_A_CHARACTER = re.compile("[\ud800-\udfff]")
+SURROGATE = re.compile("[\ud800-\udfff]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +86,7 @@ class Symbol:
 
 
 class FrozenMap(dict[Any, Any]):
-    """A map within an element of a set or a key of a map. It is equal to the same ``dict``; do not change it."""
+    """A hashable map for use in a set element or a map key. It equals the same ``dict``; do not modify it."""
 
     def __hash__(self) -> int:  # type: ignore[override]
         return hash(frozenset(self.items()))
@@ -108,7 +101,7 @@ class Form(NamedTuple):
 
 @dataclass(slots=True)
 class _Frame:
-    """Something incomplete: a collection, or the prefix of a value ("#_" or a tag)."""
+    """An open collection, or a prefix ("#_" or a tag) that awaits its value."""
 
     opened: str
     line: int
@@ -116,33 +109,34 @@ class _Frame:
 
 
 class Scanner:
-    """Takes a text piece by piece, each piece ending at the end of a line. ``source`` is for errors.
+    """Parses EDN text in pieces that end at line boundaries. ``source`` is the file name for errors.
 
-    ``keys``: the keys of a record that are used; None: all.
+    If ``keys`` is given, malformed values under a record's other keys are skipped, since programs print arbitrary
+    objects there.
     """
 
     def __init__(self, source: str, keys: Collection[str] | None = None) -> None:
         self.source = source
         self._keys = keys
         self._stack: list[_Frame] = []
-        self._around: str | None = None  # the list or vector that holds all forms, once it has begun
+        self._outer: str | None = None  # the list or vector that holds all forms, once it has begun
         self.is_closed = False
-        self._handed_out = 0
+        self._emitted = 0
         self._rest = ""  # a string that continues in the next line
         self._rest_line = 0
-        self._plain = PlainMaps(self._plain_atom)
+        self._simple = SimpleMapParser(self._simple_atom)
 
     def take(self, line: int, text: str) -> list[Form]:
-        """The forms that this piece completes. Raises ``HistoryError`` for text that is not EDN."""
-        if not (self._stack or self._rest or self.is_closed) and (begin := PLAIN.match(text)):
-            found = self._plain.of(text[begin.end() :])
+        """Return the forms that this piece completes. Raise ``HistoryError`` for invalid EDN."""
+        if not (self._stack or self._rest or self.is_closed) and (begin := MAP_START.match(text)):
+            found = self._simple.parse(text[begin.end() :])
             if found is not None:
-                self._handed_out += 1
+                self._emitted += 1
                 return [Form(line, found if begin[1] is None else Tagged(begin[1], found))]
-        return self._taken(line, text, len(text))
+        return self._scan(line, text, len(text))
 
-    def _plain_atom(self, word: str) -> Any:
-        """Raises ``ValueError`` for anything but a name, a number or a text."""
+    def _simple_atom(self, word: str) -> Any:
+        """Parse a name, number or string. Raise ``ValueError`` for anything else."""
         match = TOKEN.match(word)
         if match is not None and match.end() == len(word) and match.lastgroup in ("name", "number", "text"):
             with suppress(HistoryError):
@@ -150,58 +144,58 @@ class Scanner:
         raise ValueError(word)
 
     def value(self, line: int, text: str, *, is_alone: bool) -> Any:
-        """The value at the beginning of a text, and if ``is_alone`` the only one there. Raises ``HistoryError``."""
-        plain = self._plain.of(f"{{0 {text}}}")
+        """Parse the first value of ``text``, which must be the only one if ``is_alone``. May raise ``HistoryError``."""
+        plain = self._simple.parse(f"{{0 {text}}}")
         if plain is not None and len(plain) == 1:
             return plain[0]
-        self._handed_out = 1  # a vector is a value here
-        forms = self._taken(line, text, 2 if is_alone else 1)
+        self._emitted = 1  # a vector is a value here
+        forms = self._scan(line, text, 2 if is_alone else 1)
         if len(forms) != 1:
-            raise self.refusal(line, f"not one value: {text.strip()[:SHOWN_CHARACTERS]!r}")
+            raise self.error(line, f"not one value: {text.strip()[:SHOWN_CHARACTERS]!r}")
         return forms[0].value
 
-    def _taken(self, line: int, text: str, most: int) -> list[Form]:
-        """The forms that this piece completes, at most ``most`` of them."""
+    def _scan(self, line: int, text: str, most: int) -> list[Form]:
+        """Return up to ``most`` forms that this piece completes."""
         if self._rest:
             text, line = self._rest + text, self._rest_line
             self._rest = ""
         forms: list[Form] = []
-        place = 0
-        while place < len(text) and len(forms) < most:
-            match = TOKEN.match(text, place)
+        position = 0
+        while position < len(text) and len(forms) < most:
+            match = TOKEN.match(text, position)
             if match is None:
-                if text[place] == '"':
-                    self._rest, self._rest_line = text[place:], line
+                if text[position] == '"':
+                    self._rest, self._rest_line = text[position:], line
                     break
-                raise self.refusal(line, f"not EDN: {text[place : place + SHOWN_CHARACTERS].strip()!r}")
+                raise self.error(line, f"not EDN: {text[position : position + SHOWN_CHARACTERS].strip()!r}")
             kind, token = match.lastgroup, match[0]
             self._token(kind or "", token, line, forms)
             line += token.count("\n")
-            place = match.end()
+            position = match.end()
         return forms
 
     def finish(self) -> None:
-        """The text ends here. Raises ``HistoryError`` if something is not complete."""
+        """Raise ``HistoryError`` if the text ends inside a value."""
         opened = self._rest_line or (self._stack[0].line if self._stack else 0)
         if self._rest or self._stack:
-            raise self.refusal(opened, "the record that begins here has no end", "The file was cut off: record again")
-        if self._around is not None and not self.is_closed:
-            raise self.refusal(0, "the vector of records has no end", "The file was cut off: record again")
+            raise self.error(opened, "the record that begins here has no end", "The file was cut off: record again")
+        if self._outer is not None and not self.is_closed:
+            raise self.error(0, "the vector of records has no end", "The file was cut off: record again")
 
-    def refusal(self, line: int, fault: str, advice: str = "Mend the line, or record again") -> HistoryError:
+    def error(self, line: int, fault: str, advice: str = "Mend the line, or record again") -> HistoryError:
         return HistoryError(fault, source=self.source, line=line, advice=advice)
 
     def _token(self, kind: str, token: str, line: int, forms: list[Form]) -> None:
         if kind == "nothing":
             return
         if self.is_closed:
-            raise self.refusal(line, "something stands behind the vector of records", "Two files may have been joined")
+            raise self.error(line, "something stands behind the vector of records", "Two files may have been joined")
         if kind == "open":
-            if not self._stack and self._around is None and not self._handed_out and token in "[(":
-                self._around = token
+            if not self._stack and self._outer is None and not self._emitted and token in "[(":
+                self._outer = token
                 return
-            if len(self._stack) >= MOST_NESTED:
-                raise self.refusal(line, f"values are nested more than {MOST_NESTED} deep")
+            if len(self._stack) >= MAX_DEPTH:
+                raise self.error(line, f"values are nested more than {MAX_DEPTH} deep")
             self._stack.append(_Frame(token, line, []))
         elif kind == "close":
             self._close(token, line, forms)
@@ -212,12 +206,12 @@ class Scanner:
             try:
                 value = self._atom(kind, token, line)
             except HistoryError:
-                if self._is_looked_at():
+                if self._is_needed():
                     raise
             self._complete(value, line, line, forms)
 
-    def _is_looked_at(self) -> bool:
-        """Whether the value that is being read belongs to one of the ``keys`` of its record."""
+    def _is_needed(self) -> bool:
+        """Return whether the current value is under one of the record's ``keys``."""
         record = next((frame for frame in self._stack if frame.opened == "{"), None)
         if self._keys is None or record is None or len(record.items) % 2 == 0:
             return True
@@ -226,19 +220,19 @@ class Scanner:
 
     def _close(self, token: str, line: int, forms: list[Form]) -> None:
         if not self._stack:
-            if self._around is None or CLOSED_BY[self._around] != token:
-                raise self.refusal(line, f"{token!r} closes nothing")
+            if self._outer is None or CLOSED_BY[self._outer] != token:
+                raise self.error(line, f"{token!r} closes nothing")
             self.is_closed = True
             return
         frame = self._stack.pop()
         expected = CLOSED_BY.get(frame.opened)
         if expected != token:
-            raise self.refusal(line, f"{token!r} stands where {frame.opened!r} of line {frame.line} is still open")
+            raise self.error(line, f"{token!r} stands where {frame.opened!r} of line {frame.line} is still open")
         value = None
         try:
             value = self._collection(frame)
         except HistoryError:
-            if self._is_looked_at():
+            if self._is_needed():
                 raise
         self._complete(value, frame.line, line, forms)
 
@@ -255,7 +249,7 @@ class Scanner:
         if stack:
             stack[-1].items.append(value)
         else:
-            self._handed_out += 1
+            self._emitted += 1
             forms.append(Form(began, value))
 
     def _collection(self, frame: _Frame) -> Any:
@@ -265,7 +259,7 @@ class Scanner:
         if frame.opened == "#{":
             return frozenset(self._distinct(items, line, "a set holds an element twice"))
         if len(items) % 2:
-            raise self.refusal(line, "a map has a key without a value")
+            raise self.error(line, "a map has a key without a value")
         around = self._stack[-1].opened if self._stack else ""
         namespace = around[2:] if around.startswith("#:") else ""
         strings = {key for key in items[::2] if type(key) is str}
@@ -273,19 +267,19 @@ class Scanner:
         return dict(zip(self._distinct(keys, line, "a map holds a key twice"), items[1::2], strict=True))
 
     def _distinct(self, items: list[Any], line: int, fault: str) -> list[Hashable]:
-        """The elements of a set or the keys of a map, in a form that Python can hash and tell apart."""
+        """Return set elements or map keys in a form that Python can hash and distinguish. Reject duplicates."""
         with suppress(TypeError):
             if len(set(items)) == len(items):
                 return items
         if len(set(map(value_key, items))) < len(items):
-            raise self.refusal(line, fault)
+            raise self.error(line, fault)
         counts = Counter(frozen := list(map(_frozen, items)))
         return [item if counts[item] == 1 else ByContent(item) for item in frozen]
 
     def _atom(self, kind: str, token: str, line: int) -> Any:
         if kind == "text":
             text = ESCAPE.sub(lambda match: self._escaped(match[1], line), token[1:-1])
-            if HALF_A_CHARACTER.search(text):  # two escapes that are one character
+            if SURROGATE.search(text):  # two escapes that are one character
                 text = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
             return text
         if kind == "pattern":
@@ -302,13 +296,13 @@ class Scanner:
                 return chr(int(name[1:], 16))
             if re.fullmatch(r"o[0-3]?[0-7]{1,2}", name):
                 return chr(int(name[1:], 8))
-            raise self.refusal(line, f"no character is called {token!r}")
+            raise self.error(line, f"no character is called {token!r}")
         if token in CONSTANTS:
             return CONSTANTS[token]
         if not token.startswith(":"):
             return Symbol(token)
         if len(token) == 1 or token.startswith("::"):
-            raise self.refusal(line, f"not a keyword: {token!r}")
+            raise self.error(line, f"not a keyword: {token!r}")
         return Keyword(token[1:])
 
     def _escaped(self, name: str, line: int) -> str:
@@ -317,14 +311,14 @@ class Scanner:
         if len(name) > 1:
             return chr(int(name[1:], 16))
         if name not in ESCAPES:
-            raise self.refusal(line, f"a string has the escape {name!r}")
+            raise self.error(line, f"a string has the escape {name!r}")
         return ESCAPES[name]
 
     def _number(self, token: str, line: int) -> Any:
         try:
             if token in NOT_FINITE:
                 return NOT_FINITE[token]
-            whole = WHOLE_NUMBER.fullmatch(token)
+            whole = INTEGER.fullmatch(token)
             if whole is not None:
                 sign, decimal, hexadecimal, octal, radix, digits = whole.groups()
                 base = 10 if decimal else 16 if hexadecimal else 8 if octal else int(radix)
@@ -339,12 +333,11 @@ class Scanner:
                 return float(token)
             raise ValueError
         except (ValueError, ZeroDivisionError, InvalidOperation):
-            raise self.refusal(line, f"not a number: {token[:SHOWN_CHARACTERS]!r}") from None
+            raise self.error(line, f"not a number: {token[:SHOWN_CHARACTERS]!r}") from None
 
 
 def _key(value: Any, namespace: str, strings: Collection[str]) -> Any:
-    """A key as it stands in the dict; a keyword without a namespace gets that of its map. ``strings``: the keys of the
-    map that are strings."""
+    """Convert a keyword key to a string, adding the map's namespace. It stays a keyword if that is in ``strings``."""
     if not isinstance(value, Keyword):
         return value
     name = value.name
@@ -354,9 +347,100 @@ def _key(value: Any, namespace: str, strings: Collection[str]) -> Any:
 
 
 def _frozen(value: Any) -> Any:
-    """An equal value that can be hashed."""
+    """Return an equal value that is hashable."""
     if type(value) is dict:
         return FrozenMap({key: _frozen(each) for key, each in value.items()})
     if type(value) is tuple:
         return tuple(map(_frozen, value))
     return Tagged(value.tag, _frozen(value.value)) if type(value) is Tagged else value
+
+
+SIMPLE_TOKEN = re.compile(r'#\{|[^\s,\[\]{}"]+|"[^"\\]*"|[^\s,]')
+"""The last alternative matches brackets, and the opening quote of a string that has escapes or no end."""
+
+SIMPLE_TOKEN_OR_NUMBERS = re.compile(rf"\[[0-9 ]{{40,}}\]|#\{{[0-9 ]{{40,}}\}}|{SIMPLE_TOKEN.pattern}")
+"""Matches a long vector or set of integers as one token, which the JSON parser converts in one call."""
+
+LONG_LINE = 200
+
+OPENING = frozenset(("[", "{", "#{"))
+OPENED_BY = {"]": ("[",), "}": ("{", "#{")}
+
+MAX_CACHED_ATOMS = 10_000
+"""The size of the atom cache. A history has few keywords, but its strings may all differ."""
+
+MAX_SIMPLE_DEPTH = 20
+
+ABSENT = object()
+
+
+class SimpleMapParser:
+    """The fast path for a line that is one complete map of simple values, as nearly all records are.
+
+    ``atom`` parses a token or raises ``ValueError``; its results are cached. ``Scanner`` handles all other lines.
+    """
+
+    def __init__(self, atom: Callable[[str], Any]) -> None:
+        self._atom = atom
+        self._atoms: dict[str, Any] = {}
+
+    def parse(self, text: str) -> dict[Any, Any] | None:
+        """Return the map that makes up all of ``text``, or None if it is not simple or not valid."""
+        atoms = self._atoms
+        items: list[Any] = []
+        around: list[tuple[str, list[Any]]] = []
+        try:
+            for word in _split_tokens(text):
+                value = atoms.get(word, ABSENT)
+                if value is not ABSENT:
+                    items.append(value)
+                elif word in OPENING:
+                    around.append((word, items))
+                    items = []
+                elif word in OPENED_BY:
+                    opened, outer = around.pop()
+                    if opened not in OPENED_BY[word] or len(around) > MAX_SIMPLE_DEPTH:
+                        return None
+                    outer.append(tuple(items) if opened == "[" else _build_collection(opened, items))
+                    items = outer
+                elif word.isdecimal() and word[0] != "0" and word.isascii():
+                    items.append(int(word))
+                elif word[-1] in OPENED_BY:
+                    numbers = json.loads(f"[{word.strip('#{[]} ').replace(' ', ',')}]")
+                    items.append(tuple(numbers) if word[0] == "[" else _build_collection("#{", numbers))
+                else:
+                    items.append(self._cache_atom(word))
+        except (ValueError, TypeError, IndexError):
+            return None
+        return items[0] if not around and len(items) == 1 and type(items[0]) is dict else None
+
+    def _cache_atom(self, word: str) -> Any:
+        if len(self._atoms) >= MAX_CACHED_ATOMS:
+            self._atoms.clear()
+        value = self._atoms[word] = self._atom(word)
+        return value
+
+
+def _split_tokens(text: str) -> list[str]:
+    if len(text) > LONG_LINE:
+        return SIMPLE_TOKEN_OR_NUMBERS.findall(text)
+    if '"' in text or "#" in text:
+        return SIMPLE_TOKEN.findall(text)
+    spaced = text.replace(",", " ").replace("[", " [ ").replace("]", " ] ").replace("{", " { ").replace("}", " } ")
+    return spaced.split()  # the same words, sooner
+
+
+def _build_collection(opened: str, items: list[Any]) -> frozenset[Any] | dict[Any, Any]:
+    """Build a set or a map. Raise ``ValueError`` for a duplicate, and ``TypeError`` for an unhashable key."""
+    if opened == "#{":
+        elements = frozenset(items)
+        if len(elements) == len(items):
+            return elements
+    else:
+        pairs = iter(items)
+        found = {}
+        for key in pairs:
+            found[key.name if type(key) is Keyword else key] = next(pairs, None)
+        if 2 * len(found) == len(items):
+            return found
+    raise ValueError

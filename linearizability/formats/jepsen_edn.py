@@ -1,12 +1,9 @@
-"""Histories of Jepsen and Knossos: EDN maps, one after the other or in one vector.
+"""Reads the EDN histories of Jepsen and Knossos: a sequence or a vector of maps, interpreted as in ``records``.
 
     {:type :invoke, :f :cas, :value [1 2], :process 0, :time 12345, :index 0}
     {:type :ok, :f :cas, :value [1 2], :process 0, :time 20010, :index 1}
 
-Theory of operation
--------------------
-``records`` says what the records mean, and ``edn`` how Python represents their values. The tag of a record
-(``#jepsen.history.Op{...}``) is ignored.
+A record's tag, as in ``#jepsen.history.Op{...}``, is ignored.
 """
 
 from __future__ import annotations
@@ -24,29 +21,29 @@ from linearizability.values import literal
 
 NAME = "edn"
 
-BEGINNING = re.compile(r"(?:[\s,]|;[^\n]*\n)*(?:[\[(](?:[\s,]|;[^\n]*\n)*)?(?:#[A-Za-z][\w.$/-]*\s*)?\{[\s,]*:[a-z]")
-"""A map whose first key is a keyword, perhaps tagged, perhaps the first one of a vector."""
+FILE_START = re.compile(r"(?:[\s,]|;[^\n]*\n)*(?:[\[(](?:[\s,]|;[^\n]*\n)*)?(?:#[A-Za-z][\w.$/-]*\s*)?\{[\s,]*:[a-z]")
+"""Matches a map whose first key is a keyword, optionally tagged or inside a vector."""
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     return next((name for name, constant in CONSTANTS.items() if value is constant), literal(value))
 
 
-NOTATION = Notation(":{}".format, _shown, "{:process 0, :type :invoke, :f :read, :value nil}")
+NOTATION = Notation(":{}".format, _format_value, "{:process 0, :type :invoke, :f :read, :value nil}")
 
 
 def recognises(head: str) -> bool:
-    """Whether a file that begins like this is of this format."""
-    return BEGINNING.match(head) is not None
+    """Return whether a file that starts with ``head`` has this format."""
+    return FILE_START.match(head) is not None
 
 
 def read(path: str | Path) -> History:
-    """The history in this file. Raises ``HistoryError`` naming the line, ``OSError`` if it cannot be read."""
+    """Read a history file. Raise ``HistoryError`` with the line number if it is malformed, or ``OSError``."""
     return read_with(Reader, path)
 
 
 class Reader(RecordReader):
-    """Takes a file line by line; see ``reader``. A record may span several lines."""
+    """Reads EDN records line by line. A record may span several lines."""
 
     def __init__(self, source: str) -> None:
         super().__init__(source, NAME, NOTATION)
@@ -57,7 +54,7 @@ class Reader(RecordReader):
         for began, value in self._scanner.take(line, text):
             record = value.value if isinstance(value, Tagged) else value
             if not isinstance(record, dict):
-                fault = f"a record is a map, and this is {_shown(record)[:SHOWN_CHARACTERS]}"
+                fault = f"a record is a map, and this is {_format_value(record)[:SHOWN_CHARACTERS]}"
                 raise self.refusal(began, fault, f"Expected {NOTATION.example}")
             found += self.add(began, record)
         self.is_over |= self._scanner.is_closed

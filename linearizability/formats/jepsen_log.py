@@ -1,23 +1,16 @@
-"""Jepsen's text logs: one operation per line, in the layouts of its different versions.
+"""Reads Jepsen's text logs, which have one operation per line in one of three layouts.
 
     INFO  jepsen.util - 3<TAB>:invoke<TAB>:cas<TAB>[3 0]                                       early etcd tests
     2024-03-30 15:28:17,400{GMT}<TAB>INFO<TAB>[...] jepsen.util: 3<TAB>:invoke<TAB>:cas<TAB>[3 0]   jepsen.log
     3<TAB>:invoke<TAB>:cas<TAB>[3 0]                                                           history.txt
 
-Theory of operation
--------------------
-The order of the lines is the order of events; the time of day in a line is ignored. The logger may have any name
-(``jepsen.util``, ``jepsen.print``, ...). Other log messages are skipped, but a damaged operation is refused, and so is
-any other line of ``history.txt``. The first operation determines the layout of the file.
+The first operation determines the layout. Line order is event order; timestamps are ignored. The logger may have any
+name. Other log messages are skipped, but a malformed operation is rejected, and so is any other line in
+``history.txt``. Operations are interpreted as in ``records``, and an error after the value is skipped.
 
-The operations are the records of ``history.edn``, with the same meaning (``records``). An error after the value is
-skipped. In the early logs the line number is both index and instant, and operations end differently:
-
-* ``:ok`` as everywhere; that of a write or a cas repeats the request.
-* ``:fail :cas`` *asserts* that the value was not the expected one: it is an operation that happened, and found a
-  mismatch.
-* ``:fail :read :timed-out`` happened within its interval, but its value is not known.
-* ``:info`` means an unknown outcome; a call without an end is pending.
+In early logs the line number is both index and instant, and completions differ: the ``:ok`` of a write or cas repeats
+the request, ``:fail :cas`` happened and found a mismatch, and ``:fail :read :timed-out`` happened with an unknown
+value.
 """
 
 from __future__ import annotations
@@ -61,21 +54,21 @@ COLOR = re.compile(r"\x1b\[[\d;]*m")
 """ANSI escapes, in a log that was captured from a terminal."""
 
 MESSAGE = re.compile(r"\b(?:INFO|WARN)\b.*\bjepsen\.[a-z]")
-"""Any message of Jepsen: the setup of a test can fill the whole head of the file."""
+"""Matches any Jepsen log message, since test setup can fill the whole head of the file."""
 
 
 def recognises(head: str) -> bool:
-    """Whether a file that begins like this is of this format."""
+    """Return whether a file that starts with ``head`` has this format."""
     return any(MESSAGE.search(line) or OPERATION.match(line) for line in COLOR.sub("", head).splitlines())
 
 
 def read(path: str | Path) -> History:
-    """The history in this file. Raises ``HistoryError`` naming the line, ``OSError`` if it cannot be read."""
+    """Read a history file. Raise ``HistoryError`` with the line number if it is malformed, or ``OSError``."""
     return read_with(Reader, path)
 
 
 class Reader(RecordReader):
-    """Takes a file line by line; see ``reader``."""
+    """Reads a Jepsen log line by line."""
 
     def __init__(self, source: str) -> None:
         super().__init__(source, NAME, NOTATION)
@@ -94,18 +87,18 @@ class Reader(RecordReader):
                     "Expected a process, :invoke, :ok, :fail or :info, a name and a value, with tabs between them",
                 )
             return ()
-        prefix, process, kind, f, words = match.groups()
+        prefix, process, kind, f, message = match.groups()
         if not self._count:
             self._is_early, self._is_bare = EARLY.match(prefix) is not None, not prefix
         is_client = not process.startswith(":")
-        words = words.partition("\t")[0].rstrip()
+        message = message.partition("\t")[0].rstrip()
         try:
-            parse = _cached_value if len(words) <= CACHED_CHARACTERS and "{" not in words else _value
-            value = parse(words, "\t" in text)
+            parse = _cached_value if len(message) <= CACHED_CHARACTERS and "{" not in message else _value
+            value = parse(message, "\t" in text)
         except HistoryError as error:
             if is_client and kind in ("invoke", "ok"):
                 raise self.refusal(line, error.fault, error.advice) from None
-            value = words  # no verdict depends on it
+            value = message  # no verdict depends on it
         record = {"process": int(process) if is_client else process[1:], "type": kind, "f": f, "value": value}
         if not self._is_early:
             return self.add(line, record)
@@ -114,7 +107,7 @@ class Reader(RecordReader):
         return found
 
     def finish(self) -> None:
-        """A line is a record, so none is incomplete. Raises ``HistoryError`` if the file had no operation."""
+        """Raise ``HistoryError`` if the file had no operation."""
         if not self._count:
             raise self.refusal(
                 0,
@@ -126,9 +119,9 @@ class Reader(RecordReader):
         return replace(super().history(), counts_lines=True)
 
 
-def _value(words: str, is_alone: bool) -> Any:
-    """Without tabs between the fields, the value is not alone: an error may follow it."""
-    return Scanner("").value(0, words, is_alone=is_alone)
+def _value(text: str, is_alone: bool) -> Any:
+    """Parse an operation's value. Without tabs between the fields (``is_alone`` False), an error may follow it."""
+    return Scanner("").value(0, text, is_alone=is_alone)
 
 
 _cached_value = lru_cache(maxsize=256)(_value)

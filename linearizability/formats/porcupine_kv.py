@@ -1,11 +1,8 @@
-"""The key-value histories that come with Porcupine's tests.
+"""Reads the key-value histories of Porcupine's test suite.
 
     {:process 0, :type :invoke, :f :append, :key "0", :value "x 0 0 y"}
 
-Theory of operation
--------------------
-One EDN map per line, always with these keys in this order. A line has no time: its number is the instant.
-The end of a call repeats the request.
+Each line has these keys in this order. The line number is the instant, and a completion repeats the request.
 """
 
 from __future__ import annotations
@@ -14,9 +11,8 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from linearizability.formats.pairing import Pairing
 from linearizability.formats.reader import read_with
-from linearizability.formats.records import OUTCOMES
+from linearizability.formats.records import OUTCOMES, Pairing
 from linearizability.history import UNKNOWN, History, HistoryError, Operation
 
 NAME = "porcupine-kv"
@@ -27,17 +23,17 @@ LINE = re.compile(
 
 
 def recognises(head: str) -> bool:
-    """Whether a file that begins like this is of this format."""
+    """Return whether a file that starts with ``head`` has this format."""
     return LINE.match(head.partition("\n")[0].strip()) is not None
 
 
 def read(path: str | Path) -> History:
-    """The history in this file. Raises ``HistoryError`` naming the line, ``OSError`` if it cannot be read."""
+    """Read a history file. Raise ``HistoryError`` with the line number if it is malformed, or ``OSError``."""
     return read_with(Reader, path)
 
 
 class Reader:
-    """Takes a file line by line; see ``reader``. There is no end-of-run mark."""
+    """Reads a Porcupine history line by line. The format has no end-of-run mark."""
 
     def __init__(self, source: str) -> None:
         self.source = source
@@ -68,7 +64,7 @@ class Reader:
         return (self._pairing.complete(line, line, process, f, OUTCOMES[kind], reply, request),)
 
     def finish(self) -> None:
-        """A line is a record, so none is incomplete."""
+        """Do nothing, since records never span lines."""
 
     def history(self) -> History:
         return self._pairing.history(self._records, NAME, counts_lines=True)

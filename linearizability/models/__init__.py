@@ -1,11 +1,4 @@
-"""The models by name: the built-in ones, and those of other packages.
-
-Theory of operation
--------------------
-A package makes its models known through the entry-point group ``linearizability.models``: the entry point's name is
-the model's, and it loads to a callable without arguments that returns a ``Model``. Nothing is imported before a model
-is asked for by name. Another package cannot replace a built-in model.
-"""
+"""Looks up models by name: the built-in ones, then those in the entry-point group ``linearizability.models``."""
 
 from __future__ import annotations
 
@@ -16,24 +9,19 @@ from typing import Any
 from linearizability.model import Model, ModelError
 from linearizability.models.bank import Bank
 from linearizability.models.bounded_queue import BoundedQueue
-from linearizability.models.cas_register import CasRegister
 from linearizability.models.counter import Counter
 from linearizability.models.group_log import GroupLog
 from linearizability.models.joined_logs import JoinedLogs
-from linearizability.models.kv import KeyValue
-from linearizability.models.lease import ExpiringLease, FencedLock
+from linearizability.models.kv import KeyValue, Map, WholeKeyValue
+from linearizability.models.lock import ExpiringLease, FencedLock, Mutex
 from linearizability.models.log import Log, Logs
-from linearizability.models.map import Map
 from linearizability.models.multi_register import MultiRegister
-from linearizability.models.mutex import Mutex
-from linearizability.models.priority_queue import PriorityQueue, UnorderedQueue
-from linearizability.models.queue import Queue, Stack
-from linearizability.models.register import Register
+from linearizability.models.queue import PriorityQueue, Queue, Stack, UnorderedQueue
+from linearizability.models.register import CasRegister, Register
 from linearizability.models.reply_modes import WithReplies
 from linearizability.models.set import Set
 from linearizability.models.sparse_log import SparseLog
 from linearizability.models.unique_ids import UniqueIds
-from linearizability.models.whole_kv import WholeKeyValue
 
 GROUP = "linearizability.models"
 
@@ -65,15 +53,15 @@ BUILT_IN: dict[str, Callable[[], Model[Any]]] = {
 
 
 def names() -> list[str]:
-    """The names of all models that ``find`` knows, in alphabetical order."""
+    """Return the names of all available models, sorted."""
     return sorted({*BUILT_IN, *_external()})
 
 
 def find(name: str, *, replies: str = "") -> Model[Any]:
-    """The model of this name. ``replies`` says what the replies to updates mean, as ``--replies`` does.
+    """Return a new instance of the named model. ``replies`` is the meaning of update replies, as in ``--replies``.
 
-    Raises ``ModelError`` if there is none, listing the known ones, or if the package that brings it does not load,
-    or if its replies cannot have that meaning.
+    An entry point must load to a callable without arguments that returns a ``Model``; it is imported only here. Raise
+    ``ModelError`` if the name is unknown, the plug-in fails to load, or ``replies`` does not apply.
     """
     if replies:
         return WithReplies(find(name), replies)

@@ -1,12 +1,9 @@
-"""A bank: money moves between accounts, and none is made or lost.
+"""Models a bank, in which money moves between accounts and none is overdrawn.
 
-Theory of operation
--------------------
 Inputs are ``("transfer", {"from": a, "to": b, "amount": n})``, ``("deposit", {"account": a, "amount": n})``,
-``("withdraw", ...)`` likewise, and ``("read", anything)``, whose output is an object with the balance of each account.
-Amounts are whole numbers, not negative. No account is ever overdrawn: a transfer or withdrawal that was answered with
-false found too little there, one that was done found enough. Accounts start with 0; a read may leave out those that
-hold 0. Names of accounts are compared as text, since JSON has no other keys.
+``("withdraw", ...)`` likewise, and ``("read", anything)``, whose output maps accounts to balances. Amounts are
+non-negative integers. The reply false to a transfer or withdrawal means insufficient funds. Accounts start at 0, and a
+read may omit those at 0. Account names are compared as strings, since JSON has no other keys.
 """
 
 from __future__ import annotations
@@ -17,18 +14,19 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError, one_by_one
-from linearizability.models.register import request
-from linearizability.models.update_replies import DONE, is_done, refuse_unknown
-from linearizability.online.monitors.totals import Effect, Totals
+from linearizability.model import WHOLE, Model, ModelError, project_by_partition
+from linearizability.models.operation_parsing import ACKNOWLEDGMENTS, is_acknowledgment, parse_request, reject_reply
+from linearizability.monitors.totals import Effect, Totals
+from linearizability.overrides import built_in
 from linearizability.values import as_integer, field_name, literal
 
-KNOWN = ("transfer", "deposit", "withdraw", "read")
+OPERATIONS = ("transfer", "deposit", "withdraw", "read")
 
 Balances: TypeAlias = frozenset[tuple[str, int]]
 """The accounts that do not hold 0, with their balances."""
 
 
+@built_in
 class Bank(Model[Balances]):
     name = "bank"
 
@@ -41,10 +39,10 @@ class Bank(Model[Balances]):
         return [(("deposit", {"account": name, "amount": balance}), UNKNOWN) for name, balance in initial.items()]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        return {WHOLE: [_rewritten(op) for op in operations]}
+        return {WHOLE: [_normalize(op) for op in operations]}
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return one_by_one(self, operation)
+        return project_by_partition(self, operation)
 
     def step(self, state: Balances, input: Any, output: Any) -> Iterable[Balances]:
         f, value = input
@@ -68,13 +66,13 @@ class Bank(Model[Balances]):
         return input[0] == "read" or output is False
 
     def new_monitor(self) -> Monitor:
-        return Totals(_effect, _looked_at, self.describe_operation, _named)
+        return Totals(_effect, _observed_accounts, self.describe_operation, _total_name)
 
     def describe_operation(self, operation: Operation) -> str:
         f, value = operation.input
         if f == "read":
-            is_told = operation.output is not UNKNOWN
-            return f"read {self.describe_state(operation.output)}" if is_told else "read, reply unknown"
+            has_reply = operation.output is not UNKNOWN
+            return f"read {self.describe_state(operation.output)}" if has_reply else "read, reply unknown"
         source, target, amount = value
         way = " to ".join(account for account in (source, target) if account is not None)
         refused = ", refused" if operation.output is False else ""
@@ -85,27 +83,27 @@ class Bank(Model[Balances]):
 
 
 def _effect(op: Operation) -> Effect:
-    """On the balance of each account, and on their sum, whose name is None."""
+    """Return an operation's effect on each balance and on their sum, which has the name None."""
     f, value = op.input
-    is_told = op.output is not UNKNOWN
+    has_reply = op.output is not UNKNOWN
     if f == "read":
-        balances = [*op.output, (None, sum(balance for _, balance in op.output))] if is_told else []
-        return Effect(found={name: (balance, balance) for name, balance in balances}, is_complete=is_told)
+        balances = [*op.output, (None, sum(balance for _, balance in op.output))] if has_reply else []
+        return Effect(found={name: (balance, balance) for name, balance in balances}, is_complete=has_reply)
     source, target, amount = value
     if op.output is False:
         return Effect(found={source: (0, amount - 1)})
     if source is None:
         return Effect([(target, amount), (None, amount)])
     changes = [(source, -amount), (None, -amount) if target is None else (target, amount)]
-    return Effect(changes, is_told, {source: (amount, math.inf)} if is_told else {})
+    return Effect(changes, has_reply, {source: (amount, math.inf)} if has_reply else {})
 
 
-def _looked_at(op: Operation) -> tuple[str, ...] | None:
+def _observed_accounts(op: Operation) -> tuple[str, ...] | None:
     f, value = op.input
     return None if f == "read" else () if f == "deposit" else (value[0],)
 
 
-def _named(account: Hashable) -> str:
+def _total_name(account: Hashable) -> str:
     return "the sum of all balances" if account is None else f"the balance of {account}"
 
 
@@ -113,9 +111,9 @@ def _is_amount(value: Any) -> bool:
     return type(as_integer(value)) is int and value >= 0
 
 
-def _rewritten(op: Operation) -> Operation:
-    """The operation with its accounts and its amount. Raises ``HistoryError``."""
-    f, value = request(op.input, KNOWN, op.index)
+def _normalize(op: Operation) -> Operation:
+    """Rewrite an update's value to (source, target, amount), and a read's output to ``Balances``."""
+    f, value = parse_request(op.input, OPERATIONS, op.index)
     output = op.output
     if f == "read":
         value = None
@@ -135,8 +133,8 @@ def _rewritten(op: Operation) -> Operation:
             wanted = ", ".join(f'"{field}": ...' for field in (*fields, "amount") if field is not None)
             raise HistoryError(f"operation {op.index}: {f} has the value {literal(value)}", advice=f"Give {{{wanted}}}")
         if output is not False or f == "deposit":
-            if output is False or not is_done(output, value):
-                refuse_unknown(op, f"{DONE}, which all say that it was done, and false: there was too little")
+            if output is False or not is_acknowledgment(output, value):
+                reject_reply(op, f"{ACKNOWLEDGMENTS}, which all say that it was done, and false: there was too little")
             output = None if op.outcome is Outcome.OK and output is not UNKNOWN else UNKNOWN
         source, target = (None if name is None else field_name(name) for name in names)
         value = (source, target, int(given["amount"]))

@@ -1,47 +1,45 @@
-"""A queue with room for a fixed number of values, which refuses others.
+"""Models a queue with a fixed capacity.
 
-Theory of operation
--------------------
-Requests and replies are those of the ``queue``, and an enqueue may be answered with false: the queue was full. How many
-values it holds when it is full need not be known. The first refusal tells, and so does ``("capacity", anything)``,
-whose output is that number. From then on no more than that many values are accepted, and none is refused while there is
-room.
+Operations are those of ``queue``, and an enqueue may return false because the queue is full. The capacity need not be
+given: the first rejected enqueue reveals it, and so does ``("capacity", anything)``, whose output is that number.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from linearizability.fast_check import FastResult, Monitor
+from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.fast_paths import bounded_queue, unique_queue
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.initial_values import match_values
-from linearizability.model import ModelError
-from linearizability.models.collection import Collection
-from linearizability.models.queue import Queue
-from linearizability.online.monitors import refuted
-from linearizability.online.monitors.bounded_queue import BoundedLength
-from linearizability.overrides import has_own_rules
-from linearizability.values import as_integer, literal
+from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Outcome, by_call
+from linearizability.model import Model, ModelError
+from linearizability.models.initial_values import match_values
+from linearizability.models.queue import Collection, Queue
+from linearizability.monitors import run_monitor
+from linearizability.monitors.recent_values import RecentValues
+from linearizability.monitors.totals import Effect, Totals
+from linearizability.overrides import built_in, overrides_rules
+from linearizability.values import as_integer, literal, name_operation
 
 
-class Bounded(NamedTuple):
-    """The values inside, the number that there is room for if it is known, and the greatest number so far."""
+class BoundedState(NamedTuple):
+    """The values in the queue, its capacity if known, and the ``most`` values that it has held."""
 
     values: tuple[Hashable, ...] = ()
     capacity: int | None = None
     most: int = 0
 
 
-class BoundedQueue(Collection[Bounded]):
+@built_in
+class BoundedQueue(Collection[BoundedState]):
     name = "bounded-queue"
     puts, takes = "enqueue", "dequeue"
-    is_fresh_if_empty = False  # the capacity may be known from before
+    resets_when_empty = False  # the capacity may be known from before
 
-    def init(self) -> Bounded:
-        return Bounded()
+    def init(self) -> BoundedState:
+        return BoundedState()
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
         if isinstance(initial, dict):
@@ -58,7 +56,7 @@ class BoundedQueue(Collection[Bounded]):
             )
         return [(("capacity", None), capacity), *super().beginning(values, operations)]
 
-    def _rewritten(self, op: Operation) -> Operation:
+    def _normalize(self, op: Operation) -> Operation:
         if isinstance(op.input, tuple) and len(op.input) == 2 and op.input[0] == "capacity":
             if op.output is not UNKNOWN and type(as_integer(op.output)) is not int:
                 raise HistoryError(
@@ -66,19 +64,19 @@ class BoundedQueue(Collection[Bounded]):
                 )
             return replace(op, input=("capacity", None), output=as_integer(op.output))
         if op.output is False and op.input[0] == self.puts:
-            return replace(super()._rewritten(replace(op, output=None)), input=("full", None))
-        rewritten = super()._rewritten(op)
+            return replace(super()._normalize(replace(op, output=None)), input=("full", None))
+        rewritten = super()._normalize(op)
         is_open = op.output is UNKNOWN and rewritten.input[0] == self.puts  # it may have been refused
         return replace(rewritten, output=UNKNOWN) if is_open else rewritten
 
     def about(self, operation: Operation) -> None:
-        """Each value takes up room."""
+        """Return None, because values compete for capacity."""
 
     def new_monitor(self) -> Monitor | None:
         is_plain = (self.puts, self.takes) == (Queue.puts, Queue.takes)
-        return BoundedLength(Queue(), self.describe_operation) if is_plain else None
+        return BoundedQueueMonitor(Queue(), self.describe_operation) if is_plain else None
 
-    def step(self, state: Bounded, input: Any, output: Any) -> Iterable[Bounded]:
+    def step(self, state: BoundedState, input: Any, output: Any) -> Iterable[BoundedState]:
         f, value = input
         values, capacity, most = state
         count = len(values)
@@ -92,7 +90,7 @@ class BoundedQueue(Collection[Bounded]):
             if f == "full":
                 return refused
             room = capacity is None or count < capacity
-            accepted = (Bounded((*values, value), capacity, max(most, count + 1)),) if room else ()
+            accepted = (BoundedState((*values, value), capacity, max(most, count + 1)),) if room else ()
             return (*accepted, *refused) if output is UNKNOWN else accepted
         if not values:
             return (state,) if f == "empty" or output is UNKNOWN else ()
@@ -103,7 +101,7 @@ class BoundedQueue(Collection[Bounded]):
     def is_expected(self, input: Any) -> bool:
         return input[0] in (self.takes, "peek")
 
-    def leads_to(self, state: Bounded, read: Operation) -> bool:
+    def leads_to(self, state: BoundedState, read: Operation) -> bool:
         return read.output is UNKNOWN or read.output in state.values
 
     def rescues(self, other: Operation, read: Operation) -> bool:
@@ -113,15 +111,15 @@ class BoundedQueue(Collection[Bounded]):
         return bool(input[0] == self.puts)
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        """Without a refusal and a known capacity it is any queue."""
+        """Use the check of a plain queue, unless a rejected enqueue or a known capacity matters."""
         for op in operations:
             if op.input[0] in ("full", "capacity") or (
                 op.input[0] == self.puts and op.output is UNKNOWN and op.outcome is Outcome.OK
             ):
                 # The guided search proves only validity: on a violation it would use up its whole budget.
-                if has_own_rules(self) or refuted(self, operations, tick) is not None:
+                if overrides_rules(self) or run_monitor(self, operations, tick) is not None:
                     return None
-                return bounded_queue.check(self, operations, tick, lambda size: Bounded((), size, size))
+                return bounded_queue.check(self, operations, tick, lambda size: BoundedState((), size, size))
         return unique_queue.check(self, operations, tick)
 
     def describe_operation(self, operation: Operation) -> str:
@@ -131,6 +129,71 @@ class BoundedQueue(Collection[Bounded]):
             return f"capacity {literal(operation.output)}"
         return super().describe_operation(operation)
 
-    def describe_state(self, state: Bounded) -> str:
+    def describe_state(self, state: BoundedState) -> str:
         room = f"at least {max(state.most, 1)}" if state.capacity is None else state.capacity
         return f"{literal(state.values)} with room for {room} in all"
+
+
+LENGTH = "the number of values inside"
+
+
+class BoundedQueueMonitor:
+    """Monitors the values as a ``plain`` unbounded queue, and the length as a total.
+
+    The capacity exceeds the minimum length at any accepted enqueue, and is at most the maximum length at any rejected
+    one.
+    """
+
+    def __init__(self, plain: Model[Any], describe: Callable[[Operation], str]) -> None:
+        self._describe = describe
+        self._values = RecentValues(plain)
+        self._length = Totals(self._effect_of, lambda op: (LENGTH,), describe, str)
+        self._least: tuple[float, Operation | None] = 0, None  # the capacity, and the operation that shows it
+        self._most: tuple[float, Operation | None] = math.inf, None
+        self._found: Contradiction | None = None
+
+    def called(self, operation: Operation) -> None:
+        self._length.called(operation)
+        if operation.input[0] not in ("full", "capacity"):
+            self._values.called(operation)
+
+    def ended(self, operation: Operation) -> None:
+        if operation.outcome is OK:
+            self._learn_capacity(operation)
+        self._length.ended(operation)
+        if operation.outcome is Outcome.FAIL or operation.input[0] in ("full", "capacity"):
+            operation = replace(operation, outcome=Outcome.FAIL)
+        elif operation.input[0] == "enqueue" and operation.output is UNKNOWN:  # it may have been refused
+            operation = replace(operation, output=None, outcome=Outcome.UNKNOWN)
+        self._values.ended(operation)
+
+    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
+        return self._values.contradiction(tick) or self._found or self._length.contradiction(tick)
+
+    def _effect_of(self, op: Operation) -> Effect:
+        f, has_reply = op.input[0], op.output is not UNKNOWN
+        if f == "enqueue":
+            return Effect([(LENGTH, 1)], has_reply, {LENGTH: (0, self._most[0] - 1)} if has_reply else {})
+        if f == "dequeue":
+            return Effect([(LENGTH, -1)], has_reply, {LENGTH: (1, self._most[0])} if has_reply else {})
+        found = {"empty": (0, 0), "full": (self._least[0], self._most[0])}.get(f)
+        return Effect(found={} if found is None else {LENGTH: found})
+
+    def _learn_capacity(self, op: Operation) -> None:
+        f, (low, high) = op.input[0], self._length.range_of(op, LENGTH)
+        least, most = self._least, self._most
+        if f == "capacity" and op.output is not UNKNOWN:
+            least, most = (op.output, op), (op.output, op)
+        elif f == "enqueue" and op.output is not UNKNOWN:
+            least = max(low, 0) + 1, op
+        elif f == "full":
+            most = high, op
+        self._least = max(self._least, least, key=lambda bound: bound[0])
+        self._most = min(self._most, most, key=lambda bound: bound[0])
+        (at_least, accepted), (at_most, refused) = self._least, self._most
+        if at_least > at_most and accepted is not None and refused is not None and self._found is None:
+            text = (
+                f"the queue has room for at least {at_least} by {name_operation(accepted, self._describe)}, "
+                f"and for at most {at_most} by {name_operation(refused, self._describe)}"
+            )
+            self._found = Contradiction(tuple(sorted((accepted, refused), key=by_call)), text)

@@ -1,10 +1,7 @@
-"""A counter: amounts are added to it, and it can be read.
+"""Models an integer counter that starts at 0.
 
-Theory of operation
--------------------
-Inputs are ``("add", amount)`` and ``("read", anything)``; a read's output is the sum so far. The output of an add says
-that it was done (``replies``); a number in it, such as the new sum, is checked only with ``reply_meanings``.
-Amounts are integers, also negative ones; an amount of null is 1. The counter starts at 0.
+Inputs are ``("add", amount)`` and ``("read", anything)``. An amount may be negative, and null means 1. The output of an
+add is an acknowledgment; a number in it, such as the new sum, is checked only with ``reply_modes``.
 """
 
 from __future__ import annotations
@@ -15,17 +12,18 @@ from typing import Any
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unit_counter
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError, one_by_one
-from linearizability.models.register import request
-from linearizability.models.update_replies import require_done
-from linearizability.online.monitors.totals import Effect, Totals
+from linearizability.model import WHOLE, Model, ModelError, project_by_partition
+from linearizability.models.operation_parsing import parse_request, require_acknowledgment
+from linearizability.monitors.totals import Effect, Totals
+from linearizability.overrides import built_in
 from linearizability.values import as_integer, literal
 
-KNOWN = ("add", "read")
+OPERATIONS = ("add", "read")
 
 SUM = "the counter"
 
 
+@built_in
 class Counter(Model[int]):
     name = "counter"
 
@@ -38,10 +36,10 @@ class Counter(Model[int]):
         return [(("add", initial), UNKNOWN)]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        return {WHOLE: [_rewritten(op) for op in operations]}
+        return {WHOLE: [_normalize(op) for op in operations]}
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return one_by_one(self, operation)
+        return project_by_partition(self, operation)
 
     def step(self, state: int, input: Any, output: Any) -> Iterable[int]:
         f, amount = input
@@ -85,16 +83,16 @@ def _effect(op: Operation) -> Effect:
     return Effect(found={} if op.output is UNKNOWN else {SUM: (op.output, op.output)})
 
 
-def _rewritten(op: Operation) -> Operation:
-    """The operation with an amount. Raises ``HistoryError``."""
-    f, value = request(op.input, KNOWN, op.index)
+def _normalize(op: Operation) -> Operation:
+    """Convert amounts and outputs to integers. Raise ``HistoryError`` if they are invalid."""
+    f, value = parse_request(op.input, OPERATIONS, op.index)
     output = as_integer(op.output)
     if f == "add":
         value = 1 if value is None else as_integer(value)
         if not _is_integer(value):
             raise HistoryError(f"operation {op.index} adds {literal(value)}", advice="Amounts are integers")
         if not _is_integer(output):
-            require_done(op, op.input[1])
+            require_acknowledgment(op, op.input[1])
     else:
         value = None
         if op.output is not UNKNOWN and not _is_integer(output):

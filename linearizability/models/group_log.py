@@ -1,7 +1,5 @@
-"""A log that a group of members writes to: ``group-log``.
+"""Models a log that only the members of a group may write to (``group-log``).
 
-Theory of operation
--------------------
     join     [user, id]             -> position, or {"refused": n}: the user was a member when the log had n entries
     leave    [user, id]             -> position, or {"refused": n}: the user was not a member
     append   [user, id]             -> position, or {"refused": n}: the user was not a member
@@ -9,15 +7,11 @@ Theory of operation
     members  null                   -> the list of members, in any order, or {"members": [...], "as_of": n}
     size     null                   -> the number of entries
 
-Every entry has a unique ``id``. A refusal may leave out its length: ``{"refused": null}``.
+Every entry has a unique ``id``. A refusal may omit the length: ``{"refused": null}``.
 
-The members are a function of the log's length, so every reply about members is a predicate over lengths
-(``linearizability.log.length_predicates``): it is true in certain ranges, which one replay of the located entries
-gives. A reply that names its length (``as_of``) leaves one length and needs no search; for any other the ranges that
-time allows are narrowed down, or tried. The positions alone show whether each writer was a member.
-
-The fast check applies if every entry's position is known. An operation of unknown outcome may have written an entry at
-any position, or none: then the general search decides.
+Membership is a function of the log's length, so each reply about members is a predicate that holds in certain ranges of
+lengths (``log.length_predicates``). A reply with ``as_of`` fixes the length and needs no search. The fast check applies
+if every entry's position is known; a write of unknown outcome leaves the history to the search.
 """
 
 from __future__ import annotations
@@ -32,7 +26,8 @@ from linearizability.log.length_predicates import Change, ranges_where
 from linearizability.log.solver import Explained, decide
 from linearizability.log.witness import order_of
 from linearizability.model import NO_REPLY, WHOLE, Model, ModelError
-from linearizability.online.monitors.log_lengths import Extent, Lengths
+from linearizability.monitors.log_lengths import Extent, LogLengths
+from linearizability.overrides import built_in
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 
@@ -47,6 +42,7 @@ class State(NamedTuple):
     members: frozenset[str]
 
 
+@built_in
 class GroupLog(Model[State]):
     name = "group-log"
     is_monitored_as_recorded = True
@@ -76,16 +72,16 @@ class GroupLog(Model[State]):
                 return ()
             after = members | {user} if f == "join" else members - {user} if f == "leave" else members
             return (State(length + 1, after),)
-        said, as_of = _said(f, output)
+        reported, as_of = _parse_reply(f, output)
         if as_of is not None and as_of != length:
             return ()
-        if said is UNKNOWN:
+        if reported is UNKNOWN:
             return (state,)
         if f == "size":
-            return (state,) if said == length else ()
+            return (state,) if reported == length else ()
         if f == "is_member":
-            return (state,) if said is (value in members) else ()
-        return (state,) if len(said) == len(members) and frozenset(said) == members else ()
+            return (state,) if reported is (value in members) else ()
+        return (state,) if len(reported) == len(members) and frozenset(reported) == members else ()
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         for op in operations:
@@ -95,16 +91,16 @@ class GroupLog(Model[State]):
     def describe_operation(self, operation: Operation) -> str:
         (f, value), output = operation.input, operation.output
         if f in WRITES:
-            asked = f"{f} {literal(value[1])} by {literal(value[0])}"
+            request = f"{f} {literal(value[1])} by {literal(value[0])}"
         else:
-            asked = f if value is None else f"{f} {literal(value)}"
-        return f"{asked}: {NO_REPLY[operation.outcome] if output is UNKNOWN else literal(output)}"
+            request = f if value is None else f"{f} {literal(value)}"
+        return f"{request}: {NO_REPLY[operation.outcome] if output is UNKNOWN else literal(output)}"
 
     def describe_state(self, state: State) -> str:
         return f"a log of {state.length}, with the members {sorted(state.members)}"
 
     def new_monitor(self) -> Monitor:
-        return Lengths(_extents, self.describe_operation)
+        return LogLengths(_extents, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         claims = _claims(operations)
@@ -126,15 +122,15 @@ class GroupLog(Model[State]):
         return FastResult(Verdict.VALID, METHOD, order_of(found))
 
 
-def _said(f: str, output: Any) -> tuple[Any, int | None]:
-    """The reply about members or the length, and the length of the log at that moment, if the reply names it."""
+def _parse_reply(f: str, output: Any) -> tuple[Any, int | None]:
+    """Return the content of a read's reply, and its ``as_of`` length or None."""
     if isinstance(output, dict):
         return output["holds" if f == "is_member" else "members"], output["as_of"]
     return output, None
 
 
 def _extents(op: Operation) -> Mapping[Hashable, Extent]:
-    """Raises ``HistoryError``."""
+    """Return the bounds that a reply puts on the log's length. May raise ``HistoryError``."""
     _validate(op)
     f, output = op.input[0], op.output
     if f in WRITES and type(output) is int:
@@ -146,7 +142,7 @@ def _extents(op: Operation) -> Mapping[Hashable, Extent]:
 
 
 def _claims(operations: Sequence[Operation]) -> Claims | None:
-    """The claims about lengths, if every entry that certainly is there has a known position; else None."""
+    """Return the claims about lengths, or None unless every entry has a known position."""
     members = _Members.of(operations)
     if members is None:
         return None
@@ -164,28 +160,30 @@ def _claims(operations: Sequence[Operation]) -> Claims | None:
                 ranges = members.ranges(value[0], f == "join")
                 _add(claims, op, output["refused"], ranges, f"{f} by {value[0]} was refused")
         elif op.outcome is Outcome.OK:
-            said, as_of = _said(f, output)
-            if said is UNKNOWN:
+            reported, as_of = _parse_reply(f, output)
+            if reported is UNKNOWN:
                 claims.looks.append(Look(op, 0, NO_BOUND))
             elif f == "size":
-                claims.looks.append(Look(op, said, said))
+                claims.looks.append(Look(op, reported, reported))
             elif f == "is_member":
-                _add(claims, op, as_of, members.ranges(value, said), f"{value} is {'a' if said else 'no'} member")
+                _add(
+                    claims, op, as_of, members.ranges(value, reported), f"{value} is {'a' if reported else 'no'} member"
+                )
             else:
-                listed = frozenset(said)
-                ranges = members.exactly(listed) if len(said) == len(listed) else ()  # nobody is a member twice
-                _add(claims, op, as_of, ranges, f"the members are {sorted(said)}")
+                listed = frozenset(reported)
+                ranges = members.exactly(listed) if len(reported) == len(listed) else ()  # nobody is a member twice
+                _add(claims, op, as_of, ranges, f"the members are {sorted(reported)}")
     return claims
 
 
-def _add(claims: Claims, op: Operation, length: int | None, ranges: Sequence[Range], words: str) -> None:
-    """Add a predicate; as a look if the reply names the length and the predicate holds there."""
+def _add(claims: Claims, op: Operation, length: int | None, ranges: Sequence[Range], text: str) -> None:
+    """Add a predicate to ``claims``, or an exact length if the reply names one at which the predicate holds."""
     if length is None:
-        claims.predicates.append(Predicate(op, words, tuple(ranges)))
+        claims.predicates.append(Predicate(op, text, tuple(ranges)))
     elif any(r.least <= length <= r.most for r in ranges):
         claims.looks.append(Look(op, length, length))
     else:
-        claims.predicates.append(Predicate(op, words, ()))
+        claims.predicates.append(Predicate(op, text, ()))
 
 
 class _Members:
@@ -204,7 +202,7 @@ class _Members:
 
     @classmethod
     def of(cls, operations: Sequence[Operation]) -> _Members | None:
-        """None if an entry may be there or not, if its position is unknown, or if two have the same position."""
+        """Build the membership history. Return None if an entry is uncertain, or positions are unknown or repeated."""
         entries: dict[int, tuple[str, str]] = {}
         ids: set[Any] = set()
         length = 0
@@ -234,34 +232,34 @@ class _Members:
         return tuple(Range(since, until - 1) for (since, members), until in pairs if members == wanted)
 
     def may_write(self, f: str, user: str, position: int) -> bool:
-        """Whether the user was, or for a join was not, a member just before that position."""
+        """Return whether the user's membership just before ``position`` allowed the write."""
         is_member = any(r.least <= position - 1 <= r.most for r in self.ranges(user, True))
         return is_member != (f == "join")
 
 
 def _validate(op: Operation) -> None:
-    """Raises ``HistoryError`` for an operation that a group's log does not have."""
+    """Raise ``HistoryError`` for an invalid operation."""
     input, output = op.input, op.output
-    good = isinstance(input, tuple) and len(input) == 2 and input[0] in NAMES
-    if good:
+    is_valid = isinstance(input, tuple) and len(input) == 2 and input[0] in NAMES
+    if is_valid:
         f, value = input
         if f == "is_member" and not isinstance(value, str):
-            good = False
+            is_valid = False
         elif f in WRITES:
-            good = isinstance(value, list | tuple) and len(value) == 2 and all(isinstance(v, str) for v in value)
+            is_valid = isinstance(value, list | tuple) and len(value) == 2 and all(isinstance(v, str) for v in value)
             position = type(output) is int and output > 0
             refusal = isinstance(output, dict) and "refused" in output
-            good &= output is UNKNOWN or output is None or position or (refusal and _is_length(output["refused"]))
+            is_valid &= output is UNKNOWN or output is None or position or (refusal and _is_length(output["refused"]))
         elif output is not UNKNOWN:
             key = {"is_member": "holds", "members": "members"}.get(f)
             if isinstance(output, dict) and key is not None:
-                good = key in output and type(output.get("as_of")) is int
-            said: Any = output.get(key) if isinstance(output, dict) else output
+                is_valid = key in output and type(output.get("as_of")) is int
+            reported: Any = output.get(key) if isinstance(output, dict) else output
             if f == "members":
-                good &= isinstance(said, list | tuple | frozenset) and all(isinstance(m, str) for m in said)
+                is_valid &= isinstance(reported, list | tuple | frozenset) and all(isinstance(m, str) for m in reported)
             else:
-                good &= type(said) is (bool if f == "is_member" else int)
-    if not good:
+                is_valid &= type(reported) is (bool if f == "is_member" else int)
+    if not is_valid:
         raise HistoryError(
             f"operation {op.index}: {literal(input)} with the reply {literal(output)} means nothing to this model",
             advice=f"It knows {', '.join(NAMES)}; users and ids are strings. The first three have the value "

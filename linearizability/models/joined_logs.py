@@ -1,15 +1,8 @@
-"""Several logs, and operations that look at more than one of them at one instant: ``joined-logs``.
+"""Models several logs with an atomic read across them (``joined-logs``).
 
-Theory of operation
--------------------
-Operations on one log are those of ``logs``: the value is ``[name of the log, value]``. In addition there is
-
-    sizes    [names of logs]    -> {name: length}, all at one instant
-
-An operation that looks at several logs cannot be split, so the whole history is one partition. The fast check first
-decides each log by itself, with all replies about it; then ``linearizability.log.multi_log`` combines them. It applies
-if every message that matters has a position: no holes, no acknowledged append without a place, and no predicates. All
-else is left to the general search.
+It adds one operation to ``logs``: ``sizes [names]`` returns ``{name: length}`` at a single instant. So the history
+cannot be partitioned. The fast check decides each log separately and then combines them (``log.multi_log``). It applies
+if there are no holes, no predicates, and no acknowledged appends of unknown position.
 """
 
 from __future__ import annotations
@@ -18,7 +11,6 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
-from linearizability.descriptions import in_reading_order
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.log.check import check_log
@@ -27,9 +19,10 @@ from linearizability.log.multi_log import Chain, Statement, order_of
 from linearizability.log.operations import claims_of, messages_read, validate, window_of
 from linearizability.log.solver import Explained, decide
 from linearizability.model import Model
-from linearizability.models.log import EMPTY, Entries, Log, Logs, beginning_of_each, describe
-from linearizability.online.monitors.log_lengths import Extent, Lengths
-from linearizability.values import literal
+from linearizability.models.log import EMPTY, Entries, Log, Logs, describe, initial_appends
+from linearizability.monitors.log_lengths import Extent, LogLengths
+from linearizability.overrides import built_in
+from linearizability.values import literal, sorted_for_display
 from linearizability.verdict import Verdict
 
 METHOD = "product of logs"
@@ -37,10 +30,10 @@ METHOD = "product of logs"
 State: TypeAlias = frozenset[tuple[Hashable, Entries]]
 """The logs that are not empty, by name."""
 
-NAMED_OPERATIONS = 6
-"""The most operations that a contradiction in words names."""
+MAX_NAMED_OPERATIONS = 6
 
 
+@built_in
 class JoinedLogs(Model[State]):
     name = "joined-logs"
     is_monitored_as_recorded = True
@@ -55,7 +48,7 @@ class JoinedLogs(Model[State]):
         return Logs().match_initial(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        return beginning_of_each(initial)
+        return initial_appends(initial)
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
         f, value = input
@@ -83,7 +76,7 @@ class JoinedLogs(Model[State]):
         return f"{value[0]}: {describe(replace(operation, input=(f, value[1])))}"
 
     def describe_state(self, state: State) -> str:
-        return ", ".join(f"{name}: {entries!r}" for name, entries in in_reading_order(state)) or "all logs empty"
+        return ", ".join(f"{name}: {entries!r}" for name, entries in sorted_for_display(state)) or "all logs empty"
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         parts = _projections(operations)
@@ -98,7 +91,7 @@ class JoinedLogs(Model[State]):
             if found is None:
                 return None
             if not isinstance(found, Explained):
-                return _about_one_log(name, projected, recorded, tick)
+                return _single_log_violation(name, projected, recorded, tick)
             if _has_unlocated(claims, found):
                 return None
             appends[name] = [append.op for append in found.order]
@@ -109,27 +102,28 @@ class JoinedLogs(Model[State]):
         return FastResult(Verdict.VALID, METHOD, [recorded[op.index] for op in order])
 
     def new_monitor(self) -> Monitor:
-        return Lengths(_extents, self.describe_operation)
+        return LogLengths(_extents, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         found = {
-            f"log {literal(name)}": claims_of(told, lambda: None) for name, told in _projections(operations).items()
+            f"log {literal(name)}": claims_of(reported, lambda: None)
+            for name, reported in _projections(operations).items()
         }
         return {name: claims for name, claims in found.items() if claims is not None}
 
 
 def _extents(op: Operation) -> Mapping[Hashable, Extent]:
-    """Raises ``HistoryError``."""
+    """Return the bounds that a reply puts on each log's length. May raise ``HistoryError``."""
     _validate(op)
     (f, value), output = op.input, op.output
     if f == "sizes":
         return {name: Extent(output[name], output[name]) for name in value}
-    name, asked = value
+    name, request = value
     if f in ("append", "size") and type(output) is int:
         return {name: Extent(output - (f == "append"), output)}
     if f != "read":
         return {}
-    (start, limit), (messages, as_of) = window_of(asked), messages_read(output)
+    (start, limit), (messages, as_of) = window_of(request), messages_read(output)
     if as_of is not None:
         return {name: Extent(as_of, as_of)}
     end = start - 1 + len(messages)
@@ -138,7 +132,7 @@ def _extents(op: Operation) -> Mapping[Hashable, Extent]:
 
 
 def _projections(operations: Sequence[Operation]) -> dict[Hashable, list[Operation]]:
-    """The operations on each log, in the form of the model ``log``."""
+    """Return the operations on each log, in the form of the model ``log``."""
     parts: dict[Hashable, list[Operation]] = {}
     for op in operations:
         f, value = op.input
@@ -146,30 +140,30 @@ def _projections(operations: Sequence[Operation]) -> dict[Hashable, list[Operati
             parts.setdefault(value[0], []).append(replace(op, input=(f, value[1])))
             continue
         for name in value:
-            said = op.output if op.output is UNKNOWN else op.output[name]
-            parts.setdefault(name, []).append(replace(op, input=("size", None), output=said))
+            reported = op.output if op.output is UNKNOWN else op.output[name]
+            parts.setdefault(name, []).append(replace(op, input=("size", None), output=reported))
     return parts
 
 
 def _has_unlocated(claims: Claims, found: Explained) -> bool:
-    """Whether the places of some appends that happened are the check's own choice."""
-    told = {a.message for a in claims.appends if a.position}
+    """Return whether the solver chose the position of an append that no reply locates."""
+    reported = {a.message for a in claims.appends if a.position}
     shown = {message for look in claims.looks for message in look.shown}
-    return any(append.message not in told and append.message not in shown for append in found.order)
+    return any(append.message not in reported and append.message not in shown for append in found.order)
 
 
-def _about_one_log(
+def _single_log_violation(
     name: Hashable, projected: Sequence[Operation], recorded: Mapping[int, Operation], tick: Callable[[], None]
 ) -> FastResult | None:
-    """The verdict that one log by itself has no explanation."""
+    """Return the result for one invalid log, in terms of the recorded operations."""
     result = check_log(projected, tick)
     if result is None or result.contradiction is None:
         return result
-    said = result.contradiction
-    core = tuple(recorded[op.index] for op in said.operations)
-    offending = None if said.offending is None else recorded[said.offending.index]
-    words = f"in log {literal(name)}: {said.words}"
-    return replace(result, contradiction=replace(said, operations=core, offending=offending, words=words))
+    reported = result.contradiction
+    core = tuple(recorded[op.index] for op in reported.operations)
+    offending = None if reported.offending is None else recorded[reported.offending.index]
+    text = f"in log {literal(name)}: {reported.words}"
+    return replace(result, contradiction=replace(reported, operations=core, offending=offending, words=text))
 
 
 def _contradiction(chain: Chain, recorded: Mapping[int, Operation]) -> Contradiction:
@@ -177,31 +171,34 @@ def _contradiction(chain: Chain, recorded: Mapping[int, Operation]) -> Contradic
     core = [
         op
         for n, op in enumerate(operations)
-        if n in (0, len(operations) - 1) or op.input[0] == "sizes" or chain.is_cycle or not _is_passed(operations, n)
+        if n in (0, len(operations) - 1)
+        or op.input[0] == "sizes"
+        or chain.is_cycle
+        or not _is_inner_append(operations, n)
     ]
-    numbers = ", ".join(str(op.index) for op in core[:NAMED_OPERATIONS])
+    numbers = ", ".join(str(op.index) for op in core[:MAX_NAMED_OPERATIONS])
     if chain.is_cycle:
-        words = f"operations {numbers} each have to come before the next, and the last before the first"
+        text = f"operations {numbers} each have to come before the next, and the last before the first"
     else:
-        words = f"operations {numbers} each have to come before the next, yet the last had returned before the first"
-    return Contradiction(tuple(sorted(core, key=lambda op: (op.call, op.index))), words, "torn-read", is_minimal=False)
+        text = f"operations {numbers} each have to come before the next, yet the last had returned before the first"
+    return Contradiction(tuple(sorted(core, key=lambda op: (op.call, op.index))), text, "torn-read", is_minimal=False)
 
 
-def _is_passed(operations: Sequence[Operation], n: int) -> bool:
-    """Whether an append of the chain stands between two other appends to the same log."""
+def _is_inner_append(operations: Sequence[Operation], n: int) -> bool:
+    """Return whether operation ``n`` of a chain is an append between two appends to the same log."""
     before, here, after = (op.input for op in operations[n - 1 : n + 2])
     return all(f == "append" for f, _ in (before, here, after)) and before[1][0] == here[1][0] == after[1][0]
 
 
 def _validate(op: Operation) -> None:
-    """Raises ``HistoryError`` for an operation that this model does not have."""
+    """Raise ``HistoryError`` for an invalid operation."""
     input, output = op.input, op.output
     if isinstance(input, tuple) and len(input) == 2 and input[0] == "sizes":
         names = input[1]
-        good = isinstance(names, list | tuple) and all(isinstance(name, str) for name in names)
-        if good and output is not UNKNOWN:
-            good = isinstance(output, dict) and all(type(output.get(name)) is int for name in names)
-        if not good:
+        is_valid = isinstance(names, list | tuple) and all(isinstance(name, str) for name in names)
+        if is_valid and output is not UNKNOWN:
+            is_valid = isinstance(output, dict) and all(type(output.get(name)) is int for name in names)
+        if not is_valid:
             raise HistoryError(
                 f"operation {op.index}: sizes {literal(input[1])} has the reply {literal(output)}",
                 advice="Give a list of names, and as the reply an object with the length of each",

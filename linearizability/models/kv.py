@@ -1,40 +1,48 @@
-"""A key-value store of strings: get, put, append and compare-and-set, key by key.
+"""Models key-value stores: ``kv`` and ``kv-whole`` for strings, and ``map`` for any values.
 
-Theory of operation
--------------------
-Inputs are ``("get", key)``, ``("put", (key, value))`` and ``("append", (key, value))``; a get's output is the value,
-the outputs of the others say that it was done (``replies``). ``("cas", (key, (old, new)))`` has the same replies as in
-``cas_register``. A key that was never written holds the empty string. JSON may also spell the value as an object:
-``{"key": ..., "value": ...}``. Keys are independent of each other, so each is a partition, and the operations in it are
-rewritten to ``("get", None)``, ``("put", value)``, ``("append", value)`` and ``("cas", (old, new))``.
+All take ``("get", key)``, ``("put", (key, value))`` and ``("cas", (key, (old, new)))``, with the replies of
+``cas-register``. A request's value may also be an object: ``{"key": ..., "value": ...}``.
+
+``kv`` adds ``("append", (key, value))``, and a missing key holds the empty string. Each key is a partition, in which
+inputs are rewritten to ``("get", None)``, ``("put", value)``, ``("append", value)`` and ``("cas", (old, new))``.
+``kv-whole`` gives the same verdicts without partitioning, except during ``--follow``; it shows what that costs.
+
+``map`` adds ``("delete", key)`` and ``("put_if_absent", (key, value))``. A missing key holds null, and putting null
+deletes. A delete returns true if the key existed, false if not, and null if that is not known. Each key is a partition,
+whose operations are rewritten to those of a ``cas-register``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.initial_values import match_keys
-from linearizability.model import WHOLE, Model, ModelError, one_by_one
-from linearizability.models.cas_register import is_denial, pair, require_known
-from linearizability.models.keys import key_and_value, keys_in
-from linearizability.models.register import request
-from linearizability.models.update_replies import is_done, require_done
-from linearizability.online.monitors.last_writes import Access
-from linearizability.online.monitors.string_appends import Texts
+from linearizability.model import WHOLE, Model, ModelError, project_by_partition
+from linearizability.models.initial_values import match_keys, match_values
+from linearizability.models.operation_parsing import (
+    is_acknowledgment,
+    key_and_value,
+    keys_in,
+    parse_request,
+    require_acknowledgment,
+)
+from linearizability.models.register import CasRegister, is_mismatch, parse_cas, require_cas_reply
+from linearizability.monitors.last_writes import Access, StringAppends
+from linearizability.overrides import built_in, overrides_rules
 from linearizability.values import as_key, literal
 
-KNOWN = ("get", "put", "append", "cas")
+KV_OPERATIONS = ("get", "put", "append", "cas")
 
-RESCUES = frozenset(("put", "cas"))
-"""The requests that can give a key a value that does not begin with its old one."""
+OVERWRITES = frozenset(("put", "cas"))
+"""The requests after which a key's value need not start with its old value."""
 
-SHOWN_CHARACTERS = 40
-"""Longer values are shown by their end, where appends differ."""
+MAX_VALUE_CHARACTERS = 40
+"""Only the end of a longer value is shown, since appends differ there."""
 
 
+@built_in
 class KeyValue(Model[str]):
     name = "kv"
 
@@ -42,7 +50,7 @@ class KeyValue(Model[str]):
         return ""
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
-        return match_keys(initial, keys_in(operations, KNOWN))
+        return match_keys(initial, keys_in(operations, KV_OPERATIONS))
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
         if not isinstance(initial, dict):
@@ -59,13 +67,13 @@ class KeyValue(Model[str]):
             old, new = value
             if output is UNKNOWN:
                 return (new if old == state else state,)
-            return () if is_denial(output) == (old == state) else (state if is_denial(output) else new,)
+            return () if is_mismatch(output) == (old == state) else (state if is_mismatch(output) else new,)
         return (state + value,) if f == "append" else (value,)
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         parts: dict[Hashable, list[Operation]] = {}
         for op in operations:
-            label, input = projected(op)
+            label, input = _parse_kv(op)
             part = parts.get(label)
             if part is None:
                 part = parts[label] = []
@@ -73,62 +81,64 @@ class KeyValue(Model[str]):
         return parts
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return one_by_one(self, operation)
+        return project_by_partition(self, operation)
 
     def is_read_only(self, input: Any) -> bool:
         return bool(input[0] == "get")
 
     def only_reads(self, input: Any, output: Any) -> bool:
-        return bool(input[0] == "get" or (input[0] == "cas" and is_denial(output)))
+        return bool(input[0] == "get" or (input[0] == "cas" and is_mismatch(output)))
 
     def new_monitor(self) -> Monitor:
-        return Texts(lambda op: (WHOLE, access(op.input[0], op.input[1], op.output)), self.describe_operation)
+        return StringAppends(
+            lambda op: (WHOLE, _kv_access(op.input[0], op.input[1], op.output)), self.describe_operation
+        )
 
     def leads_to(self, state: str, read: Operation) -> bool:
         return read.output is UNKNOWN or bool(read.output.startswith(state))
 
     def rescues(self, other: Operation, read: Operation) -> bool:
         f, value = other.input
-        return f in RESCUES and self.leads_to(value[1] if f == "cas" else value, read)
+        return f in OVERWRITES and self.leads_to(value[1] if f == "cas" else value, read)
 
     def may_rescue(self, input: Any) -> bool:
-        return input[0] in RESCUES
+        return input[0] in OVERWRITES
 
     def describe_operation(self, operation: Operation) -> str:
         f, value = operation.input
         if f == "get":
-            return "get, reply unknown" if operation.output is UNKNOWN else f"get {_shown(operation.output)}"
+            return "get, reply unknown" if operation.output is UNKNOWN else f"get {_format_string(operation.output)}"
         if f == "cas":
-            old, new = map(_shown, value)
-            if is_denial(operation.output):
+            old, new = map(_format_string, value)
+            if is_mismatch(operation.output):
                 return f"compare-and-set found another value than {old}"
             return f"set {old} to {new}" + (", perhaps" if operation.output is UNKNOWN else "")
-        return f"{f} {_shown(value)}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
+        return f"{f} {_format_string(value)}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
 
     def describe_state(self, state: str) -> str:
-        return _shown(state)
+        return _format_string(state)
 
     def describe_partition(self, label: Hashable) -> str:
         return f"key {literal(label)}"
 
 
-def access(f: str, value: Any, output: Any) -> Access | str:
-    """What a request and its reply say of the text of a key; of an append, what it appends."""
+def _kv_access(f: str, value: Any, output: Any) -> Access | str:
+    """Return what an operation read from and wrote to a key or, for an append, the appended text."""
     if f != "cas":
         return str(value) if f == "append" else Access(output) if f == "get" else Access(wrote=value)
     if output is UNKNOWN:
         return Access(wrote=value[1], is_certain=False)
-    return Access() if is_denial(output) else Access(*value)
+    return Access() if is_mismatch(output) else Access(*value)
 
 
-def projected(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
-    """The key of an operation, and its request without the key. Raises ``HistoryError`` for an unknown operation."""
-    f, value = request(op.input, KNOWN, op.index)
+def _parse_kv(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
+    """Return an operation's key, and its input without the key. Raise ``HistoryError`` if it is invalid."""
+    f, value = parse_request(op.input, KV_OPERATIONS, op.index)
     key, written = key_and_value(f, value, op.index)
     if f == "get":
         written = None
     elif f == "cas":
-        written = pair(written, op.index)
+        written = parse_cas(written, op.index)
     if f != "get" and not all(isinstance(one, str) for one in (written if f == "cas" else (written,))):
         raise HistoryError(
             f"operation {op.index}: {f} of key {literal(key)} writes {literal(written)}",
@@ -139,11 +149,175 @@ def projected(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
             f"operation {op.index} got {literal(op.output)}", advice="Values are strings, empty for a missing key"
         )
     if f == "cas":
-        require_known(op, written)
-    elif f != "get" and op.output is not None and not is_done(op.output, written):
-        require_done(op, value)
+        require_cas_reply(op, written)
+    elif f != "get" and op.output is not None and not is_acknowledgment(op.output, written):
+        require_acknowledgment(op, value)
     return as_key(key), (f, written)
 
 
-def _shown(value: str) -> str:
-    return literal(value) if len(value) <= SHOWN_CHARACTERS else "..." + literal(value[-SHOWN_CHARACTERS:])
+def _format_string(value: str) -> str:
+    return literal(value) if len(value) <= MAX_VALUE_CHARACTERS else "..." + literal(value[-MAX_VALUE_CHARACTERS:])
+
+
+SINGLE_KEY = KeyValue()
+
+Contents: TypeAlias = tuple[tuple[Hashable, str], ...]
+
+
+@built_in
+class WholeKeyValue(Model[Contents]):
+    name = "kv-whole"
+
+    def init(self) -> Contents:
+        return ()
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return SINGLE_KEY.match_initial(initial, operations)
+
+    def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
+        return SINGLE_KEY.beginning(initial, operations)
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        whole: list[Operation] = []
+        for op in operations:
+            key, input = _parse_kv(op)
+            request = (input[0], key, input[1])
+            whole.append(Operation(op.index, op.process, op.call, op.ret, request, op.output, op.outcome))
+        return {WHOLE: whole}
+
+    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
+        (whole,) = self.partition([operation])[WHOLE]
+        return {WHOLE if overrides_rules(self) else whole.input[1]: whole}
+
+    def new_monitor(self) -> Monitor:
+        return StringAppends(
+            lambda op: (op.input[1], _kv_access(op.input[0], op.input[2], op.output)), self.describe_operation
+        )
+
+    def step(self, state: Contents, input: Any, output: Any) -> Iterable[Contents]:
+        f, key, value = input
+        if f == "get":
+            return (state,) if output is UNKNOWN or output == value_of(state, key) else ()
+        if f == "cas":
+            return tuple(
+                _with_value(state, key, now) for now in SINGLE_KEY.step(value_of(state, key), (f, value), output)
+            )
+        return (_with_value(state, key, value_of(state, key) + value if f == "append" else value),)
+
+    def only_reads(self, input: Any, output: Any) -> bool:
+        return SINGLE_KEY.only_reads(input, output)
+
+    def is_read_only(self, input: Any) -> bool:
+        return bool(input[0] == "get")
+
+    def leads_to(self, state: Contents, read: Operation) -> bool:
+        return read.output is UNKNOWN or bool(read.output.startswith(value_of(state, read.input[1])))
+
+    def rescues(self, other: Operation, read: Operation) -> bool:
+        f, key, value = other.input
+        new = value[1] if f == "cas" else value
+        return bool(
+            f in OVERWRITES and key == read.input[1] and (read.output is UNKNOWN or read.output.startswith(new))
+        )
+
+    def may_rescue(self, input: Any) -> bool:
+        return input[0] in OVERWRITES
+
+    def describe_operation(self, operation: Operation) -> str:
+        f, key, value = operation.input
+        alone = Operation(0, 0, 0, None, (f, value), operation.output, operation.outcome)
+        return f"key {literal(key)}: {SINGLE_KEY.describe_operation(alone)}"
+
+    def describe_partition(self, label: Hashable) -> str:
+        return WHOLE if label == WHOLE else SINGLE_KEY.describe_partition(label)
+
+    def describe_state(self, state: Contents) -> str:
+        return ", ".join(f"{literal(key)}: {SINGLE_KEY.describe_state(value)}" for key, value in state) or "empty"
+
+
+def value_of(state: Contents, key: Hashable) -> str:
+    """Return the value of ``key`` in a state of ``kv-whole``."""
+    for other, value in state:
+        if other == key:
+            return value
+    return ""
+
+
+def _with_value(state: Contents, key: Hashable, value: str) -> Contents:
+    """Return the state with ``key`` set. States are sorted by key and omit empty values, so equal ones match."""
+    rest = [pair for pair in state if pair[0] != key]
+    if value:
+        rest.append((key, value))
+        rest.sort(key=_sort_key)
+    return tuple(rest)
+
+
+def _sort_key(pair: tuple[Hashable, str]) -> str:
+    """Return a sort key that works for keys of any type."""
+    return repr(pair[0])
+
+
+MAP_OPERATIONS = ("get", "put", "delete", "cas", "put_if_absent")
+
+DELETE_EXISTING = ("delete", True)
+"""The rewritten input of a delete that found its key."""
+
+
+@built_in
+class Map(CasRegister):
+    name = "map"
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return match_keys(match_values(initial, operations), keys_in(operations, MAP_OPERATIONS))
+
+    def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
+        if not isinstance(initial, dict):
+            raise ModelError(f"a map cannot start with {literal(initial)}. Give an object: a value for each key")
+        return [(("put", (key, value)), UNKNOWN) for key, value in initial.items()]
+
+    def operations(self) -> tuple[str, ...]:
+        return (*super().operations(), "delete")
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        parts: dict[Hashable, list[Operation]] = {}
+        for op in operations:
+            key, projected = _parse_map(op)
+            parts.setdefault(as_key(key), []).append(projected)
+        return parts
+
+    def step(self, state: Hashable, input: Any, output: Any) -> Iterable[Hashable]:
+        if input == DELETE_EXISTING:
+            return () if state is None and output is not UNKNOWN else (None,)
+        return super().step(state, input, output)
+
+    def _access(self, op: Operation) -> Access:
+        return Access(wrote=None) if op.input == DELETE_EXISTING else super()._access(op)
+
+    def describe_operation(self, operation: Operation) -> str:
+        return "delete, it was there" if operation.input == DELETE_EXISTING else super().describe_operation(operation)
+
+    def describe_partition(self, label: Hashable) -> str:
+        return f"key {literal(label)}"
+
+
+def _parse_map(op: Operation) -> tuple[Any, Operation]:
+    """Return an operation's key, and the operation on that key's register. May raise ``HistoryError``."""
+    f, value = parse_request(op.input, MAP_OPERATIONS, op.index)
+    output = op.output
+    key, written = key_and_value(f, value, op.index)
+    if f == "get":
+        input: tuple[str, Any] = ("read", None)
+    elif f == "put":
+        require_acknowledgment(op, written)
+        input, output = ("write", written), None
+    elif f == "delete":
+        if output is False:
+            input, output = ("read", None), None
+        else:
+            require_acknowledgment(op, key)
+            input, output = (DELETE_EXISTING if output is True else ("write", None)), None
+    else:
+        change = (None, written) if f == "put_if_absent" else parse_cas(written, op.index)
+        require_cas_reply(op, written)
+        input, output = ("cas", change), output if output is UNKNOWN or is_mismatch(output) else True
+    return key, Operation(op.index, op.process, op.call, op.ret, input, output, op.outcome)

@@ -1,14 +1,7 @@
-"""Append-only logs: ``log``, a single one, and ``logs``, many independent ones.
+"""Models append-only logs: ``log``, and ``logs``, whose values are ``[log name, value]`` with a partition per log.
 
-Theory of operation
--------------------
-``linearizability.log.operations`` describes the operations. In a history of ``logs`` each value is a pair ``[name of
-the log, value]``; each log is a partition.
-
-There are two checks. ``linearizability.log`` is exact and near-linear if messages are unique and nearly everything that
-matters is known. All other histories, and the tests that compare the two, use the general search, for which this is an
-ordinary model. Its state is an immutable log that shares all but its last entry with its predecessor, so that an append
-costs the same however long the log is.
+``log.operations`` describes the operations. The package ``log`` has an exact near-linear check for histories with
+unique messages and few unknowns; all others use the search.
 """
 
 from __future__ import annotations
@@ -19,23 +12,22 @@ from typing import Any
 
 from linearizability.fast_check import FastResult, Online
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.initial_values import match_keys, match_values
 from linearizability.log.check import check_log
 from linearizability.log.claims import NO_BOUND, Claims, key_of, keys_of
 from linearizability.log.online import Following, FollowingEach
 from linearizability.log.operations import claims_of, is_read_only, messages_read, validate, window_of
 from linearizability.model import WHOLE, Model, ModelError
+from linearizability.models.initial_values import match_keys, match_values
+from linearizability.overrides import built_in
 from linearizability.values import as_key, literal
 
-SHOWN_MESSAGES = 6
-"""Of a longer list of messages only the ends are shown."""
+MAX_SHOWN_MESSAGES = 6
 
 
 class Entries:
-    """An immutable log. Equal to another if it has the same messages; its hash is computed once.
+    """An immutable log that shares all but its ``last`` message with the log ``before``, so appends are O(1).
 
-    ``before`` is the log without the last message. ``_jump`` leads further back, each time about twice as far, so that
-    any earlier log is found in a logarithmic number of steps.
+    Logs are equal if their messages are. The skip pointer ``_jump`` finds any prefix in O(log n) steps.
     """
 
     __slots__ = ("_hash", "_jump", "before", "last", "length")
@@ -65,7 +57,7 @@ class Entries:
         return True
 
     def up_to(self, length: int) -> Entries:
-        """This log when it had ``length`` messages; itself if it never had more."""
+        """Return the prefix of at most ``length`` messages."""
         found = self
         while found.length > length:
             assert found.before is not None
@@ -73,14 +65,14 @@ class Entries:
         return found
 
     def backwards(self) -> Iterator[Hashable]:
-        """The messages, the last one first."""
+        """Yield the messages in reverse order."""
         found = self
         while found.before is not None:
             yield found.last
             found = found.before
 
     def window(self, start: int, limit: int) -> list[Hashable]:
-        """At most ``limit`` messages from position ``start`` on."""
+        """Return at most ``limit`` messages from position ``start`` on."""
         end = self.up_to(start - 1 + limit)
         count = max(0, end.length - start + 1)
         found = [message for message, _ in zip(end.backwards(), range(count), strict=False)]
@@ -88,12 +80,13 @@ class Entries:
         return found
 
     def __repr__(self) -> str:
-        return shown([*self.backwards()][::-1])
+        return _format_messages([*self.backwards()][::-1])
 
 
 EMPTY = Entries(None, None)
 
 
+@built_in
 class Log(Model[Entries]):
     name = "log"
 
@@ -101,7 +94,7 @@ class Log(Model[Entries]):
         return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        return [(("append", message), position) for position, message in enumerate(messages_of(initial), 1)]
+        return [(("append", message), position) for position, message in enumerate(_initial_messages(initial), 1)]
 
     def init(self) -> Entries:
         return EMPTY
@@ -154,6 +147,7 @@ class Log(Model[Entries]):
         return f"a log of {state.length}: {literal(state)}"
 
 
+@built_in
 class Logs(Log):
     """Many logs; each value of a history is ``[name of the log, value]``."""
 
@@ -167,7 +161,7 @@ class Logs(Log):
         return match_keys({name: match_values(log, operations) for name, log in initial.items()}, names)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        return beginning_of_each(initial)
+        return initial_appends(initial)
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         parts: dict[Hashable, list[Operation]] = {}
@@ -193,15 +187,15 @@ class Logs(Log):
         return f"log {literal(label)}"
 
 
-def messages_of(initial: Any) -> Sequence[Any]:
-    """The messages that a log starts with. Raises ``ModelError``."""
+def _initial_messages(initial: Any) -> Sequence[Any]:
+    """Return the initial messages of a log. Raise ``ModelError`` unless they are a list."""
     if not isinstance(initial, list | tuple):
         raise ModelError(f"a log cannot start with {literal(initial)}. Give the list of its messages")
     return initial
 
 
-def beginning_of_each(initial: Any) -> Sequence[tuple[Any, Any]]:
-    """The appends that lead to several logs with these messages. Raises ``ModelError``."""
+def initial_appends(initial: Any) -> Sequence[tuple[Any, Any]]:
+    """Return the appends that establish the initial messages of several logs. May raise ``ModelError``."""
     if not isinstance(initial, dict):
         raise ModelError(
             f"several logs cannot start with {literal(initial)}. Give an object: a list of messages for each name"
@@ -209,7 +203,7 @@ def beginning_of_each(initial: Any) -> Sequence[tuple[Any, Any]]:
     return [
         (("append", [name, message]), position)
         for name, messages in initial.items()
-        for position, message in enumerate(messages_of(messages), 1)
+        for position, message in enumerate(_initial_messages(messages), 1)
     ]
 
 
@@ -224,18 +218,18 @@ def _append_if(state: Entries, expected: int, message: Any, output: Any) -> Iter
 
 
 def describe(operation: Operation) -> str:
-    """One operation on a log in words."""
+    """Describe an operation on one log."""
     f, value = operation.input
     output = operation.output
-    perhaps = ", perhaps" if operation.outcome is not Outcome.OK else ""
+    suffix = ", perhaps" if operation.outcome is not Outcome.OK else ""
     if f == "append":
-        return f"append {literal(value)}" + (f" at {output}" if type(output) is int else "") + perhaps
+        return f"append {literal(value)}" + (f" at {output}" if type(output) is int else "") + suffix
     if f == "append_if":
-        asked = f"append {literal(value[1])} if the length is {value[0]}"
+        request = f"append {literal(value[1])} if the length is {value[0]}"
         if isinstance(output, dict):
             refused = output["refused"]
-            return asked + (": refused" if refused is None else f": refused at length {refused}")
-        return asked + (", outcome not told" if output is UNKNOWN else f": at {value[0] + 1}") + perhaps
+            return request + (": refused" if refused is None else f": refused at length {refused}")
+        return request + (", outcome not told" if output is UNKNOWN else f": at {value[0] + 1}") + suffix
     if output is UNKNOWN:
         return f"{f}, reply unknown"
     if f == "size":
@@ -245,12 +239,12 @@ def describe(operation: Operation) -> str:
     start, limit = window_of(value)
     messages, as_of = messages_read(output)
     window = f" from {start}" + (f", at most {limit}" if limit != NO_BOUND else "")
-    return f"read{window}: {shown(messages)}" + (f" as of {as_of}" if as_of is not None else "")
+    return f"read{window}: {_format_messages(messages)}" + (f" as of {as_of}" if as_of is not None else "")
 
 
-def shown(messages: Sequence[Any]) -> str:
-    """A list of messages in words; only the ends of a long one."""
-    if len(messages) <= SHOWN_MESSAGES:
+def _format_messages(messages: Sequence[Any]) -> str:
+    """Format a list of messages, eliding the middle of a long one."""
+    if len(messages) <= MAX_SHOWN_MESSAGES:
         return literal(list(messages))
     ends = [*map(literal, messages[:2]), f"... {len(messages) - 4} more ...", *map(literal, messages[-2:])]
     return "[" + ", ".join(ends) + "]"

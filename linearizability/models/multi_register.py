@@ -1,12 +1,8 @@
-"""Registers that are read and written together: each transaction takes effect at one instant.
+"""Models registers that are read and written in atomic transactions. All start as null.
 
-Theory of operation
--------------------
-The input is ``("txn", steps)``. Steps are lists, ``["r", key, null]`` and ``["w", key, value]``, carried out one after
-the other; ``"read"`` and ``"write"`` mean the same. The output is the list of these steps with the values that were
-read. Null says that all was done, and nothing of what was read. A transaction that was aborted is a ``fail``.
-
-Registers that no chain of transactions ties together are independent, and each group is a partition. All start as null.
+The input is ``("txn", steps)``. The steps ``["r", key, null]`` and ``["w", key, value]`` run in order; ``"read"`` and
+``"write"`` are synonyms. The output repeats the steps with the values read, or is null if those are unknown. An aborted
+transaction is a ``fail``. Each group of registers that transactions connect is a partition.
 """
 
 from __future__ import annotations
@@ -14,26 +10,26 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.descriptions import in_reading_order
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.initial_values import match_keys, match_values
 from linearizability.model import WHOLE, Model, ModelError
-from linearizability.models.register import request
-from linearizability.models.update_replies import is_word, refuse_unknown
-from linearizability.online.monitors.last_writes import Access, LastWrites
-from linearizability.values import as_key, as_value, literal
+from linearizability.models.initial_values import match_keys, match_values
+from linearizability.models.operation_parsing import is_word, parse_request, reject_reply
+from linearizability.monitors.last_writes import Access, LastWrites
+from linearizability.overrides import built_in
+from linearizability.values import as_key, as_value, literal, sorted_for_display
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 """The registers that are not null, with their values."""
 
 Step: TypeAlias = tuple[str, Hashable, Any]
 
-WORDS = {"r": "read", "w": "write"}
+LONG_NAMES = {"r": "read", "w": "write"}
 
 ADVICE = 'Give a list of steps: ["r", key, null] reads a register, ["w", key, value] writes it'
 
 
+@built_in
 class MultiRegister(Model[Values]):
     name = "multi-register"
 
@@ -53,10 +49,10 @@ class MultiRegister(Model[Values]):
         return [(("txn", [["w", key, value]]), None) for key, value in initial.items()]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        rewritten = [_rewritten(op) for op in operations]
+        rewritten = [_normalize(op) for op in operations]
         group: dict[Hashable, Hashable] = {}
 
-        def leader(key: Hashable) -> Hashable:
+        def root(key: Hashable) -> Hashable:
             while group.setdefault(key, key) != key:
                 group[key] = group[group[key]]
                 key = group[key]
@@ -64,16 +60,16 @@ class MultiRegister(Model[Values]):
 
         for op in rewritten:
             for _, key, _ in op.input[1]:
-                group[leader(key)] = leader(op.input[1][0][1])
+                group[root(key)] = root(op.input[1][0][1])
         parts: dict[Hashable, list[Operation]] = {}
         for op in rewritten:
             if op.input[1]:
-                parts.setdefault(leader(op.input[1][0][1]), []).append(op)
+                parts.setdefault(root(op.input[1][0][1]), []).append(op)
         return parts
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        """All registers together: a later transaction may tie any of them."""
-        return {WHOLE: _rewritten(operation)}
+        """Use a single partition, because a later transaction may connect any registers."""
+        return {WHOLE: _normalize(operation)}
 
     def step(self, state: Values, input: Any, output: Any) -> Iterable[Values]:
         values = dict(state)
@@ -92,27 +88,27 @@ class MultiRegister(Model[Values]):
         return LastWrites(_accesses, None, self.describe_operation)
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
-        written, rewritten, seen = _written(unknown), _written(other), _seen(other)
+        written, rewritten, seen = _written(unknown), _written(other), _observed(other)
         if any(written.get(key, value) != value for key, value in seen.items()):
             return False  # the one never takes effect just before the other
         if written.keys() & seen.keys():
             return True
         is_overwritten = written.keys() <= rewritten.keys()
-        return not is_overwritten and bool(rewritten.keys() & (written.keys() | _seen(unknown).keys()))
+        return not is_overwritten and bool(rewritten.keys() & (written.keys() | _observed(unknown).keys()))
 
     def describe_operation(self, operation: Operation) -> str:
         seen = iter(() if operation.output is UNKNOWN else operation.output)
-        words = [
+        text = [
             f"write {literal(key)} {literal(value)}"
             if f == "w"
             else f"read {literal(key)}: {literal(next(seen, UNKNOWN))}"
             for f, key, value in operation.input[1]
         ]
-        return ", ".join(words) + (", perhaps" if operation.outcome is not Outcome.OK else "")
+        return ", ".join(text) + (", perhaps" if operation.outcome is not Outcome.OK else "")
 
     def describe_state(self, state: Values) -> str:
         return (
-            ", ".join(f"{literal(key)}: {literal(value)}" for key, value in in_reading_order(state))
+            ", ".join(f"{literal(key)}: {literal(value)}" for key, value in sorted_for_display(state))
             or "null in all registers"
         )
 
@@ -121,59 +117,59 @@ class MultiRegister(Model[Values]):
 
 
 def _accesses(op: Operation) -> dict[Hashable, Access]:
-    seen, written = _seen(op), _written(op)
+    seen, written = _observed(op), _written(op)
     return {key: Access(seen.get(key, UNKNOWN), written.get(key, UNKNOWN)) for _, key, _ in op.input[1]}
 
 
 def _written(op: Operation) -> dict[Hashable, Any]:
-    """The registers that a transaction writes, with their values after it."""
+    """Return the final value of each register that a transaction writes."""
     return {key: value for f, key, value in op.input[1] if f == "w"}
 
 
-def _seen(op: Operation) -> dict[Hashable, Any]:
-    """The registers of which a reply tells what they held before the transaction, with these values."""
+def _observed(op: Operation) -> dict[Hashable, Any]:
+    """Return the value that each register had before the transaction, where the reply reveals it."""
     found: dict[Hashable, Any] = {}
-    told = iter(() if op.output is UNKNOWN else op.output)
+    reported = iter(() if op.output is UNKNOWN else op.output)
     for f, key, _ in op.input[1]:
-        value = next(told, UNKNOWN) if f == "r" else UNKNOWN
+        value = next(reported, UNKNOWN) if f == "r" else UNKNOWN
         found.setdefault(key, value)
     return {key: value for key, value in found.items() if value is not UNKNOWN}
 
 
 def _steps(value: Any) -> list[Step] | None:
-    """The steps of a transaction; None if they are not."""
+    """Parse the steps of a transaction. Return None if they are invalid."""
     if not isinstance(value, list | tuple):
         return None
     found: list[Step] = []
     for step in value:
         if not isinstance(step, list | tuple) or len(step) not in (2, 3):
             return None
-        f = next((f for f in ("r", "w") if is_word(step[0], f) or is_word(step[0], WORDS[f])), None)
+        f = next((f for f in ("r", "w") if is_word(step[0], f) or is_word(step[0], LONG_NAMES[f])), None)
         if f is None or (f == "w" and len(step) == 2):
             return None
         found.append((f, as_key(step[1]), as_value(step[2] if len(step) == 3 else None)))
     return found
 
 
-def _is_reply(told: Sequence[Step], asked: Sequence[Step]) -> bool:
-    """Whether these are the same steps. A write repeats its value, or has null."""
-    return len(told) == len(asked) and all(
+def _is_reply(reported: Sequence[Step], request: Sequence[Step]) -> bool:
+    """Return whether a reply lists the requested steps. A write repeats its value, or has null."""
+    return len(reported) == len(request) and all(
         one[:2] == other[:2] and (one[0] == "r" or one[2] in (None, other[2]))
-        for one, other in zip(told, asked, strict=True)
+        for one, other in zip(reported, request, strict=True)
     )
 
 
-def _rewritten(op: Operation) -> Operation:
-    """The operation with the values that it read as its output. Raises ``HistoryError``."""
-    f, value = request(op.input, ("txn",), op.index)
+def _normalize(op: Operation) -> Operation:
+    """Rewrite the output to the tuple of values read. Raise ``HistoryError`` for an invalid operation."""
+    f, value = parse_request(op.input, ("txn",), op.index)
     steps = _steps(value)
     if steps is None:
         raise HistoryError(f"operation {op.index}: txn has the value {literal(value)}", advice=ADVICE)
     output: Any = UNKNOWN
-    told = _steps(op.output) if op.output is not None and op.output is not UNKNOWN else None
-    if told is not None and _is_reply(told, steps) and all(len(step) == 3 for step in op.output):
-        output = tuple(value for kind, _, value in told if kind == "r")
+    reported = _steps(op.output) if op.output is not None and op.output is not UNKNOWN else None
+    if reported is not None and _is_reply(reported, steps) and all(len(step) == 3 for step in op.output):
+        output = tuple(value for kind, _, value in reported if kind == "r")
     elif op.output is not None and op.output is not UNKNOWN:
-        refuse_unknown(op, 'null, and the same steps with the values that were read, as in ["r", key, value]')
-    asked = tuple((kind, key, value if kind == "w" else None) for kind, key, value in steps)
-    return Operation(op.index, op.process, op.call, op.ret, (f, asked), output, op.outcome)
+        reject_reply(op, 'null, and the same steps with the values that were read, as in ["r", key, value]')
+    request = tuple((kind, key, value if kind == "w" else None) for kind, key, value in steps)
+    return Operation(op.index, op.process, op.call, op.ret, (f, request), output, op.outcome)

@@ -1,28 +1,126 @@
-"""A queue (first in, first out) and a stack (last in, first out).
+"""Models ``queue``, ``stack``, ``priority-queue`` and ``unordered-queue``. All start empty.
 
-Theory of operation
--------------------
-Inputs of the queue are ``("enqueue", value)``, ``("dequeue", anything)`` and ``("peek", anything)``; those of the stack
-are ``push``, ``pop`` and ``peek``. Replies are those of every ``collection``. Both start empty.
+Inputs are ``("enqueue", value)``, ``("dequeue", anything)`` and ``("peek", anything)``; the stack uses ``push`` and
+``pop``. Values are any JSON except null, which is the output when the collection is empty. ``partition`` rewrites such
+an operation to the read-only input ``("empty", None)``.
+
+The priority queue returns any value of the lowest priority, which is the value itself or the first element of a list
+``[priority, item]``. Priorities are all numbers or all strings. The unordered queue returns any value that it holds.
+
+The fast checks need unique values. If a value repeats, the history is split where the collection was certainly empty
+(``fast_paths.history_splitting``), so that only the parts with repeats are searched.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.fast_check import FastResult
-from linearizability.fast_paths import unique_queue, unique_stack
-from linearizability.history import UNKNOWN, Operation
-from linearizability.models.collection import Collection
+from linearizability.fast_check import FastResult, Monitor
+from linearizability.fast_paths import history_splitting, unique_priority_queue, unique_queue, unique_stack
+from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.model import WHOLE, Model, ModelError, State, TrustedPartitions
+from linearizability.models.initial_values import match_values
+from linearizability.models.operation_parsing import parse_request, require_acknowledgment
+from linearizability.monitors.recent_values import RecentValues
+from linearizability.overrides import built_in, overrides_rules
+from linearizability.values import PLAIN, ByContent, as_value, literal, sorted_for_display
+
+EMPTY = "empty"
+"""With its index, the value that an operation is ``about`` if it found the collection empty."""
+
+
+@built_in
+class Collection(Model[State]):
+    """The base class of models with the operations named by ``puts`` and ``takes``, and ``peek``."""
+
+    puts: str
+    takes: str
+    resets_when_empty = True
+    """Whether an empty collection is in its initial state."""
+
+    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
+        return match_values(initial, operations)
+
+    def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
+        if not isinstance(initial, list | tuple):
+            raise ModelError(
+                f"a {self.name} cannot start with {literal(initial)}. Give the list of its values, the oldest first"
+            )
+        return [((self.puts, value), UNKNOWN) for value in initial]
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        rewritten = [self._normalize(op) for op in operations]
+        verbs = (self.puts, self.takes)
+        resets_when_empty = self.resets_when_empty and not overrides_rules(self)
+        parts = (
+            history_splitting.parts(rewritten, *verbs)
+            if resets_when_empty and history_splitting.repeats(rewritten, self.puts)
+            else ()
+        )
+        if len(parts) < 2:
+            return TrustedPartitions({WHOLE: rewritten})
+        return {f"the calls from operation {part[0].index} on": part for part in parts}
+
+    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
+        return {WHOLE: self._normalize(operation)}
+
+    def about(self, operation: Operation) -> tuple[Hashable, int] | None:
+        f, value = operation.input
+        if f == self.puts:
+            return as_value(value), 1
+        if operation.output is None:
+            return (EMPTY, operation.index), 0
+        if operation.output is UNKNOWN:
+            return UNKNOWN, 1  # always kept: it may have taken any value that is still inside
+        return as_value(operation.output), -1 if f == self.takes else 0
+
+    def new_monitor(self) -> Monitor | None:
+        return RecentValues(self)
+
+    def _normalize(self, op: Operation) -> Operation:
+        f, value = parse_request(op.input, (self.puts, self.takes, "peek"), op.index)
+        inside, nothing = (value, op.output) if f == self.puts else (op.output, value)
+        if nothing is None and type(inside) in (int, str):
+            return op
+        output = None
+        if f == self.puts:
+            if value is None:
+                raise HistoryError(
+                    f"operation {op.index}: {f} has no value", advice="Null is the reply when there is nothing to take"
+                )
+            require_acknowledgment(op, value)
+            value = as_value(value)
+        else:
+            value = None
+            output = op.output if op.output is UNKNOWN else as_value(op.output)
+            if output is None:
+                f = "empty"
+        return Operation(op.index, op.process, op.call, op.ret, (f, value), output, op.outcome)
+
+    def is_read_only(self, input: Any) -> bool:
+        return input[0] in ("empty", "peek")
+
+    def describe_operation(self, operation: Operation) -> str:
+        f, value = operation.input
+        suffix = ", perhaps" if operation.outcome is not Outcome.OK else ""
+        if f == self.puts:
+            return f"{f} {literal(value)}{suffix}"
+        if f == "empty":
+            return "found it empty"
+        if operation.output is UNKNOWN:
+            return f"{f}, reply unknown{suffix}"
+        return f"{f} {literal(operation.output)}{suffix}"
+
 
 Contents: TypeAlias = tuple[Hashable, ...]
 
 
+@built_in
 class _Sequence(Collection[Contents]):
-    """The common part of queue and stack. New values are added at the end."""
+    """The base class of queue and stack. New values go to the end of the state."""
 
-    next_place: int  # of the value that is taken next
+    next_index: int  # of the value that is taken next
 
     def init(self) -> Contents:
         return ()
@@ -35,24 +133,107 @@ class _Sequence(Collection[Contents]):
             return () if state else (state,)
         if not state:
             return (state,) if output is UNKNOWN else ()
-        if output is not UNKNOWN and output != state[self.next_place]:
+        if output is not UNKNOWN and output != state[self.next_index]:
             return ()
         if f == "peek":
             return (state,)
-        return (state[1:] if self.next_place == 0 else state[:-1],)
+        return (state[1:] if self.next_index == 0 else state[:-1],)
 
 
+@built_in
 class Queue(_Sequence):
     name = "queue"
-    puts, takes, next_place = "enqueue", "dequeue", 0
+    puts, takes, next_index = "enqueue", "dequeue", 0
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_queue.check(self, operations, tick)
 
 
+@built_in
 class Stack(_Sequence):
     name = "stack"
-    puts, takes, next_place = "push", "pop", -1
+    puts, takes, next_index = "push", "pop", -1
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_stack.check(self, operations, tick)
+
+
+Counted: TypeAlias = frozenset[tuple[Hashable, int]]
+
+
+@built_in
+class UnorderedQueue(Collection[Counted]):
+    name = "unordered-queue"
+    puts, takes = "enqueue", "dequeue"
+    has_order = False
+    """Whether ``rank`` distinguishes values."""
+
+    def init(self) -> Counted:
+        return frozenset()
+
+    def step(self, state: Counted, input: Any, output: Any) -> Iterable[Counted]:
+        f, value = input
+        if f == self.puts:
+            return (state | {(value, _count(state, value) + 1)},)
+        if f == "empty" or not state:
+            return (state,) if not state and (f == "empty" or output is UNKNOWN) else ()
+        if output is UNKNOWN:
+            candidates = self._next_values(state)
+        else:
+            is_next = (output, 1) in state and (not self.has_order or output in self._next_values(state))
+            candidates = {output} if is_next else set()
+        if f == "peek":
+            return (state,) if candidates else ()
+        return tuple(state - {(value, _count(state, value))} for value in candidates)
+
+    def _next_values(self, state: Counted) -> set[Hashable]:
+        """Return the values that may be removed next."""
+        ranks = {value: self.rank(value) for value, _ in state}
+        least = min(ranks.values())
+        return {value for value, rank in ranks.items() if rank == least}
+
+    def rank(self, value: Hashable) -> Any:
+        """Return the priority of a value; the lowest is removed first."""
+        return 0
+
+    def describe_state(self, state: Counted) -> str:
+        return literal(sorted(sorted_for_display(value for value, _ in state), key=self.rank))
+
+    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        ranked = unique_priority_queue.Ranked(f"unique-{self.name}", "queue", self.rank)
+        return unique_priority_queue.check(self, ranked, operations, tick)
+
+
+@built_in
+class PriorityQueue(UnorderedQueue):
+    name = "priority-queue"
+    has_order = True
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        parts = super().partition(operations)
+        kinds: set[type] = set()
+        for part in parts.values():
+            for op in part:
+                if op.input[0] == self.puts:
+                    rank = self.rank(op.input[1])
+                    kinds.add(str if isinstance(rank, str) else float if type(rank) in (int, float) else type(rank))
+                    if not kinds <= {str} and not kinds <= {float}:
+                        raise HistoryError(
+                            f"operation {op.index} enqueues {literal(op.input[1])}, whose priority cannot be compared",
+                            advice="Give values, or lists that begin with the priority: all numbers, or all texts",
+                        )
+        return parts
+
+    def rank(self, value: Hashable) -> Any:
+        if type(value) in PLAIN:
+            return value
+        content = value.value if isinstance(value, ByContent) else value
+        return content[0] if isinstance(content, list | tuple) and content else content
+
+
+def _count(state: Counted, value: Hashable) -> int:
+    """Count the copies of a value. A state holds the pairs (value, 1), (value, 2) and so on."""
+    count = 0
+    while (value, count + 1) in state:
+        count += 1
+    return count

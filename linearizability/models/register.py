@@ -1,9 +1,8 @@
-"""A register: one value that can be read and written.
+"""Models ``register`` and ``cas-register``, which hold one value and start as null.
 
-Theory of operation
--------------------
-Inputs are ``("read", anything)`` and ``("write", value)``; a read's output is the value, that of a write says that it
-was done (``replies``). The register starts as None ("nil"). ``values`` defines when two values are equal.
+Inputs are ``("read", anything)`` and ``("write", value)``. ``cas-register`` adds ``("cas", (old, new))``: the replies
+false and ``MISMATCH`` mean that the value differed and nothing changed; null, true, "ok" and the pair itself mean that
+it was set. A ``fail`` is not a mismatch: the operation did not happen, so it says nothing about the value.
 """
 
 from __future__ import annotations
@@ -14,15 +13,15 @@ from typing import Any
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unique_register
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.initial_values import match_values
-from linearizability.model import WHOLE, Model, one_by_one
-from linearizability.models.update_replies import require_done
-from linearizability.online.monitors.last_writes import Access, LastWrites
-from linearizability.overrides import holds_from_any_state
-from linearizability.values import as_value as as_value
-from linearizability.values import literal
+from linearizability.model import WHOLE, Model, project_by_partition
+from linearizability.models.initial_values import match_values
+from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
+from linearizability.monitors.last_writes import Access, LastWrites
+from linearizability.overrides import built_in, valid_for_any_init
+from linearizability.values import MISMATCH, as_value, equal, literal
 
 
+@built_in
 class Register(Model[Hashable]):
     name = "register"
 
@@ -38,13 +37,13 @@ class Register(Model[Hashable]):
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         known = self.operations()
         for op in operations:
-            f, value = request(op.input, known, op.index)
+            f, value = parse_request(op.input, known, op.index)
             if f == "write" and op.output is not None:
-                require_done(op, value)
+                require_acknowledgment(op, value)
         return {WHOLE: operations}
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return one_by_one(self, operation)
+        return project_by_partition(self, operation)
 
     def about(self, operation: Operation) -> tuple[Hashable, int] | None:
         f, value = operation.input
@@ -57,13 +56,13 @@ class Register(Model[Hashable]):
         return (state,) if output is UNKNOWN or as_value(output) == state else ()
 
     def operations(self) -> tuple[str, ...]:
-        """The operations that this model knows by name."""
+        """Return the names of this model's operations."""
         return ("read", "write")
 
     def is_read_only(self, input: Any) -> bool:
         return bool(input[0] == "read")
 
-    @holds_from_any_state
+    @valid_for_any_init
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return unique_register.check(operations, self.init(), as_value, tick)
 
@@ -84,24 +83,109 @@ class Register(Model[Hashable]):
         return bool(as_value(value if f == "write" else value[1]) == needed)
 
     def _needed(self, op: Operation) -> Hashable:
-        """The only value with which the register can give this reply; ``UNKNOWN`` if there are others."""
+        """Return the only value that allows this reply, or ``UNKNOWN`` if several do."""
         return UNKNOWN if op.output is UNKNOWN or op.input[0] != "read" else as_value(op.output)
 
     def describe_operation(self, operation: Operation) -> str:
-        f, value = request(operation.input, self.operations())
+        f, value = parse_request(operation.input, self.operations())
         unknown = operation.output is UNKNOWN
         if f == "read":
             return "read, reply unknown" if unknown else f"read {literal(operation.output)}"
         return f"write {literal(value)}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
 
 
-def request(input: Any, known: tuple[str, ...], index: int | None = None) -> tuple[str, Any]:
-    """An input taken apart. Raises ``HistoryError`` for one that is none of the known operations."""
-    if not isinstance(input, tuple) or len(input) != 2 or input[0] not in known:
-        shown = input[0] if isinstance(input, tuple) and input else input
+@built_in
+class CasRegister(Register):
+    name = "cas-register"
+
+    def operations(self) -> tuple[str, ...]:
+        return ("read", "write", "cas")
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        known = self.operations()
+        for op in operations:
+            input = op.input
+            if type(input) is not tuple or len(input) != 2 or input[0] not in known:
+                parse_request(input, known, op.index)  # raises the error
+            if input[0] == "cas":
+                if type(input[1]) is not tuple or len(input[1]) != 2:
+                    parse_cas(input[1], op.index)
+                if op.output is not MISMATCH and op.output is not input[1]:
+                    require_cas_reply(op, input[1])
+            elif input[0] == "write" and op.output is not input[1] and op.output is not UNKNOWN:
+                require_acknowledgment(op, input[1])
+        return {WHOLE: operations}
+
+    def about(self, operation: Operation) -> None:
+        """Return None, because a compare-and-set ties two values together."""
+
+    def step(self, state: Hashable, input: Any, output: Any) -> Iterable[Hashable]:
+        f, value = input
+        if f == "read":
+            return (state,) if output is UNKNOWN or as_value(output) == state else ()
+        if f == "write":
+            return (as_value(value),)
+        old, new = value
+        matches = as_value(old) == state
+        if is_mismatch(output):
+            return () if matches else (state,)
+        if output is UNKNOWN:
+            return (as_value(new),) if matches else (state,)
+        return (as_value(new),) if matches else ()
+
+    def is_read_only(self, input: Any) -> bool:
+        return bool(input[0] == "read")
+
+    def only_reads(self, input: Any, output: Any) -> bool:
+        return bool(input[0] == "read" or (input[0] == "cas" and is_mismatch(output)))
+
+    def prepares(self, unknown: Operation, other: Operation) -> bool:
+        if other.input[0] in ("read", "write") or self._needed(other) is not UNKNOWN:
+            return super().prepares(unknown, other)
+        return True
+
+    def _access(self, op: Operation) -> Access:
+        f, value = op.input
+        if f != "cas" or is_mismatch(op.output):
+            return super()._access(op)
+        return Access(self._needed(op), as_value(value[1]), op.output is not UNKNOWN)
+
+    def _needed(self, op: Operation) -> Hashable:
+        f, value = op.input
+        if f != "cas" or op.output is UNKNOWN or is_mismatch(op.output):
+            return super()._needed(op)
+        return as_value(value[0])
+
+    def describe_operation(self, operation: Operation) -> str:
+        f, value = parse_request(operation.input, self.operations())
+        if f != "cas":
+            return super().describe_operation(operation)
+        old, new = parse_cas(value)
+        if is_mismatch(operation.output):
+            return f"compare-and-set found another value than {literal(old)}"
+        return f"set {literal(old)} to {literal(new)}" + (", perhaps" if operation.output is UNKNOWN else "")
+
+
+def is_mismatch(output: Any) -> bool:
+    """Return whether the reply to a compare-and-set means that it found another value."""
+    if output is MISMATCH or output is None:  # nearly all replies: ``is_word`` takes longer
+        return output is MISMATCH
+    return output is False or is_word(output, MISMATCH)
+
+
+def require_cas_reply(op: Operation, sent: Any) -> None:
+    """Raise ``HistoryError`` unless the reply to a compare-and-set is a success or a mismatch."""
+    output = op.output
+    is_success = output is None or output is True or output is UNKNOWN or is_word(output, "ok")
+    if not (is_success or is_mismatch(output) or equal(output, sent)):
+        expected = 'null, true, "ok" and the pair itself (the value was set), false and "mismatch" (it was another one)'
+        reject_reply(op, expected)
+
+
+def parse_cas(value: Any, index: int | None = None) -> tuple[Any, Any]:
+    """Return the (old, new) of a compare-and-set. Raise ``HistoryError`` if the value is not a pair."""
+    if not isinstance(value, (tuple, list)) or len(value) != 2:
         where = "" if index is None else f"operation {index}: "
-        raise HistoryError(
-            f"{where}{literal(shown)} means nothing to this model",
-            advice=f"It knows {', '.join(known)}. If the history was recorded for another model, name that one",
-        )
-    return input
+        raise HistoryError(f"{where}a cas has the value {literal(value)}", advice="Give it the pair [old, new]")
+    old, new = value
+    return old, new

@@ -1,8 +1,8 @@
-"""Check what the replies to updates say: ``--replies``.
+"""Checks the content of replies to updates (``--replies``), which by default are only acknowledgments.
 
-By default a reply to an update only acknowledges it (``replies``). ``WithReplies`` gives it a meaning, and allows only
-those steps of the wrapped model that agree with it. This only removes steps, so the model's monitors, lookahead and
-contradictions still hold. An order from its fast path is used if it also explains the replies.
+``WithReplies`` allows only the steps of the wrapped model that agree with the reply. Since this only removes steps, the
+model's monitors, lookahead and contradictions still hold. An order from its fast check is used if it also explains the
+replies.
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ from typing import Any, NamedTuple
 
 from linearizability.fast_check import FastResult
 from linearizability.history import OK, UNKNOWN, Operation
-from linearizability.model import Model, ModelError, one_by_one
-from linearizability.model_wrappers import Wrapped
-from linearizability.models.cas_register import is_denial
-from linearizability.models.update_replies import is_word
-from linearizability.models.whole_kv import value_of
+from linearizability.model import Model, ModelError, project_by_partition
+from linearizability.model_wrappers import ModelWrapper
+from linearizability.models.kv import value_of
+from linearizability.models.operation_parsing import is_word
+from linearizability.models.register import is_mismatch
+from linearizability.overrides import built_in
 from linearizability.search.witness import objection
 from linearizability.values import as_integer, as_value, equal, literal
 from linearizability.verdict import Verdict
@@ -28,10 +29,9 @@ CONDITIONAL = ("cas", "put_if_absent")
 
 
 class Updates(NamedTuple):
-    """A model's updates, and the meanings that their replies can have.
+    """A model's update operations, and the meanings that their replies can have.
 
-    ``observe`` gives the value that replies describe, from a state and a request as ``partition`` rewrote it. ``kind``
-    is the type of that value.
+    ``observe`` takes a state and a partitioned input, and returns the value that replies describe, of type ``kind``.
     """
 
     names: tuple[str, ...]
@@ -66,13 +66,14 @@ UPDATES = {
 
 
 class Reply(NamedTuple):
-    """The output of an update whose reply is checked. The wrapped model takes it for an acknowledgement."""
+    """The output of an update whose reply is checked. The wrapped model treats it as an acknowledgment."""
 
     value: Hashable
 
 
-class WithReplies(Wrapped):
-    """A built-in model whose replies to updates have this meaning. Raises ``ModelError`` if they cannot have it."""
+@built_in
+class WithReplies(ModelWrapper):
+    """Gives a built-in model's update replies a ``meaning``. Raises ``ModelError`` if it does not apply."""
 
     def __init__(self, model: Model[Any], meaning: str) -> None:
         super().__init__(model)
@@ -83,14 +84,14 @@ class WithReplies(Wrapped):
             raise ModelError(f"--replies {meaning} does not apply to the model {self.name}. Use {' or '.join(known)}")
 
     def reads_reply(self, op: Operation) -> bool:
-        """Whether the reply of a recorded operation is checked here. All others are left to the wrapped model."""
+        """Return whether this wrapper checks the reply of a recorded operation."""
         f, reply = op.input[0] if type(op.input) is tuple and op.input else None, op.output
         if op.outcome is not OK or reply is UNKNOWN or self.meaning == ACK:
             return False
         if self.meaning == CHANGED:
             return f in (*self._updates.names, *CONDITIONAL) and reply in (0, 1)
         if f in CONDITIONAL:
-            if self.meaning != OLD_VALUE or reply is True or is_denial(reply) or is_word(reply, "ok"):
+            if self.meaning != OLD_VALUE or reply is True or is_mismatch(reply) or is_word(reply, "ok"):
                 return False
         elif f not in self._updates.names:
             return False
@@ -100,15 +101,15 @@ class WithReplies(Wrapped):
         replies = {op.index: op.output for op in operations if self.reads_reply(op)}
         parts = self.model.partition([replace(op, output=None) if op.index in replies else op for op in operations])
         return {
-            label: [self._answered(op, replies[op.index]) if op.index in replies else op for op in part]
+            label: [self._with_reply(op, replies[op.index]) if op.index in replies else op for op in part]
             for label, part in parts.items()
         }
 
     def projections(self, operation: Operation) -> Mapping[Hashable, Operation] | None:
-        return one_by_one(self, operation)
+        return project_by_partition(self, operation)
 
-    def _answered(self, op: Operation, reply: Any) -> Operation:
-        """An operation as the wrapped model rewrote it, with its recorded reply."""
+    def _with_reply(self, op: Operation, reply: Any) -> Operation:
+        """Restore the recorded reply in an operation that the wrapped model rewrote."""
         f, *key, value = op.input
         if self.meaning == CHANGED:
             return replace(op, output=bool(reply) if f == "cas" else Reply(bool(reply)))
@@ -149,7 +150,5 @@ class WithReplies(Wrapped):
         return Reply in (type(unknown.output), type(other.output)) or super().prepares(unknown, other)
 
     def describe_operation(self, operation: Operation) -> str:
-        words, output = super().describe_operation(operation), operation.output
-        return (
-            f"{words} ({self.meaning.replace('-', ' ')}: {literal(output.value)})" if type(output) is Reply else words
-        )
+        text, output = super().describe_operation(operation), operation.output
+        return f"{text} ({self.meaning.replace('-', ' ')}: {literal(output.value)})" if type(output) is Reply else text

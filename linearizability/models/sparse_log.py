@@ -1,14 +1,11 @@
-"""A log whose positions leave gaps: ``sparse-log``.
+"""Models a log with gaps between its positions (``sparse-log``); see ``log.sparse``.
 
-Theory of operation
--------------------
     append  message                         -> its position, greater than all before, or null if it is not known
     read    {"from": k, "limit": l} or null -> pairs [position, message] from position k on, at most l of them; or
-                                               {"messages": [pairs], "as_of": n}: the log had come to index n
+                                               {"messages": [pairs], "as_of": n}: the log had reached index n
 
-Positions ascend; the entries between them are unknown (see ``linearizability.log.sparse``). An append of unknown
-position can have got any that is greater than the last; the general search tries those up to the greatest number in the
-history plus the number of operations, since beyond that all are alike.
+For an append of unknown position, the search tries positions up to the greatest number in the history plus the number
+of operations; all greater ones are equivalent.
 """
 
 from __future__ import annotations
@@ -20,7 +17,6 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.initial_values import match_values
 from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Claims, Flaw, key_of
 from linearizability.log.content import Fault, noticed
 from linearizability.log.contradictions import ANOMALIES, crossed
@@ -29,8 +25,10 @@ from linearizability.log.solver import Crossed, Explained, decide
 from linearizability.log.sparse import NOBODY, Gap, Window, by_rank
 from linearizability.log.witness import order_of
 from linearizability.model import WHOLE, Model, ModelError
+from linearizability.models.initial_values import match_values
 from linearizability.models.log import EMPTY, Entries
-from linearizability.online.monitors.log_lengths import Extent, Lengths
+from linearizability.monitors.log_lengths import Extent, LogLengths
+from linearizability.overrides import built_in
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 
@@ -40,6 +38,7 @@ State: TypeAlias = tuple[int, Entries]
 """The index that the log has reached, and the messages with their positions."""
 
 
+@built_in
 class SparseLog(Model[State]):
     name = "sparse-log"
     is_monitored_as_recorded = True
@@ -84,10 +83,10 @@ class SparseLog(Model[State]):
         return {WHOLE: [replace(op, input=(*op.input, highest + len(operations))) for op in operations]}
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        said = _said(operations)
-        if said is None:
+        reported = _parse_operations(operations)
+        if reported is None:
             return None
-        appends, windows = said
+        appends, windows = reported
         tick()
         claims = by_rank(appends, windows)
         if claims is None:
@@ -96,15 +95,15 @@ class SparseLog(Model[State]):
         if found is None:
             return None
         if isinstance(found, Explained):
-            return FastResult(Verdict.VALID, METHOD, _located(order_of(found), windows))
+            return FastResult(Verdict.VALID, METHOD, _with_positions(order_of(found), windows))
         return FastResult(Verdict.INVALID, METHOD, contradiction=_contradiction(found, appends, windows))
 
     def new_monitor(self) -> Monitor:
-        return Lengths(_extents, self.describe_operation)
+        return LogLengths(_extents, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
-        said = _said(operations)
-        claims = None if said is None else by_rank(*said)
+        reported = _parse_operations(operations)
+        claims = None if reported is None else by_rank(*reported)
         return {"ranks of the messages": claims} if isinstance(claims, Claims) else {}
 
     def describe_operation(self, operation: Operation) -> str:
@@ -118,7 +117,7 @@ class SparseLog(Model[State]):
 
 
 def _extents(op: Operation) -> Mapping[Hashable, Extent]:
-    """Of the positions of messages. Raises ``HistoryError``."""
+    """Return the bounds that a reply puts on the last message's position. May raise ``HistoryError``."""
     _validate(replace(op, input=op.input[:2]))
     if op.input[0] == "append":
         return {WHOLE: Extent(op.output - 1, op.output)} if type(op.output) is int else {}
@@ -128,9 +127,8 @@ def _extents(op: Operation) -> Mapping[Hashable, Extent]:
     return {WHOLE: Extent(at_least=last) if is_cut else Extent(max(last, window.start - 1), last)}
 
 
-def _said(operations: Sequence[Operation]) -> tuple[list[Append], list[Window]] | None:
-    """The appends and the windows of the reads, in the order of the calls; None if the fast check does not cover one of
-    them."""
+def _parse_operations(operations: Sequence[Operation]) -> tuple[list[Append], list[Window]] | None:
+    """Return the appends and the read windows in call order, or None if the fast check does not apply."""
     appends: list[Append] = []
     windows: list[Window] = []
     for op in operations:
@@ -147,8 +145,8 @@ def _said(operations: Sequence[Operation]) -> tuple[list[Append], list[Window]] 
     return appends, windows
 
 
-def _located(order: Sequence[Operation], windows: Sequence[Window]) -> list[Operation]:
-    """The order with the seen position of every append, and without operations that are not in the history."""
+def _with_positions(order: Sequence[Operation], windows: Sequence[Window]) -> list[Operation]:
+    """Fill in the observed position of each append, and drop operations that are not in the history."""
     seen = {message: position for window in windows for position, message in window.shown}
     return [
         replace(op, output=seen[key_of(op.input[1])]) if op.input[0] == "append" and type(op.output) is not int else op
@@ -158,17 +156,17 @@ def _located(order: Sequence[Operation], windows: Sequence[Window]) -> list[Oper
 
 
 def _entries(messages: Entries) -> Iterator[Any]:
-    """Positions and messages, the last ones first."""
+    """Yield (position, message) pairs in reverse order."""
     return messages.backwards()
 
 
 def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Window]) -> Contradiction | None:
-    """The contradiction; None leaves it to the general explanation."""
+    """Convert the solver's finding to a contradiction, or return None to leave that to ``explanation``."""
 
-    def who_tells(position: int, message: Hashable) -> Operation | None:
-        tellers = [a.op for a in appends if (a.position, a.message) == (position, message)]
-        tellers += [w.op for w in windows if (position, message) in w.shown]
-        return min(tellers, key=noticed, default=None)
+    def first_reporter(position: int, message: Hashable) -> Operation | None:
+        reporters = [a.op for a in appends if (a.position, a.message) == (position, message)]
+        reporters += [w.op for w in windows if (position, message) in w.shown]
+        return min(reporters, key=noticed, default=None)
 
     def both(one: Operation, other: Operation | None) -> tuple[Operation, ...]:
         pair = {op.index: op for op in (one, other) if op is not None}
@@ -176,19 +174,19 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
 
     if isinstance(found, Gap):
         op = found.window.op
-        words = f"operation {op.index} shows no message at {found.position}, where {literal(found.message)} is"
-        return Contradiction(both(op, who_tells(found.position, found.message)), words, "gap")
+        text = f"operation {op.index} shows no message at {found.position}, where {literal(found.message)} is"
+        return Contradiction(both(op, first_reporter(found.position, found.message)), text, "gap")
     if isinstance(found, Flaw):
-        words = f"operation {found.op.index} got an impossible reply: {found.words}"
-        return Contradiction((found.op,), words, "impossible-reply")
+        text = f"operation {found.op.index} got an impossible reply: {found.words}"
+        return Contradiction((found.op,), text, "impossible-reply")
     if isinstance(found, Fault):
-        words = f"operation {found.op.index} has {literal(found.message)} at position {found.position}"
+        text = f"operation {found.op.index} has {literal(found.message)} at position {found.position}"
         other = None
         if found.kind == "diverged":
-            other, words = who_tells(found.position, found.other), f"{words}, where {literal(found.other)} is"
+            other, text = first_reporter(found.position, found.other), f"{text}, where {literal(found.other)} is"
         elif found.kind == "duplicate":
-            other, words = who_tells(found.elsewhere, found.message), f"{words}, and it is at {found.elsewhere}"
-        return Contradiction(both(found.op, other), words, found.kind)
+            other, text = first_reporter(found.elsewhere, found.message), f"{text}, and it is at {found.elsewhere}"
+        return Contradiction(both(found.op, other), text, found.kind)
     if isinstance(found, Crossed):
         core, anomaly, _, _ = crossed(found)
         if all(op.input[0] == "read" or type(op.output) is int for op in core):
@@ -198,7 +196,7 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
 
 
 def window_of(value: Any, output: Any) -> Window:
-    """The request and the reply of a read; the caller fills in ``op``."""
+    """Return the window of a read's request and reply. The caller fills in ``op``."""
     start, limit = 1, NO_BOUND
     if isinstance(value, dict):
         start = value.get("from", 1)
@@ -210,7 +208,7 @@ def window_of(value: Any, output: Any) -> Window:
 
 
 def _highest(op: Operation) -> int:
-    """The greatest number that an operation mentions."""
+    """Return the greatest position that an operation mentions."""
     if op.input[0] == "append":
         return op.output if type(op.output) is int else 0
     if op.output is UNKNOWN:
@@ -220,26 +218,26 @@ def _highest(op: Operation) -> int:
 
 
 def _validate(op: Operation) -> None:
-    """Raises ``HistoryError`` for an operation that a sparse log does not have."""
+    """Raise ``HistoryError`` for an invalid operation."""
     input, output = op.input, op.output
     if not isinstance(input, tuple) or len(input) != 2 or input[0] not in ("append", "read"):
         raise HistoryError(f"operation {op.index} means nothing to a sparse log", advice="It knows append and read")
     f, value = input
-    good = output is UNKNOWN
+    is_valid = output is UNKNOWN
     if f == "append":
-        good |= output is None or (type(output) is int and output > 0)
+        is_valid |= output is None or (type(output) is int and output > 0)
     else:
         pairs, as_of = (output.get("messages"), output.get("as_of")) if isinstance(output, dict) else (output, None)
-        good |= (
+        is_valid |= (
             isinstance(pairs, list | tuple)
             and all(isinstance(p, list | tuple) and len(p) == 2 and type(p[0]) is int and p[0] > 0 for p in pairs)
             and (as_of is None or (type(as_of) is int and as_of >= 0))
         )
         window = value if isinstance(value, dict) else {}
         start, limit = window.get("from", 1), window.get("limit")
-        good &= type(start) is int and start > 0 and (limit is None or (type(limit) is int and limit >= 0))
-        good &= value is None or is_window(value)
-    if not good:
+        is_valid &= type(start) is int and start > 0 and (limit is None or (type(limit) is int and limit >= 0))
+        is_valid &= value is None or is_window(value)
+    if not is_valid:
         raise HistoryError(
             f"operation {op.index}: {f} {literal(value)} has the reply {literal(output)}",
             advice='An append is answered with a position or null. A read asks null or {"from": k, "limit": l}, and is '

@@ -1,9 +1,7 @@
-"""A service that gives out identifiers, none of them twice.
+"""Models a generator of unique identifiers.
 
-Theory of operation
--------------------
-The input is ``("generate", anything)``, the output the identifier: whatever JSON has, except null and false. The
-order of the calls does not matter, so the check is a look for two equal answers.
+The input is ``("generate", anything)``, and the output any JSON value except null and false. Order does not matter, so
+the check looks for two equal replies.
 """
 
 from __future__ import annotations
@@ -13,15 +11,17 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.initial_values import match_values
 from linearizability.model import WHOLE, Model, ModelError
-from linearizability.models.register import request
+from linearizability.models.initial_values import match_values
+from linearizability.models.operation_parsing import parse_request
+from linearizability.overrides import built_in
 from linearizability.values import as_value, literal
 from linearizability.verdict import Verdict
 
 Given: TypeAlias = frozenset[Hashable]
 
 
+@built_in
 class UniqueIds(Model[Given]):
     """The state is the set of all identifiers so far."""
 
@@ -41,7 +41,7 @@ class UniqueIds(Model[Given]):
         return [(("generate", None), identifier) for identifier in initial]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        return {WHOLE: [_rewritten(op) for op in operations]}
+        return {WHOLE: [_normalize(op) for op in operations]}
 
     def about(self, operation: Operation) -> tuple[Hashable, int]:
         return as_value(operation.output), 0
@@ -60,8 +60,8 @@ class UniqueIds(Model[Given]):
                 continue
             before = first.setdefault(op.output, op)
             if before is not op:
-                words = f"the identifier {literal(op.output)} was given out twice"
-                return FastResult(Verdict.INVALID, self.name, contradiction=Contradiction((before, op), words))
+                text = f"the identifier {literal(op.output)} was given out twice"
+                return FastResult(Verdict.INVALID, self.name, contradiction=Contradiction((before, op), text))
         certain = [op for op in operations if op.outcome is Outcome.OK]
         return FastResult(Verdict.VALID, self.name, certain, is_replayed=True)
 
@@ -69,8 +69,8 @@ class UniqueIds(Model[Given]):
         return "generate, reply unknown" if operation.output is UNKNOWN else f"generate {literal(operation.output)}"
 
 
-def _rewritten(op: Operation) -> Operation:
-    f, _ = request(op.input, ("generate",), op.index)
+def _normalize(op: Operation) -> Operation:
+    f, _ = parse_request(op.input, ("generate",), op.index)
     output = op.output
     if (output is None or output is False) and op.outcome is Outcome.OK:
         raise HistoryError(f"operation {op.index} got no identifier", advice="Record the type fail if there was none")

@@ -1,0 +1,1 @@
+"""Checks a history while it is being written (``--follow``)."""

@@ -1,41 +1,35 @@
-"""Following a history that is still being written, up to the first violation or to its end.
+"""Follows a history file that is still being written, up to the first violation or its end.
 
-Theory of operation
--------------------
-Linearizability is prefix-closed: a violation exists from some return on, and nothing that happens later removes it. So
-following a history can stop at the first violation.
-
-The history is read as it grows, and checked while it grows (``watch``). A half-written last line is left out.
-When the file stops growing and something that was written has no verdict yet, the caller is told what it waits for.
-
-Following ends at the first violation, at the end-of-run mark (``formats.reader``), or when the user interrupts it. Then
-everything is checked once more, which gives the verdict. After a violation in a long history the part that shows it
-suffices.
+Linearizability is prefix-closed: nothing that happens after a violation can remove it. The file is read as it grows
+(``Tail``) and checked by a ``Watcher``. Following also ends at the end-of-run mark (``formats.reader``) or on an
+interrupt; then a check of the complete history gives the verdict.
 """
 
 from __future__ import annotations
 
 import enum
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from types import TracebackType
 from typing import Any
 
 from linearizability import formats
 from linearizability.checker import check
-from linearizability.formats.tail import Tail
-from linearizability.history import History, HistoryError
-from linearizability.misread_warnings import reviewed
+from linearizability.formats import FORMATS, HEAD_BYTES, recognised, unknown_format
+from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, Reader, encoding_error
+from linearizability.history import History, HistoryError, Operation
+from linearizability.misread_warnings import add_warnings
 from linearizability.model import Model
-from linearizability.online.watcher import Watch
+from linearizability.online.watcher import Watcher
 from linearizability.values import equal
 from linearizability.verdict import Result
 
 POLL_S = 0.1
-"""Seconds to wait if the file has not grown: too short for a person to notice, and cheap for the computer."""
+"""The polling interval while the file does not grow."""
 
 IDLE_POLLS = 6
-"""Polls without growth after which the recorder counts as idle: half a second, longer than ``watch.PAUSE_S``."""
+"""Polls without growth until the recorder counts as idle: half a second, longer than ``watcher.PAUSE_S``."""
 
 
 class End(enum.StrEnum):
@@ -58,21 +52,21 @@ def follow(
     initial: Any = None,
     waiting: Callable[[str], None] = lambda reason: None,
 ) -> tuple[History, Result, End]:
-    """The history up to its end, the verdict on it, and what ended it.
+    """Follow the file, and return the history read, its result, and why following ended.
 
-    ``deadline_s`` bounds each check, not the time for which the file is followed; ``initial`` is as for ``check``.
-    ``began`` is called when the following begins: from then on ``KeyboardInterrupt`` ends it instead of being raised; a
-    second one, during the last check, is raised. ``waiting`` gets a line of text whenever a verdict has to wait for
-    more records. Raises also what ``formats.read`` and ``check`` raise.
+    ``deadline_s`` limits each check, not the total time; ``initial`` is as for ``check``. After the callback ``began``,
+    ``KeyboardInterrupt`` ends following instead of propagating; a second one, during the final check, propagates.
+    ``waiting`` gets a message whenever a verdict must wait for more records. Errors are those of ``formats.read`` and
+    ``check``.
     """
     with Tail(path, format) as tail:
-        watch = Watch(model, deadline_s, clock, initial)
+        watcher = Watcher(model, deadline_s, clock, initial)
         try:
             began()
-            end = _until_the_end(tail, watch, sleep, waiting)
+            end = _poll(tail, watcher, sleep, waiting)
         except KeyboardInterrupt:
             end = End.INTERRUPT
-        recorded = tail.history() if end is not End.INTERRUPT else _read_again(path, format, tail.taken)
+        recorded = tail.history() if end is not End.INTERRUPT else _reread(path, format, tail.offset)
         if recorded is None:  # no format was recognised so far: read the whole file, or raise its error
             recorded = formats.read(path, format)
         if end is not End.VIOLATION:
@@ -84,72 +78,163 @@ def follow(
         return follow(
             model, path, format, deadline_s=deadline_s, clock=clock, sleep=sleep, initial=matched, waiting=waiting
         )
-    return recorded, reviewed(model, recorded.operations, watch.verdict(recorded)), end
+    return recorded, add_warnings(model, recorded.operations, watcher.verdict(recorded)), end
 
 
-class _Ended(BaseException):
-    """Ends a search, through all that catches the errors of a model. Its cause is an error of the reading, if any."""
+class _Stop(BaseException):
+    """Aborts a search past the handlers for model errors. If ``end`` is None, its cause is a read error."""
 
     def __init__(self, end: End | None) -> None:
         self.end = end
 
 
-def _until_the_end(tail: Tail, watch: Watch, sleep: Callable[[float], None], waiting: Callable[[str], None]) -> End:
-    def read_on() -> None:
+def _poll(tail: Tail, watcher: Watcher, sleep: Callable[[float], None], waiting: Callable[[str], None]) -> End:
+    def read_more() -> None:
         try:
-            tail.grow()
-            end = _read(tail, watch, waiting)
+            tail.read()
+            end = _read_lines(tail, watcher, waiting)
         except Exception as error:
-            raise _Ended(None) from error
+            raise _Stop(None) from error
         if end is not None:
-            raise _Ended(end)
+            raise _Stop(end)
 
-    watch.read_on = read_on
+    watcher.read_more = read_more
     idle_polls = 0
     while True:
-        idle_polls = 0 if tail.grow() else idle_polls + 1
-        if (end := _read(tail, watch, waiting)) is not None:
+        idle_polls = 0 if tail.read() else idle_polls + 1
+        if (end := _read_lines(tail, watcher, waiting)) is not None:
             return end
         try:
-            if watch.is_due() and watch.is_violated(tail.history):
+            if watcher.is_due() and watcher.is_violated(tail.history):
                 return End.VIOLATION
-        except _Ended as ended:
+        except _Stop as ended:
             if ended.end is None:
                 raise ended.__cause__ or ended from None
             return ended.end
         if idle_polls == IDLE_POLLS:
-            for reason in filter(None, (watch.check_while_idle(tail.history), tail.awaited())):
+            for reason in filter(None, (watcher.check_while_idle(tail.history), tail.incomplete_reason())):
                 waiting(reason)
         elif idle_polls:
             sleep(POLL_S)
 
 
-def _read(tail: Tail, watch: Watch, waiting: Callable[[str], None]) -> End | None:
-    """Tell the new lines. Returns what ends the following, if anything does."""
-    was_ordered = not watch.unordered_line
+def _read_lines(tail: Tail, watcher: Watcher, waiting: Callable[[str], None]) -> End | None:
+    """Pass the new lines to the watcher. Return the reason to stop following, if any."""
+    was_ordered = not watcher.unordered_line
     try:
         for line, operations in tail.lines():  # also those after a contradiction: they may be out of order
-            watch.tell(tail.source, line, operations)
-            watch.advance(tail.next_instant)
+            watcher.add(line, operations)
+            watcher.advance(tail.next_instant)
     except HistoryError:
-        if watch.contradiction is None:
+        if watcher.contradiction is None:
             raise
-    if watch.contradiction is not None:
+    if watcher.contradiction is not None:
         return End.VIOLATION
     if tail.is_over:
         return End.MARK
-    if was_ordered and watch.unordered_line:
+    if was_ordered and watcher.unordered_line:
         waiting(
-            f"time goes backwards in line {watch.unordered_line}, so a later line could explain any reply: "
+            f"time goes backwards in line {watcher.unordered_line}, so a later line could explain any reply: "
             "the verdict waits for the end-of-run mark or Ctrl-C"
         )
-    return End.VIOLATION if watch.is_refuted() else None
+    return End.VIOLATION if watcher.is_refuted() else None
 
 
-def _read_again(path: Path, format: str | None, size_bytes: int) -> History | None:
-    """The history in the first ``size_bytes`` bytes of the file. The interrupt may have come within a line."""
+def _reread(path: Path, format: str | None, size_bytes: int) -> History | None:
+    """Read the first ``size_bytes`` of the file again, because an interrupt may have come in the middle of a line."""
     with Tail(path, format) as tail:
-        while tail.taken < size_bytes and tail.grow():
+        while tail.offset < size_bytes and tail.read():
             for _ in tail.lines():
                 pass
         return tail.history()
+
+
+READ_BYTES = 1 << 20
+"""The most bytes per read: a few thousand records, or some tens of milliseconds of work."""
+
+
+class Tail:
+    """Reads the complete lines of a growing file, and detects its format. May raise ``OSError``."""
+
+    def __init__(self, path: Path, format: str | None = None) -> None:
+        if format is not None and format not in FORMATS:
+            raise unknown_format(format)
+        self.source = str(path)
+        self._file = path.open("rb")
+        self._reader: Reader | None = FORMATS[format].reader(self.source) if format is not None else None
+        self._buffer = b""
+        self.offset = 0  # bytes
+        self._line = 0
+
+    def __enter__(self) -> Tail:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self._file.close()
+
+    @property
+    def is_over(self) -> bool:
+        """Return whether the end of the history was read."""
+        return self._reader is not None and self._reader.is_over
+
+    @property
+    def next_instant(self) -> int:
+        """Return the earliest possible instant of the next record, if records are in time order."""
+        return self._reader.next_instant if self._reader is not None else 0
+
+    def incomplete_reason(self) -> str:
+        """Return why some bytes that were read are not records yet, or "" if there are none."""
+        if not self._buffer.strip():
+            return ""
+        if self._reader is None and b"\n" in self._buffer:
+            return "the format is not recognised yet: waiting for the first record"
+        return f"line {self._line + 1} is not read yet: waiting for its newline"
+
+    def read(self) -> bool:
+        """Read up to ``READ_BYTES`` and return whether there were any. Raise ``HistoryError`` if the file shrank."""
+        size = self._file.seek(0, 2)
+        if size < self.offset:
+            raise HistoryError(
+                f"the file shrank from {self.offset} bytes to {size} while it was followed",
+                source=self.source,
+                advice="Recorders only append: start again with the file as it is now",
+            )
+        self._file.seek(self.offset)
+        found = self._file.read(READ_BYTES)
+        self.offset += len(found)
+        self._buffer += found
+        return bool(found)
+
+    def lines(self) -> Iterator[tuple[int, Sequence[Operation]]]:
+        """Yield the number of each complete line, with the operations that it invoked or completed.
+
+        Raise ``HistoryError`` for a malformed line, or if the format is still unknown after ``HEAD_BYTES``.
+        """
+        if self._line == 0:
+            if self._buffer.startswith((GZIP_MAGIC, *UTF_16_BOMS)):
+                raise HistoryError(
+                    "the file is compressed, or in UTF-16, so it cannot be followed",
+                    source=self.source,
+                    advice="Check it without --follow once it is complete",
+                )
+            self._buffer = self._buffer.removeprefix(UTF_8_BOM)
+        if self._reader is None:
+            head = self._buffer[: self._buffer.rfind(b"\n") + 1].decode("utf-8", errors="replace")
+            name = recognised(head[:HEAD_BYTES])
+            if name is None:
+                if len(self._buffer) >= HEAD_BYTES:
+                    raise unknown_format(None, self.source)
+                return
+            self._reader = FORMATS[name].reader(self.source)
+        *complete, self._buffer = self._buffer.split(b"\n")
+        for raw in complete:
+            self._line += 1
+            try:
+                text = raw.decode("utf-8") + "\n"
+            except UnicodeDecodeError as error:
+                raise encoding_error(self.source, self._line, error.start) from None
+            yield self._line, self._reader.take(self._line, text)
+
+    def history(self) -> History | None:
+        """Return the history up to the last newline, or None until the format is detected."""
+        return self._reader.history() if self._reader is not None else None

@@ -1,203 +1,272 @@
-"""The partitions of a history that grows, each checked in the cheapest way that it allows.
+"""Routes the operations of a growing history to a monitor and a check for each partition.
 
-Theory of operation
--------------------
-1. *All orders* (``growing``): the configurations of all orders that explain the history so far are kept, and only new
-   events are added. The cost of a reply does not depend on the length of the history. This needs replies that leave few
-   states possible.
-2. *An excerpt* (``excerpt``): where the model can tell what new replies can contradict, only that is checked as it
-   grows.
-3. *One order* (``continued``): the end of an order that is known is looked for again. Only if there is none the whole
-   partition is checked.
-
-The first and the third way are open to models with ``projections``, the second to those with ``about``. The history of
-a model that has neither is checked again and again.
+``PartitionMonitors`` get each operation at once, even during a search. ``PartitionChecks`` get it between searches. A
+partition starts with an ``IncrementalCheck`` and falls back to ``recheck`` if it has too many possible orders. A model
+without ``projections`` is a single partition that is always rechecked.
 """
 
 from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from linearizability.checker import name_of
-from linearizability.explanation import Violation, of_state, place
+from linearizability.explanation import Violation, explain_by_state, partition_suffix
+from linearizability.fast_check import Contradiction, Monitor, Online
 from linearizability.history import Operation, Outcome
-from linearizability.inheritance import about_of
 from linearizability.limits import Limits
-from linearizability.model import WHOLE, Model, whole_of
-from linearizability.model_wrappers import Held
-from linearizability.online.excerpt import Excerpt
-from linearizability.online.incremental_check import Growing
-from linearizability.online.initial_state import Beginnings
-from linearizability.online.order_extension import Continued
+from linearizability.model import WHOLE, Model, initial_operations, object_label
+from linearizability.model_wrappers import HashableState
+from linearizability.monitors.recent_values import ValueWindow
+from linearizability.online.incremental_check import IncrementalCheck
+from linearizability.online.recheck import SuffixRecheck, ValueRecheck
+from linearizability.overrides import about_of, has_built_in_partition, monitor_of, online_of
 from linearizability.verdict import PartitionResult, Result, Verdict
 
 
-class Parts:
-    """``meanwhile`` is the clock of every search, and may ``tell`` more; ``bounded`` stands for ``check``.
+class InitialOperations:
+    """Splits the operations that establish the ``initial`` value of ``check`` by partition, and caches them."""
 
-    ``where`` is the label of the partition in which no order was found. ``of_whole`` is the verdict with its reason, if
-    that took a check of the whole history.
+    def __init__(self, model: Model[Any], initial: Any) -> None:
+        self.value = initial
+        self._model = model
+        self._requests: Sequence[tuple[Any, Any]] = []  # the cache key; constant for most models
+        self._by_label: dict[Hashable, list[Operation]] = {}
+
+    def of(self, label: Hashable, first: Operation) -> list[Operation]:
+        """Return the initial operations of the partition ``label``, whose first recorded operation is ``first``."""
+        requests = [] if self.value is None else self._model.beginning(self.value, [first])
+        is_other_key = len(self._by_label) == 1 and label not in self._by_label  # requests for 1 and true are equal
+        if requests != self._requests or is_other_key:
+            self._requests, self._by_label = requests, {}
+            for op in initial_operations(self._model, self.value, [first]):
+                for own, projected in (self._model.projections(op) or {}).items():
+                    self._by_label.setdefault(own, []).append(projected)
+        if label != object_label(label):
+            return self._by_label.get(label, [])
+        # A whole object starts with all of its parts, such as the elements of a set.
+        parts = (part for own, part in self._by_label.items() if object_label(own) == label)
+        return sorted((op for part in parts for op in part), key=lambda op: op.index)
+
+
+class _OnlineMonitor:
+    """Adapts the result of ``Model.online`` to the ``Monitor`` protocol."""
+
+    def __init__(self, online: Online) -> None:
+        self._online = online
+
+    def called(self, operation: Operation) -> None:
+        self._online.called(operation)
+
+    def ended(self, operation: Operation) -> None:
+        self._online.ended(operation)
+
+    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
+        return self._online.contradiction
+
+
+class PartitionMonitors:
+    """One monitor for each partition. If the model has an online check (``is_online``), that is the only monitor."""
+
+    def __init__(self, model: Model[Any], initial: InitialOperations) -> None:
+        online = online_of(model) if initial.value is None else None  # it always starts from ``model.init()``
+        self.is_online = online is not None
+        self._model, self._initial = model, initial
+        self._is_enabled = self.is_online or monitor_of(model) is not None
+        self._is_unsplit = self.is_online or (model.is_monitored_as_recorded and has_built_in_partition(model))
+        self._monitors: dict[Hashable, Monitor] = {} if online is None else {WHOLE: _OnlineMonitor(online)}
+        self._labels: dict[int, Sequence[Hashable]] = {}  # of pending operations, by index
+        self._changed: dict[Hashable, None] = {}
+
+    def add(self, op: Operation) -> None:
+        """Record a call or a completion, in time order. Raise ``HistoryError`` if the model rejects the operation."""
+        if not self._is_enabled:
+            return
+        labels = self._labels.pop(op.index, ())
+        projected = dict.fromkeys(labels, op) if op.outcome is Outcome.FAIL else self._project(op)
+        if op.outcome is Outcome.PENDING:
+            self._labels[op.index] = tuple(projected)
+        for label, own in projected.items():
+            monitor = self._monitors.get(label) or self._new_monitor(label, op)
+            (monitor.called if op.outcome is Outcome.PENDING else monitor.ended)(own)
+            self._changed[label] = None
+
+    def poll(self) -> tuple[Hashable, Contradiction] | None:
+        """Return the label and the contradiction of a partition in which a monitor found a violation, if any."""
+        changed, self._changed = self._changed, {}
+        for label in changed if self._is_enabled else ():
+            try:
+                contradiction = self._monitors[label].contradiction(lambda: None)
+            except Exception:  # such as values that cannot be compared; the final check reports the error better
+                self._is_enabled = False
+                return None
+            if contradiction is not None:
+                return label, contradiction
+        return None
+
+    def _project(self, op: Operation) -> Mapping[Hashable, Operation]:
+        """Return the projections of an operation. One that ties partitions together disables the monitors."""
+        if self._is_unsplit:
+            return {WHOLE: op}
+        projected = self._model.projections(op)
+        if projected is None or (self._monitors and (WHOLE in projected) != (WHOLE in self._monitors)):
+            self._is_enabled = False
+            return {}
+        return projected
+
+    def _new_monitor(self, label: Hashable, first: Operation) -> Monitor:
+        monitor = monitor_of(self._model)
+        assert monitor is not None
+        for op in self._initial.of(label, first):
+            monitor.called(op)
+            monitor.ended(op)
+        self._monitors[label] = monitor
+        return monitor
+
+
+class PartitionChecks:
+    """One check for each partition.
+
+    ``clock`` is the clock of every search, and may call ``add``. ``check`` is ``checker.check`` with limits. After a
+    violation, ``violated`` is the label of the partition.
     """
 
     def __init__(
-        self,
-        model: Model[Any],
-        initial: Any,
-        beginnings: Beginnings,
-        meanwhile: Callable[[], float],
-        bounded: Callable[..., Result],
+        self, model: Model[Any], initial: InitialOperations, clock: Callable[[], float], check: Callable[..., Result]
     ) -> None:
-        self.where: Hashable = WHOLE
-        self.of_whole: Result | None = None
-        self._model, self._initial, self._beginnings = model, initial, beginnings
-        self._meanwhile, self._bounded = meanwhile, bounded
-        self._waiting: list[Operation] = []
-        self._is_split = True  # by ``Model.projections``
-        self._starts_whole: dict[Hashable, bool] = {}  # for each object: whether its first operation was on all of it
-        self._joined: set[Hashable] = set()  # the objects whose partitions have become one
-        self._labels: dict[int, Iterable[Hashable]] = {}  # the partitions of the open operations
-        self._parts: dict[Hashable, Growing | Excerpt | Continued | None] = {}  # None: to be made from the history
-        self._changed: dict[Hashable, None] = {}  # the partitions with news, in their order
-        self._violated: Growing | Excerpt | Continued | None = None
+        self.violated: Hashable = WHOLE
+        self.checks_everything = False  # whether each check covers the whole history
+        self._model, self._initial, self._clock, self._check = model, initial, clock, check
+        self._queue: list[Operation] = []
+        self._is_split = True  # until ``Model.projections`` returns None
+        self._starts_whole: dict[Hashable, bool] = {}  # by object: whether its first operation was on all of it
+        self._joined: set[Hashable] = set()  # objects whose partitions were merged
+        self._labels: dict[int, Iterable[Hashable]] = {}  # of pending operations, by index
+        self._checks: dict[Hashable, IncrementalCheck | ValueRecheck | SuffixRecheck | None] = {}  # None: rebuild
+        self._changed: dict[Hashable, None] = {}
 
-    def tell(self, op: Operation) -> None:
-        """An operation is called, or has ended. It waits for ``catch_up``."""
-        self._waiting.append(op)
+    def add(self, op: Operation) -> None:
+        """Queue a call or a completion until ``flush``."""
+        self._queue.append(op)
 
-    def catch_up(self) -> None:
-        """Hand on what has waited. No partition may be in the middle of a search."""
-        waiting, self._waiting = self._waiting, []
-        for op in waiting:
-            self._hand_on(op)
+    def flush(self) -> None:
+        """Pass the queued operations to their partitions. Must not be called during a search."""
+        queue, self._queue = self._queue, []
+        for op in queue:
+            self._dispatch(op)
 
-    def _hand_on(self, op: Operation) -> None:
-        """Tell the partitions of an operation."""
+    def _dispatch(self, op: Operation) -> None:
         labels = self._labels.pop(op.index, ())
-        if op.outcome is Outcome.FAIL:  # the model is not asked about it
-            labels = (whole if (whole := whole_of(label)) in self._joined else label for label in labels)
-            projected = dict.fromkeys((WHOLE,) if WHOLE in self._parts else labels, op)
+        if op.outcome is Outcome.FAIL:  # the model never sees failed operations
+            labels = (whole if (whole := object_label(label)) in self._joined else label for label in labels)
+            projected = dict.fromkeys((WHOLE,) if WHOLE in self._checks else labels, op)
         else:
-            projected = self._projected(op)
+            projected = self._project(op)
         if op.outcome is Outcome.PENDING:
             self._labels[op.index] = tuple(projected)
         for label, own in projected.items():
             self._changed[label] = None
-            if label not in self._parts:
-                self._parts[label] = Growing(self._model, self._beginnings.of(label, op), self._meanwhile)
-            part = self._parts[label]
-            if part is not None:
-                part.tell(op if isinstance(part, Excerpt) else own)
+            if label not in self._checks:
+                self._checks[label] = IncrementalCheck(self._model, self._initial.of(label, op), self._clock)
+            check = self._checks[label]
+            if check is not None:
+                check.add(op if isinstance(check, ValueRecheck) else own)
 
-    def _projected(self, op: Operation) -> dict[Hashable, Operation]:
-        """What an operation says in each partition."""
-        found = self._model.projections(op) if self._is_split else None
-        if found is None:
+    def _project(self, op: Operation) -> dict[Hashable, Operation]:
+        """Return the projections of an operation, and merge the partitions that it ties together."""
+        projected = self._model.projections(op) if self._is_split else None
+        if projected is None:
             if self._is_split:
                 self._is_split = False
-                self._parts = {WHOLE: None}
+                self._checks = {WHOLE: None}
             return {WHOLE: op}
-        if not found:
+        if not projected:
             return {}
-        whole = whole_of(next(iter(found)))
-        if whole not in self._joined and self._starts_whole.setdefault(whole, whole in found) != (whole in found):
+        whole = object_label(next(iter(projected)))
+        is_on_whole = whole in projected
+        if whole not in self._joined and self._starts_whole.setdefault(whole, is_on_whole) != is_on_whole:
             self._joined.add(whole)
-            self._parts = {label: part for label, part in self._parts.items() if whole_of(label) != whole}
-            self._parts[whole] = None
-        return {whole: next(iter(found.values()))} if whole in self._joined else dict(found)
+            self._checks = {label: check for label, check in self._checks.items() if object_label(label) != whole}
+            self._checks[whole] = None
+        return {whole: next(iter(projected.values()))} if whole in self._joined else dict(projected)
 
     def is_any_violated(self, settled: Callable[[], Sequence[Operation]]) -> bool:
-        """Check the partitions with news. ``settled`` gives all operations that were told so far."""
+        """Check the partitions that changed. ``settled`` returns all operations added so far."""
         changed, self._changed = self._changed, {}
         return any(self.is_violated(label, settled) for label in changed)
 
     def is_violated(self, label: Hashable, settled: Callable[[], Sequence[Operation]]) -> bool:
-        """Check one partition."""
-        if label not in self._parts:
-            return False  # it was joined with others
-        part = self._parts[label]
-        if isinstance(part, Growing):
+        """Check one partition, and return whether it is invalid."""
+        if label not in self._checks:
+            return False  # it was merged with others
+        check = self._checks[label]
+        if isinstance(check, IncrementalCheck):
             try:
-                is_violated = part.is_violated()
-            except Exception:  # too many orders, or the model fails, which the check tells better
-                part = None
-        if part is None:
-            self._parts[label] = None
-            self.catch_up()  # what is recorded has all of it
-            if label not in self._parts:
+                return self._note(label, check.is_violated())
+            except Exception:  # too many orders, or an error in the model, which ``check`` reports better
+                check = self._checks[label] = None
+        if check is None:
+            self.flush()  # ``settled`` includes the queued operations
+            if label not in self._checks:
                 return False
-            part = self._parts[label] = self._made(label, settled())
-        if isinstance(part, Excerpt):
-            is_whole = part.is_whole and label == WHOLE
-            found = self._check(part.operations(), explain=is_whole)
-            is_violated = found.verdict is Verdict.INVALID
-            if is_violated and is_whole:
-                self.of_whole = found
-            if found.verdict is Verdict.VALID:
-                part.checked()
-        elif isinstance(part, Continued):
-            is_violated = part.is_violated()
+            check = self._checks[label] = self._new_recheck(label, settled())
+        return self._note(label, check.is_violated())
+
+    def _note(self, label: Hashable, is_violated: bool) -> bool:
         if is_violated:
-            self.where, self._violated = label, part
+            self.violated = label
         return is_violated
 
-    def _made(self, label: Hashable, settled: Sequence[Operation]) -> Excerpt | Continued:
-        """The partition with all operations so far, for the second or the third way."""
-        operations = Limits(self._meanwhile, math.inf, max_bytes=None).watched(settled)  # it is read on meanwhile
-        own = {op.index: projected[label] for op in operations if label in (projected := self._projected(op))}
-        # Initial values are never left out of an excerpt, because it does not show whether they are still inside.
-        has_values = self._initial is None and all(about_of(self._model, op) is not None for op in operations)
-        if has_values or not self._is_split:
-            excerpt = Excerpt(self._model, is_whole=not has_values)
-            for op in operations:
-                if op.index in own:
-                    excerpt.tell(op)
-            return excerpt
-        first = next((op for op in operations if op.index in own), None)
-        continued = Continued(self._model, label, self._bounded)
-        for op in (
-            *(self._beginnings.of(label, first) if first is not None else ()),
-            *own.values(),
-        ):
-            continued.tell(op)
-        return continued
+    def _new_recheck(self, label: Hashable, settled: Sequence[Operation]) -> ValueRecheck | SuffixRecheck:
+        """Build the recheck of a partition from all operations so far."""
+        operations = Limits(self._clock, math.inf, max_bytes=None).watched(settled)  # keeps the file being read
+        own = {op.index: projected[label] for op in operations if label in (projected := self._project(op))}
+        recorded = [op for op in operations if op.index in own]
+        # A window cannot tell whether an initial value is still present, so it could not drop any value.
+        by_value = self._initial.value is None and all(about_of(self._model, op) is not None for op in operations)
+        check: ValueRecheck | SuffixRecheck
+        if by_value or not self._is_split:
+            self.checks_everything = not by_value
+            window = ValueWindow(self._model, keeps_all=not by_value)
+            check = ValueRecheck(window, partial(self._check, self._model, initial=self._initial.value))
+        else:
+            check = SuffixRecheck(self._model, label, self._check)
+            recorded = [*(self._initial.of(label, recorded[0]) if recorded else ()), *own.values()]
+        for op in recorded:
+            check.add(op)
+        return check
 
-    def _check(self, operations: Sequence[Operation], **options: Any) -> Result:
-        return self._bounded(self._model, operations, initial=self._initial, **options)
+    def result(self, count: int) -> Result | None:
+        """Return the explained verdict of the ``violated`` partition, for a history of ``count`` operations."""
+        check = self._checks.get(self.violated)
+        if isinstance(check, IncrementalCheck):
+            return self._explain(check, count)
+        return None if check is None or check.result is None else replace(check.result, operations=count)
 
-    def verdict(self, count: int) -> Result | None:
-        """That of the partition in which no order was found, for a history of ``count`` operations."""
-        violated = self._violated
-        if isinstance(violated, Growing):
-            return self._story(violated, count)
-        if violated is None:
-            return None
-        found = violated.result if isinstance(violated, Continued) else self._check(violated.operations())
-        return replace(found, operations=count) if found is not None and found.verdict is Verdict.INVALID else None
-
-    def _story(self, violated: Growing, count: int) -> Result:
-        """The verdict and its reason without a check of the whole history: what the violated partition remembers."""
-        began_s = time.monotonic()
-        before, operations = violated.story()
-        where = place(self._model, self.where)
-        found = of_state(self._model, before, Violation(operations, where, before.offending, None, 0, False))
+    def _explain(self, check: IncrementalCheck, count: int) -> Result:
+        """Explain a violation from the events that an incremental check retains, without a full check."""
+        started_s = time.monotonic()
+        before, operations = check.counterexample()
+        where = partition_suffix(self._model, self.violated)
+        finding = explain_by_state(self._model, before, Violation(operations, where, before.offending, None, 0, False))
         part = PartitionResult(
-            self.where, Verdict.INVALID, violated.count, 0, 0, 0, offending=before.offending, method="growing"
+            self.violated, Verdict.INVALID, check.count, 0, 0, 0, offending=before.offending, method="growing"
         )
         return Result(
             Verdict.INVALID,
             name_of(self._model),
             count,
-            time.monotonic() - began_s,
+            time.monotonic() - started_s,
             partitions=(part,),
-            core=found.core,
-            core_is_minimal=found.core_is_minimal,
-            core_is_of_state=found.core_is_of_state,
-            anomaly=found.anomaly,
-            reason=found.words,
+            core=finding.core,
+            core_is_minimal=finding.core_is_minimal,
+            core_is_of_state=finding.core_is_of_state,
+            anomaly=finding.anomaly,
+            reason=finding.words,
             explained_order=before.order,
-            states=tuple(state.value if type(state) is Held else state for state in before.states),
+            states=tuple(state.value if type(state) is HashableState else state for state in before.states),
         )

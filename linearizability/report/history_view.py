@@ -26,12 +26,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from linearizability.descriptions import in_reading_order
 from linearizability.history import UNKNOWN, History, Operation, Outcome, Process
 from linearizability.model import INITIAL
 from linearizability.report.fault_intervals import Fault, FaultPairing, Leadership, leaderships
 from linearizability.report.formatting import NANOSECONDS, NS_PER_S, clock_of, shortened, visible
 from linearizability.report.outcome_symbols import Ending
+from linearizability.values import sorted_for_display
 
 WORDS = 120
 """The most columns of one value that are shown and searched: a page of 100,000 operations stays loadable."""
@@ -238,7 +238,7 @@ def spelled(value: Any, depth: int = 4) -> str:
             "{" + ", ".join(f"{spelled(k, 1)}: {spelled(v, depth - 1)}" for k, v in list(value.items())[:WORDS]) + "}"
         )
     if isinstance(value, set | frozenset):
-        return spelled(in_reading_order(value), depth)
+        return spelled(sorted_for_display(value), depth)
     if isinstance(value, Sequence) and not isinstance(value, bytes):
         if len(value) <= 2 * ENDS + 1:
             return "[" + ", ".join(spelled(item, depth - 1) for item in value) + "]"

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Any
 
-from linearizability.explanation import described
+from linearizability.explanation import format_state
 from linearizability.history import CheckError, History, Operation, Outcome, validated
 from linearizability.log.claims import Claims
 from linearizability.model import Model
-from linearizability.model_wrappers import Copying
+from linearizability.model_wrappers import CopyingModel
 from linearizability.report import html_document, log_length_plot, sections
 from linearizability.report.contradiction import ROWS_MAX, Row
 from linearizability.report.formatting import count, escaped, plural
@@ -23,7 +23,7 @@ from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.payload import pack
 from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import census
-from linearizability.verdict import Result, Verdict, statements
+from linearizability.verdict import Result, Verdict, reason_lines
 
 PARTITIONS_LISTED = 40
 """Rows in the table of partitions: those that decide first, then the largest."""
@@ -143,7 +143,7 @@ def banner(recording: Recording, result: Result, violations: Mapping[str, int]) 
     facts += [("duration", recording.clock.duration(recording.end - recording.start)), ("model", result.model)]
     if result.clock_error is not None:
         facts.append(("clock error that would excuse it", "± " + recording.clock.duration(result.clock_error)))
-    told = statements(result)
+    told = reason_lines(result)
     if result.core:
         told[0] = split_reason(told[0], result.anomaly)[0]
     if violations:
@@ -237,9 +237,9 @@ def valid_prefix(model: Model[Any], result: Result) -> str:
     def row(op: Operation, state: str) -> list[str]:
         return [f"#{op.index} · process {op.process}", shown(model.describe_operation(op)), state]
 
-    copying = Copying(model)
+    copying = CopyingModel(model)
     rows = [
-        row(op, "; ".join(described(copying, state) for state in states[:STATES_NAMED]))
+        row(op, "; ".join(format_state(copying, state) for state in states[:STATES_NAMED]))
         for op, states in list(_replay(model, copying, order))[-STEPS_LISTED:]
     ]
     columns = [Column("operation", "nowrap"), Column("request and reply", "words"), Column("state afterwards", "words")]

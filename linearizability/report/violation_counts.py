@@ -22,12 +22,10 @@ from typing import Any, Protocol, TypeAlias, runtime_checkable
 from linearizability.history import OK, UNKNOWN, Operation, validated
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
-from linearizability.models.cas_register import CasRegister, is_denial
 from linearizability.models.keyed import Keyed
 from linearizability.models.kv import KeyValue
-from linearizability.models.priority_queue import UnorderedQueue
-from linearizability.models.queue import Queue
-from linearizability.models.register import Register
+from linearizability.models.queue import Queue, UnorderedQueue
+from linearizability.models.register import CasRegister, Register, is_mismatch
 from linearizability.models.reply_modes import WithReplies
 from linearizability.models.set import Set
 from linearizability.report.headline import UNCLASSIFIED
@@ -99,7 +97,7 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
             observed += [("stale-read", op, op.output)] if _is_answered(op) else []
         elif f not in ("write", "put", "cas"):
             return  # an append makes values that no request names
-        elif f != "cas" or not is_denial(op.output):
+        elif f != "cas" or not is_mismatch(op.output):
             new = as_value(value[1] if f == "cas" else value)
             written_from.setdefault(new, op.call)
             written_until[new] = max(written_until.get(new, -inf), _acknowledged_at(op))

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
-from linearizability.descriptions import WORDS_MOST, shortened
 from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find
 from linearizability.search.frontier import returns_of
@@ -19,6 +18,7 @@ from linearizability.search.witness import objection
 from linearizability.tests.collections_played import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_models import sequence
+from linearizability.values import MAX_DESCRIPTION_CHARACTERS, shorten
 
 HISTORIES_PER_MODEL = 120
 
@@ -211,7 +211,7 @@ def test_states_without_a_description_are_readable_and_short(count: int) -> None
     late = Operation(count, 1, 0, end + 50, ("forget", None), None)  # another order would excuse the count
     wrong = Operation(count + 1, 0, end + 60, end + 70, ("count", None), count + 7)
     reason = check(Recorder(), [late, *operations, wrong]).reason
-    assert len(reason) < 6 * WORDS_MOST
+    assert len(reason) < 6 * MAX_DESCRIPTION_CHARACTERS
     assert "frozenset" not in reason
 
 
@@ -233,14 +233,14 @@ def test_a_reason_names_the_offending_reply_or_none_but_never_just_the_last(monk
     calls += [("add", n, None) for n in range(2, 8)]
     operations = [Operation(n, 0, 2 * n, 2 * n + 1, (f, value), reply) for n, (f, value, reply) in enumerate(calls)]
     assert check(find("set"), operations).core[-1].index == 3
-    monkeypatch.setattr("linearizability.explanation.LOCATING", 0)
+    monkeypatch.setattr("linearizability.explanation.MAX_LOCATING_CHECKS", 0)
     result = check(find("set"), operations)
     assert (result.verdict, result.core) == (Verdict.INVALID, ())
 
 
 def test_a_long_list_is_cut_between_its_values() -> None:
     values = list(range(1_000, 1_100))
-    before, after = shortened(repr(values)).split(" ... ")
+    before, after = shorten(repr(values)).split(" ... ")
     assert {int(number) for number in f"{before}{after}".strip("[]").split(",")} < set(values)
 
 

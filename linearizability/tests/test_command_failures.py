@@ -31,7 +31,8 @@ def junit_tag(path):
     ("error", "cause"), [(MemoryError(), "out of memory"), (RecursionError("deep"), "deep"), (SystemExit(0), "Exit")]
 )
 @pytest.mark.parametrize(
-    ("owner", "name"), [(formats, "read"), (Register, "partition"), (command, "_in_words"), (command, "write_report")]
+    ("owner", "name"),
+    [(formats, "read"), (Register, "partition"), (command, "_text_report"), (command, "write_report")],
 )
 def test_a_crash_is_no_verdict(owner, name, error, cause, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(owner, name, failing(error))

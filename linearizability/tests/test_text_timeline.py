@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from linearizability import Operation, Outcome
 from linearizability.history import UNKNOWN
-from linearizability.text_timeline import MOST_SHOWN, drawn
+from linearizability.recording import MAX_TIMELINE_OPERATIONS, _draw_timeline
 
 DRAWN = """\
 operation 0, process 0    |---|             write
@@ -20,13 +20,15 @@ def test_bars() -> None:
         Operation(12, "a", 500, None, "cas", UNKNOWN, Outcome.UNKNOWN),
         Operation(13, "b", 777, 777, "read"),
     ]
-    lines = drawn(operations, lambda op: op.input)
+    lines = _draw_timeline(operations, lambda op: op.input)
     assert lines[0].index("|", lines[0].index("|") + 1) == lines[2].index("|")  # a tie is one column
     assert lines[1].index("|") == lines[3].index("|")
     assert lines == DRAWN.splitlines()
 
 
 def test_of_many_the_first_are_drawn() -> None:
-    lines = drawn([Operation(n, 0, n, n, "read") for n in range(MOST_SHOWN + 3)], lambda op: op.input)
-    assert len(lines) == MOST_SHOWN + 1
+    lines = _draw_timeline(
+        [Operation(n, 0, n, n, "read") for n in range(MAX_TIMELINE_OPERATIONS + 3)], lambda op: op.input
+    )
+    assert len(lines) == MAX_TIMELINE_OPERATIONS + 1
     assert lines[-1] == "... and 3 more"

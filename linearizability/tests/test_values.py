@@ -14,8 +14,8 @@ import pytest
 from linearizability import UNKNOWN, Outcome, Verdict, check
 from linearizability.models import BUILT_IN, find
 from linearizability.models.keyed import Keyed
+from linearizability.models.tests.test_initial_values import BEGINNINGS
 from linearizability.tests.histories import SUBJECTS, draw
-from linearizability.tests.test_beginning import BEGINNINGS
 from linearizability.tests.test_models import sequence
 from linearizability.values import ByContent, Keyword, Tagged, literal
 

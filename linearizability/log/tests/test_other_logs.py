@@ -21,7 +21,7 @@ from linearizability.models import find
 from linearizability.models.group_log import GroupLog
 from linearizability.models.joined_logs import JoinedLogs
 from linearizability.models.sparse_log import SparseLog
-from linearizability.online.monitors import refuted
+from linearizability.monitors import run_monitor
 from linearizability.search import ENGINES
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.test_against_brute_force import PARTS
@@ -244,7 +244,7 @@ def monitored(name: str, seeds: range) -> None:
     model, found = find(name), 0
     for seed in seeds:
         (operations,) = model.partition(CASES[name].history(seed)).values()
-        contradiction = refuted(model, operations, lambda: None)
+        contradiction = run_monitor(model, operations, lambda: None)
         if contradiction is not None:
             found += 1
             assert not explainable(model, operations), (seed, contradiction.words)

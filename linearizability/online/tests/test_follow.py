@@ -23,7 +23,7 @@ from linearizability.log.tests import histories as logs
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.online.follow import IDLE_POLLS, POLL_S, End, follow
-from linearizability.online.watcher import PAUSE_S, SHORT
+from linearizability.online.watcher import MAX_RECHECK_OPERATIONS, PAUSE_S
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.layouts import LAYOUTS, json_lines
 from linearizability.tests.test_models import sequence
@@ -407,6 +407,6 @@ def test_initial_keys_are_matched_as_they_appear(last, ended, tmp_path):
 
 @pytest.mark.long
 def test_a_long_history_that_needs_a_partition_is_refused(tmp_path):
-    calls = edn_calls(*[("write", "[1 5]", "[1 5]")] * SHORT, ("read", "[2 nil]", "[2 nil]"))
+    calls = edn_calls(*[("write", "[1 5]", "[1 5]")] * MAX_RECHECK_OPERATIONS, ("read", "[2 nil]", "[2 nil]"))
     with pytest.raises(HistoryError, match="--partition 0"):
         Recording(tmp_path / "history", ["".join(calls), *IDLE]).followed(find("register"))

@@ -10,7 +10,7 @@ import pytest
 
 from linearizability import UNKNOWN, Outcome, Verdict, check
 from linearizability.online import incremental_check
-from linearizability.online.incremental_check import Growing
+from linearizability.online.incremental_check import IncrementalCheck
 from linearizability.online.tests.test_watcher import events
 from linearizability.tests.histories import SUBJECTS, draw
 
@@ -28,7 +28,7 @@ def follow(model, operations):
             continue  # it has no end
         told[op.index] = op
         for label, own in model.projections(op).items():
-            parts.setdefault(label, Growing(model)).tell(own)
+            parts.setdefault(label, IncrementalCheck(model)).add(own)
         whole = check(model, sorted(told.values(), key=lambda op: (op.call, op.index)), explain=False)
         violated = [part for part in parts.values() if part.is_violated()]
         assert bool(violated) == (whole.verdict is Verdict.INVALID), sorted(told.values(), key=lambda op: op.call)
@@ -47,7 +47,7 @@ def test_every_event_has_the_verdict_of_a_whole_check(name, monkeypatch):
         violated = follow(model, [ended(op) for op in operations])
         seen[violated is None] += 1
         if violated is not None:
-            assert violated.story().before.offending.outcome is Outcome.OK
+            assert violated.counterexample().before.offending.outcome is Outcome.OK
     assert min(seen[True], seen[False]) > HISTORIES // 10, seen
 
 

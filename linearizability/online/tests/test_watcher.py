@@ -48,7 +48,7 @@ class Follower:
         self.now_s = 0.0
         self.work = 0
         self.told = {}
-        self.watch = watcher.Watch(find(name), None, lambda: self.now_s, None)
+        self.watch = watcher.Watcher(find(name), None, lambda: self.now_s, None)
         returned, check = Frontier.returned, watcher.check
 
         def counting_returns(frontier, op):
@@ -64,7 +64,7 @@ class Follower:
 
     def tell(self, op):
         self.told[op.index] = op
-        self.watch.tell("history", 1, [op])
+        self.watch.add(1, [op])
 
     def is_violated(self):
         self.now_s += 10
@@ -124,7 +124,7 @@ def test_many_clients_lose_answers(name, monkeypatch):
 @pytest.mark.parametrize("name", IMPOSSIBLE)
 def test_a_violation_at_the_end_of_a_longer_history(name, monkeypatch):
     """Longer than ``SHORT``: the reason comes without a check of the whole."""
-    follower = follow_to_the_end(name, watcher.SHORT + 1_000, monkeypatch, 0.0)
+    follower = follow_to_the_end(name, watcher.MAX_RECHECK_OPERATIONS + 1_000, monkeypatch, 0.0)
     assert follower.work < WORK_MOST
     result = follower.watch.verdict(follower.recorded())
     assert follower.work < 2 * WORK_MOST

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from linearizability import Operation, Outcome, models
-from linearizability.model import beginning_of
+from linearizability.model import initial_operations
 from linearizability.report import sections
 from linearizability.report.fault_intervals import FaultPairing, leaderships
 from linearizability.report.history_view import KINDS_MAX, OTHER_KINDS, Recording, clients_of, spelled
@@ -88,7 +88,7 @@ def test_a_client_keeps_its_lane_under_its_new_number() -> None:
 def test_an_initial_value_has_a_lane_beside_those_of_the_clients() -> None:
     calls = [done(0, 0, 0, 10, "read", None, 0), lost(1, 1, 0, "write", 1), done(4, 3, 11, 12, "read", None, 0)]
     model = models.find("register")
-    recording = Recording(history([*beginning_of(model, 0, calls), *calls]))
+    recording = Recording(history([*initial_operations(model, 0, calls), *calls]))
     assert recording.lanes == ("client 0", "client 1", "initial")
     assert recording.lane_of == {0: 0, 1: 1, 3: 1, "initial": 2}
 

@@ -13,7 +13,7 @@ from harness.bench.long_histories import Shape, log_history
 from harness.bench.violations import MODELS, violated
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, formats, models
 from linearizability.log.tests import histories as logs
-from linearizability.model import beginning_of
+from linearizability.model import initial_operations
 from linearizability.models import find
 from linearizability.report.minimal_history import (
     OPERATIONS_MAX,
@@ -152,7 +152,7 @@ def test_processes_with_names_get_numbers(tmp_path: Path) -> None:
 def test_a_contradiction_with_the_initial_value_is_reproduced(tmp_path, name, initial, f, value, output) -> None:
     model, operations = models.find(name), (done(0, 4, 0, 1, f, value, output),)
     result = check(model, operations, initial=initial)
-    whole = history((*beginning_of(model, initial, operations), *operations))
+    whole = history((*initial_operations(model, initial, operations), *operations))
     made = reproduction(model, whole, result)
     assert made is not None
     again = read_back(made, tmp_path)

@@ -1,11 +1,13 @@
 """A subclass with rules of its own is judged by these, not by what the model in the box knows by heart."""
 
+import functools
 from dataclasses import replace
 
 import pytest
 
 from linearizability import ModelError, Operation, Verdict, check
-from linearizability.inheritance import about_of, online_of
+from linearizability.model_wrappers import CopyingModel
+from linearizability.models import BUILT_IN
 from linearizability.models.counter import Counter
 from linearizability.models.keyed import Keyed
 from linearizability.models.log import Log
@@ -13,6 +15,7 @@ from linearizability.models.queue import Queue
 from linearizability.models.register import Register
 from linearizability.models.set import Set
 from linearizability.models.unique_ids import UniqueIds
+from linearizability.overrides import about_of, has_built_in_partition, online_of, overrides_rules
 
 
 class Lossy(Queue):
@@ -131,3 +134,21 @@ def test_it_is_not_followed_by_the_rules_of_a_log():
 
     assert online_of(Log()) is not None
     assert online_of(Forgetful()) is None
+
+
+@pytest.mark.parametrize("name", BUILT_IN)
+def test_every_built_in_model_is_registered(name):
+    model = BUILT_IN[name]()
+    assert has_built_in_partition(model)
+    for wrapped in (model, Keyed(model, "key"), CopyingModel(model)):
+        assert not overrides_rules(wrapped)
+    assert not has_built_in_partition(CopyingModel(model))
+
+
+def test_a_step_is_not_trusted_because_of_its_module_name():
+    class Disguised(Queue):
+        @functools.wraps(Queue.step)
+        def step(self, state, input, output):
+            return [*super().step(state, input, output), *([state] if input[0] == "enqueue" else [])]
+
+    assert check(Disguised(), one_by_one([*TWO, ("dequeue", None, 2)])).verdict is Verdict.VALID

@@ -1,9 +1,8 @@
-"""Match an initial value, given as JSON, with the values that a history recorded.
+"""Matches an initial value, given as JSON, with the values that a history recorded.
 
-JSON has no keywords, tags or sets, and the keys of its objects are strings. So ``"a"`` may stand for ``:a`` or
-``#uuid "a"``, ``[1]`` for ``#{1}``, the key ``"1"`` for 1 and the key ``":a"`` for ``:a``. An initial value matters
-only where it equals a recorded one: it stands for itself if the history has it, and otherwise for the first recorded
-value that JSON would write this way.
+JSON has no keywords, tags or sets, and its keys are strings. So ``"a"`` may stand for ``:a`` or ``#uuid "a"``, ``[1]``
+for ``#{1}``, the key ``"1"`` for 1 and the key ``":a"`` for ``:a``. A value stands for itself if the history contains
+it, and otherwise for the first recorded value with that JSON form.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ STRINGS = (str, Keyword, Tagged)
 
 
 def match_values(given: Any, operations: Sequence[Operation]) -> Any:
-    """Each element of a list, or each value of a dict, as the history records it. Anything else is unchanged."""
+    """Convert the elements of a list or the values of a dict to their recorded form. Return others unchanged."""
     if isinstance(given, dict):
         return dict(zip(given, match_values(list(given.values()), operations), strict=True))
     if not isinstance(given, list | tuple) or not any(isinstance(value, str | list | dict) for value in given):
@@ -42,7 +41,7 @@ def match_values(given: Any, operations: Sequence[Operation]) -> Any:
 
 
 def match_keys(given: Any, keys: Iterable[Any]) -> Any:
-    """A dict with its keys as the history records them. Anything else is unchanged."""
+    """Convert the keys of a dict to their recorded form. Return other values unchanged."""
     if not isinstance(given, Mapping):
         return given
     recorded = dict.fromkeys(map(as_key, keys))
@@ -52,7 +51,7 @@ def match_keys(given: Any, keys: Iterable[Any]) -> Any:
 
 
 def _parts(value: Any) -> Iterator[Any]:
-    """The values nested in a collection, at every depth."""
+    """Yield the values nested in a collection, at every depth."""
     for part in value.values() if isinstance(value, dict) else value:
         yield part
         if isinstance(part, (dict, *COLLECTIONS)):
@@ -64,7 +63,7 @@ def _unwrapped(value: Any) -> Any:
 
 
 def _outline(value: Any) -> Hashable:
-    """A hash key that is equal for a value and its JSON form. It ignores the order of elements."""
+    """Return a hash key that is equal for a value and its JSON form. It ignores the order of elements."""
     value = _unwrapped(value)
     if isinstance(value, COLLECTIONS):
         return list, frozenset(Counter(map(_outline, value)).items())
@@ -74,7 +73,7 @@ def _outline(value: Any) -> Hashable:
 
 
 def _fits(given: Any, recorded: Any) -> bool:
-    """Whether ``given`` is the JSON form of ``recorded``."""
+    """Return whether ``given`` is the JSON form of ``recorded``."""
     recorded = _unwrapped(recorded)
     if isinstance(given, list) and isinstance(recorded, COLLECTIONS) and len(given) == len(recorded):
         if isinstance(recorded, list | tuple):

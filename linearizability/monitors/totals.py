@@ -1,13 +1,10 @@
-"""Sums: a reply lies between the least and the most that the total can have been.
+"""Monitors sums: a reply must lie between the minimum and the maximum that the total can have had.
 
-Theory of operation
--------------------
-A total is all that was added so far less all that was taken. Both of these *flows* only grow. At any instant a flow is
-at most what was asked for by then, and at least what was acknowledged. A reply ties them together: if the total is
-high, much was added; if it is low, much was taken. That raises their lower bounds for good, and it can show that calls
-whose answers were lost have taken effect. Those are then counted like acknowledged ones.
-
-Amounts are treated as if they could be divided, so a total that is within the bounds may still be impossible.
+A total is the difference of two *flows* that only grow: everything added and everything subtracted. At any instant a
+flow is at most what was requested and at least what was acknowledged. A reply raises the lower bounds for good: a high
+total means that much was added, a low one that much was subtracted. This can prove that calls with lost replies took
+effect; they then count as acknowledged. Amounts are treated as divisible, so a total within the bounds may still be
+impossible.
 """
 
 from __future__ import annotations
@@ -16,18 +13,17 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from linearizability.descriptions import named
 from linearizability.fast_check import Contradiction
 from linearizability.history import OK, Operation, Outcome, by_call
+from linearizability.values import name_operation
 
 
 class Effect(NamedTuple):
-    """What one operation does to totals, and what its reply says of them.
+    """What one operation does to totals, and what its reply reveals about them.
 
-    ``changes``     the names of totals, and the amounts that are added to them, or taken if they are negative.
-    ``is_certain``  whether it made these changes if it happened at all.
-    ``found``       the least and the most that some totals were at its instant, before its own changes.
-    ``is_complete`` whether all totals that ``found`` does not name were 0.
+    ``changes`` pairs totals with the signed amounts added; ``is_certain`` means that they took place if the operation
+    did. ``found`` gives the bounds of totals just before these changes; ``is_complete`` means that all other totals
+    were 0.
     """
 
     changes: Sequence[tuple[Hashable, int]] = ()
@@ -37,7 +33,7 @@ class Effect(NamedTuple):
 
 
 class Floor(NamedTuple):
-    """The least that a flow has been since some instant, and the last reply that has raised that."""
+    """A lower bound of a flow, and the last reply that raised it."""
 
     amount: float = 0
     reply: Operation | None = None
@@ -45,7 +41,7 @@ class Floor(NamedTuple):
 
 @dataclass(slots=True)
 class _Flow:
-    asked: int = 0  # by all calls that may have had an effect
+    requested: int = 0  # by all calls that may have had an effect
     done: int = 0  # by those that certainly had
     open: int = 0
     used: float = 0  # at least this much of the rest has taken effect
@@ -62,11 +58,12 @@ class _Flow:
 
 
 class Totals:
-    """Totals by name, all 0 at first.
+    """Monitors named totals that start at 0.
 
-    ``effect_of`` is asked when an operation is called, and again when it has ended: its changes are then the same or
-    none. ``looks_at`` names the totals of which its reply may tell, None for all. ``describe`` puts an operation into
-    words, ``name`` a total."""
+    ``effect_of`` is called at an operation's call and again at its completion, where its changes are the same or none.
+    ``looks_at`` returns the totals that its reply may reveal, or None for all. ``describe`` formats an operation, and
+    ``name`` a total.
+    """
 
     def __init__(
         self,
@@ -89,7 +86,7 @@ class Totals:
         self._open[operation.index] = effect, {name: (up.floor(), down.floor()) for name, (up, down) in flows.items()}
         for name, amount in effect.changes:
             flow = self._of(name)[amount < 0]
-            flow.asked += abs(amount)
+            flow.requested += abs(amount)
             flow.open += abs(amount)
 
     def ended(self, operation: Operation) -> None:
@@ -97,57 +94,60 @@ class Totals:
         effect = Effect() if operation.outcome is Outcome.FAIL else self._effect_of(operation)
         for name, amount in announced.changes:
             flow = self._of(name)[amount < 0]
-            flow.asked -= abs(amount)
+            flow.requested -= abs(amount)
             flow.open -= abs(amount)
         is_done = operation.outcome is OK and effect.is_certain
         if operation.outcome is OK:
             others = dict.fromkeys(floors, (0, 0)) if effect.is_complete else {}
             for name, (least, most) in {**others, **effect.found}.items():
-                self._judge(operation, name, least, most, floors.get(name, (Floor(), Floor())))
+                self._check_reply(operation, name, least, most, floors.get(name, (Floor(), Floor())))
         for name, amount in effect.changes:
             flow = self._of(name)[amount < 0]
-            flow.asked += abs(amount)
+            flow.requested += abs(amount)
             flow.done += abs(amount) if is_done else 0
 
     def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
         return self._found
 
     def range_of(self, operation: Operation, name: Hashable) -> tuple[float, float]:
-        """The least and the most that a total can have been since an operation was called that is still open, before
-        its own changes."""
+        """Return the bounds of a total since a pending operation was called, excluding that operation's own changes."""
         announced, floors = self._open[operation.index]
         (up, down), (added, taken) = self._of(name), floors[name]
         own = [amount for other, amount in announced.changes if other == name]
         own_up, own_down = sum(max(amount, 0) for amount in own), sum(max(-amount, 0) for amount in own)
-        return added.amount - (down.asked - own_down), up.asked - own_up - taken.amount
+        return added.amount - (down.requested - own_down), up.requested - own_up - taken.amount
 
     def _of(self, name: Hashable) -> tuple[_Flow, _Flow]:
         if name not in self._flows:
             self._flows[name] = _Flow(), _Flow()
         return self._flows[name]
 
-    def _judge(self, op: Operation, name: Hashable, least: float, most: float, floors: tuple[Floor, Floor]) -> None:
+    def _check_reply(
+        self, op: Operation, name: Hashable, least: float, most: float, floors: tuple[Floor, Floor]
+    ) -> None:
         (up, down), (added, taken) = self._of(name), floors
-        highest, lowest = up.asked - taken.amount, added.amount - down.asked
+        highest, lowest = up.requested - taken.amount, added.amount - down.requested
         if least > highest:
-            said = f"{least}" if least == most else f"at least {least}"
-            self._refute(op, f"{self._name(name)} was {said}", f"at most {highest}", taken.reply)
+            reported = f"{least}" if least == most else f"at least {least}"
+            self._refute(op, f"{self._name(name)} was {reported}", f"at most {highest}", taken.reply)
         elif most < lowest:
-            said = f"{most}" if least == most else f"at most {most}"
-            self._refute(op, f"{self._name(name)} was {said}", f"at least {lowest}", added.reply)
+            reported = f"{most}" if least == most else f"at most {most}"
+            self._refute(op, f"{self._name(name)} was {reported}", f"at least {lowest}", added.reply)
         else:
             up.reach(least + taken.amount, op)
             down.reach(added.amount - most, op)
 
-    def _refute(self, op: Operation, said: str, bound: str, earlier: Operation | None) -> None:
+    def _refute(self, op: Operation, reported: str, bound: str, earlier: Operation | None) -> None:
         if self._found is not None:
             return
         since = (
-            "the calls so far" if earlier is None else f"{named(earlier, self._describe)} and the other calls so far"
+            "the calls so far"
+            if earlier is None
+            else f"{name_operation(earlier, self._describe)} and the other calls so far"
         )
-        words = (
-            f"{named(op, self._describe)} says that {said}. But by {since} it was {bound}, whatever became of those "
-            "under way and of those without an answer"
+        text = (
+            f"{name_operation(op, self._describe)} says that {reported}. But by {since} it was {bound}, "
+            "whatever the outcome of the pending calls and of those without a reply"
         )
         operations = sorted([op] if earlier is None else [earlier, op], key=by_call)
-        self._found = Contradiction(tuple(operations), words)
+        self._found = Contradiction(tuple(operations), text)

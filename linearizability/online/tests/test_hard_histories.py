@@ -10,12 +10,12 @@ from linearizability import HistoryError, Operation, Verdict, check
 from linearizability.models import find
 from linearizability.models.bounded_queue import BoundedQueue
 from linearizability.models.keyed import Keyed
+from linearizability.models.kv import WholeKeyValue
 from linearizability.models.register import Register
-from linearizability.models.whole_kv import WholeKeyValue
+from linearizability.monitors.tests.test_monitors import one_by_one
 from linearizability.online import watcher
 from linearizability.online.follow import End, follow
 from linearizability.online.tests.test_follow import Recording
-from linearizability.tests.test_monitors import one_by_one
 
 HARD = Shape(700, clients=20, unknown=0.02)
 
@@ -65,7 +65,7 @@ def test_a_damaged_line_is_told_also_during_a_search(tmp_path):
 @pytest.mark.parametrize("name", ["cas-register", "mutex", "unordered-queue"])
 def test_what_is_read_during_a_search_is_checked_after_it(name, tmp_path, monkeypatch):
     """Without monitors, and with a line more at every look at the clock."""
-    monkeypatch.setattr("linearizability.online.monitors.partition_monitors.monitor_of", lambda model: None)
+    monkeypatch.setattr("linearizability.online.partitions.monitor_of", lambda model: None)
     valid, last = written(name, Shape(300, clients=3, unknown=0.0))
     recording = Recording(tmp_path / "history.jsonl", [*valid, *last, *[""] * 10**5])
 
@@ -106,9 +106,9 @@ def followed(model, calls, tmp_path, **options):
     return follow(model, recording.path, clock=recording.clock, sleep=recording.sleep, **options)[1]
 
 
-@pytest.mark.parametrize("short", [0, watcher.SHORT])
+@pytest.mark.parametrize("short", [0, watcher.MAX_RECHECK_OPERATIONS])
 def test_states_and_order_are_told_although_a_monitor_was_first(short, tmp_path, monkeypatch):
-    monkeypatch.setattr(watcher, "SHORT", short)
+    monkeypatch.setattr(watcher, "MAX_RECHECK_OPERATIONS", short)
     result = followed(find("register"), [*(("write", n, None) for n in range(200)), ("read", None, 198)], tmp_path)
     assert (result.states, len(result.explained_order), result.offending.index) == ((199,), 200, 400)
 
@@ -159,9 +159,9 @@ def test_every_key_has_the_initial_value(tmp_path):
 
 @pytest.mark.parametrize("name", ["sparse-log", "joined-logs", "group-log"])
 def test_a_stale_read_of_a_log_ends_the_following_without_a_check(name, tmp_path, monkeypatch):
-    monkeypatch.setattr(watcher, "SHORT", 0)
+    monkeypatch.setattr(watcher, "MAX_RECHECK_OPERATIONS", 0)
     monkeypatch.setattr(watcher, "PAUSE_S", 1e9)
-    monkeypatch.setattr(watcher, "BETTER_REASON_S", 0.0)
+    monkeypatch.setattr(watcher, "EXPLANATION_TIMEOUT_S", 0.0)
     valid, (stale,) = stale_logs.violated(name, Shape(600, clients=20, unknown=0.05))
     lines = lines_of([*valid, stale, Operation(10**6, 10**6, stale.ret + 1, None, stale.input)])[:-1]
     recording = Recording(tmp_path / "history.jsonl", ["".join(lines[:-3]), "", "".join(lines[-3:]), "", ""])
@@ -170,11 +170,11 @@ def test_a_stale_read_of_a_log_ends_the_following_without_a_check(name, tmp_path
 
 
 def test_every_key_has_the_initial_value_when_one_order_is_followed(tmp_path, monkeypatch):
-    """``Continued`` takes over where too many orders are possible."""
+    """``SuffixRecheck`` takes over where too many orders are possible."""
 
     def too_many_orders(self):
         raise OverflowError
 
-    monkeypatch.setattr("linearizability.online.incremental_check.Growing.is_violated", too_many_orders)
+    monkeypatch.setattr("linearizability.online.incremental_check.IncrementalCheck.is_violated", too_many_orders)
     calls = [("read", [key, None], [key, 7]) for key in ("a", "b", "a", "b")]
     assert followed(Keyed(find("register"), "0"), calls, tmp_path, initial=7).verdict is Verdict.VALID

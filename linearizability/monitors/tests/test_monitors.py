@@ -8,14 +8,14 @@ from dataclasses import replace
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check, checker
-from linearizability.inheritance import monitor_of
 from linearizability.models import find
 from linearizability.models.counter import Counter as CounterModel
 from linearizability.models.keyed import Keyed
-from linearizability.online.monitors import refuted
-from linearizability.online.monitors.last_writes import LastWrites
+from linearizability.monitors import run_monitor
+from linearizability.monitors.last_writes import LastWrites
 from linearizability.online.tests.test_incremental_check import ended
 from linearizability.online.tests.test_watcher import events
+from linearizability.overrides import monitor_of
 from linearizability.tests.histories import SUBJECTS, draw
 
 MONITORED = [name for name, subject in SUBJECTS.items() if monitor_of(subject.model()) is not None]
@@ -33,7 +33,7 @@ def no_limit():
 
 def in_whole(model, operations):
     parts = model.partition(sorted(operations, key=lambda op: (op.call, op.index))).values()
-    return next(filter(None, (refuted(model, part, no_limit) for part in parts)), None)
+    return next(filter(None, (run_monitor(model, part, no_limit) for part in parts)), None)
 
 
 def while_it_grows(model, operations):
@@ -173,8 +173,8 @@ def test_a_check_asks_the_monitor_when_the_search_takes_long(monkeypatch):
 
 
 def test_reads_of_a_write_that_never_ends_are_judged_once_each(monkeypatch):
-    judged, judge = [], LastWrites._judge
-    monkeypatch.setattr(LastWrites, "_judge", lambda *given: judged.append(1) or judge(*given))
+    judged, judge = [], LastWrites._check_read
+    monkeypatch.setattr(LastWrites, "_check_read", lambda *given: judged.append(1) or judge(*given))
     monitor = monitor_of(find("register"))
     monitor.called(Operation(-1, 0, -1, None, ("write", 1), outcome=Outcome.PENDING))
     for op in one_by_one(*[read(1)] * 100):

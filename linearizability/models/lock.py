@@ -1,0 +1,206 @@
+"""Models locks: ``mutex``, ``fenced-lock`` and ``lease``. All start free.
+
+A ``mutex`` takes ``("acquire", anything)`` and ``("release", anything)``. The reply false means that an acquire found
+it held, or that the releasing client did not hold it; ``partition`` rewrites these to the read-only inputs
+``("refused", None)`` and ``("not released", None)``. Any other release is legal only while it is held. The model
+ignores which client holds it, because a client gets a new process number after a timeout. If every process releases
+only what it acquired, ``fast_paths.owned_mutex`` decides.
+
+In a ``fenced-lock``, an acquire returns a token greater than all earlier ones, or false if the lock is held. The first
+token may be any integer. ``renew`` and ``release`` take the token and return whether it was still valid. A ``lease``
+may also expire at any time. A rejected token never becomes valid again.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from linearizability.fast_check import FastResult
+from linearizability.fast_paths import owned_mutex
+from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.model import WHOLE, Model, ModelError, project_by_partition
+from linearizability.models.operation_parsing import ACKNOWLEDGMENTS, is_acknowledgment, parse_request, reject_reply
+from linearizability.overrides import built_in
+from linearizability.values import as_integer, literal
+
+MUTEX_OPERATIONS = ("acquire", "release")
+
+REFUSED = False
+"""The output of an acquire that found the mutex held, or of a release by a client that did not hold it."""
+
+
+@built_in
+class Mutex(Model[bool]):
+    """A mutex. The state is whether it is held."""
+
+    name = "mutex"
+
+    def init(self) -> bool:
+        return False
+
+    def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
+        if type(initial) is not bool:
+            raise ModelError(
+                f"a mutex cannot start with {literal(initial)}. Give true if it was held, false if it was free"
+            )
+        return [(("acquire", None), UNKNOWN)] if initial else []
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        return {WHOLE: [_normalize_mutex(op) for op in operations]}
+
+    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
+        return project_by_partition(self, operation)
+
+    def step(self, state: bool, input: Any, output: Any) -> Iterable[bool]:
+        f, _ = input
+        if f == "not released":
+            return (state,)
+        if f == "refused":
+            return (True,) if state else ()
+        if f == "release":
+            return (False,) if state else ()
+        return (True,) if output is UNKNOWN or not state else ()
+
+    def is_read_only(self, input: Any) -> bool:
+        return input[0] in ("refused", "not released")
+
+    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        return owned_mutex.check(operations, tick)
+
+    def describe_operation(self, operation: Operation) -> str:
+        f, _ = operation.input
+        if f == "refused":
+            return "acquire, refused"
+        if f == "not released":
+            return "release, refused"
+        return str(f) + (", perhaps" if operation.outcome is not Outcome.OK or operation.output is UNKNOWN else "")
+
+    def describe_state(self, state: bool) -> str:
+        return "held" if state else "free"
+
+
+def _normalize_mutex(op: Operation) -> Operation:
+    f, value = parse_request(op.input, MUTEX_OPERATIONS, op.index)
+    output = op.output
+    if output is REFUSED:
+        f, output = "refused" if f == "acquire" else "not released", None
+    else:
+        if not is_acknowledgment(output, value):
+            reject_reply(
+                op, f"{ACKNOWLEDGMENTS}, which all say that it was done, and false, which says that it was refused"
+            )
+        if output is not UNKNOWN or f == "release":
+            output = None
+    return Operation(op.index, op.process, op.call, op.ret, (f, None), output, op.outcome)
+
+
+LEASE_OPERATIONS = ("acquire", "renew", "release")
+
+
+class LeaseState(NamedTuple):
+    """The state of a fenced lock or lease. ``in_force`` means that the newest token is valid.
+
+    If ``is_seen``, that token is ``latest``. Otherwise its reply was lost: it is at least ``latest`` and not in
+    ``excluded``.
+    """
+
+    latest: float = -math.inf
+    in_force: bool = False
+    is_seen: bool = True
+    excluded: frozenset[int] = frozenset()
+
+    def without(self, token: int) -> LeaseState:
+        """Return the state after learning that the unseen token is not ``token``."""
+        latest, excluded = self.latest, self.excluded | {token}
+        while latest in excluded:
+            latest += 1
+        return self._replace(latest=latest, excluded=frozenset(other for other in excluded if other > latest))
+
+
+@built_in
+class FencedLock(Model[LeaseState]):
+    name = "fenced-lock"
+    expires = False
+
+    def init(self) -> LeaseState:
+        return LeaseState()
+
+    def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
+        if type(as_integer(initial)) is not int:
+            raise ModelError(f"a {self.name} cannot start with {literal(initial)}. Give the token that was in force")
+        return [(("acquire", None), initial)]
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        return {WHOLE: [_normalize_lease(op) for op in operations]}
+
+    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
+        return project_by_partition(self, operation)
+
+    def step(self, state: LeaseState, input: Any, output: Any) -> Iterable[LeaseState]:
+        f, token = input
+        latest, in_force, is_seen, excluded = state
+        if f == "acquire":
+            is_free = self.expires or not in_force
+            if output is UNKNOWN:
+                return (*((state,) if in_force else ()), *((LeaseState(latest + 1, True, False),) if is_free else ()))
+            if output is False:
+                return (state,) if in_force else ()
+            return (LeaseState(output, True),) if is_free and output > latest else ()
+        may_be_it = in_force and (token == latest if is_seen else token >= latest and token not in excluded)
+        done = (LeaseState(token, f == "renew"),) if may_be_it else ()
+        # A refusal says that the token was not in force; that of a lease may have ended just before.
+        others = (state,) if not may_be_it else () if is_seen else (state.without(token),)
+        ended = (LeaseState(token, False),) if may_be_it and self.expires else ()
+        if output is UNKNOWN:
+            return (*done, *others, *ended)
+        return done if output else (*others, *ended)
+
+    def only_reads(self, input: Any, output: Any) -> bool:
+        return input[0] == "acquire" and output is False
+
+    def describe_operation(self, operation: Operation) -> str:
+        f, token = operation.input
+        request = f if f == "acquire" else f"{f} {token}"
+        suffix = ", perhaps" if operation.outcome is not Outcome.OK else ""
+        if operation.output is UNKNOWN:
+            return f"{request}, reply unknown{suffix}"
+        if operation.output is False:
+            return f"{request}, refused{suffix}"
+        return f"{request}: token {operation.output}{suffix}" if f == "acquire" else request + suffix
+
+    def describe_state(self, state: LeaseState) -> str:
+        bound = "" if state.latest == -math.inf else f" of at least {state.latest}"
+        token = f"token {state.latest}" if state.is_seen else f"a token{bound} that nobody saw"
+        if state.excluded:
+            token += f", none of {sorted(state.excluded)}"
+        if state.in_force:
+            return f"held with {token}"
+        return "free" if state == LeaseState() else f"free, after {token}"
+
+
+@built_in
+class ExpiringLease(FencedLock):
+    name = "lease"
+    expires = True
+
+
+def _normalize_lease(op: Operation) -> Operation:
+    """Rewrite the reply to a token or a boolean. Raise ``HistoryError`` for an invalid operation."""
+    f, token = parse_request(op.input, LEASE_OPERATIONS, op.index)
+    token, output = as_integer(token), as_integer(op.output)
+    if f == "acquire":
+        token = None
+        if output is not UNKNOWN and output is not False and type(output) is not int:
+            reject_reply(op, "the token, a whole number, and false, which says that another client has it")
+            output = UNKNOWN
+    elif type(token) is not int:
+        raise HistoryError(
+            f"operation {op.index}: {f} has the value {literal(token)}", advice="Give the token, a whole number"
+        )
+    elif output is not UNKNOWN and type(output) is not bool:
+        if output is not None and output != token:
+            reject_reply(op, "true, null and the token, which say that it was done, and false")
+        output = True
+    return Operation(op.index, op.process, op.call, op.ret, (f, token), output, op.outcome)

@@ -1,0 +1,145 @@
+"""Parses and validates the requests, keys and update replies that the built-in models share.
+
+An ok operation got a reply, but the reply may be a rejection. These replies acknowledge an update:
+
+    null, true, "ok", "done", ...   also an empty string or object
+    the value that was sent         Jepsen's clients repeat it
+    a positive number               a version, a position or a count
+    an identifier                   a string without spaces that has a digit or random letters
+    a list or an object of these    all fields must be known (``IDENTIFIER_FIELDS``, ``SUCCESS_WORDS``)
+
+Some models also know a rejection, such as false for a held mutex. Any other reply, such as "full", raises
+``HistoryError``, because a wrong guess would give a wrong verdict. An operation of unknown outcome may have any reply.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.values import Keyword, as_key, equal, literal
+from linearizability.values import as_value as as_value
+
+ACKNOWLEDGMENTS = 'null, true, "ok", the value that was sent, a positive number, and a version or token such as "v17"'
+
+SUCCESS_WORDS = frozenset(
+    ("ok", "yes", "true", "done", "success", "saved", "stored", "written", "created", "updated", "deleted", "released")
+)
+"""Words that acknowledge an update. A field with such a name must have a value that is an acknowledgment too."""
+
+IDENTIFIER_FIELDS = frozenset(
+    ("header", "key", "id", "version", "revision", "rev", "etag", "token", "index", "offset", "position", "timestamp")
+)
+"""Fields that identify an update, whatever their value."""
+
+IDENTIFIER = re.compile(r"(?=.*[0-9])\S+|(?=(?:.*?[a-z][A-Z]){3})\S{16,}")
+"""Matches a string that is neither a word nor a sentence. Few camel-case names have four or more words."""
+
+
+def is_word(output: Any, word: str) -> bool:
+    """Return whether a reply is ``word``, as a string or a keyword, ignoring case."""
+    reported = output.name if isinstance(output, Keyword) else output
+    return isinstance(reported, str) and reported.lower() == word
+
+
+def is_acknowledgment(output: Any, sent: Any) -> bool:
+    """Return whether a reply acknowledges the update that sent ``sent``, or is unknown."""
+    if output is None or output is True or output is UNKNOWN or equal(output, sent):
+        return True
+    if isinstance(output, dict):
+        return all(
+            name in IDENTIFIER_FIELDS
+            or (name in SUCCESS_WORDS and is_acknowledgment(value, sent))
+            or (name == "value" and equal(value, sent))
+            for name, value in output.items()
+        )
+    if isinstance(output, list | tuple):
+        return bool(output) and all(
+            is_acknowledgment(each, sent) for each in output
+        )  # [] may mean that no rows changed
+    if isinstance(output, bytes):
+        output = output.decode("latin-1")
+    if isinstance(output, str | Keyword):
+        reported = output.name if isinstance(output, Keyword) else output
+        return reported == "" or reported.lower() in SUCCESS_WORDS or IDENTIFIER.fullmatch(reported) is not None
+    return type(output) in (int, float) and output > 0
+
+
+def reject_reply(op: Operation, expected: str) -> None:
+    """Raise ``HistoryError`` for an unrecognized reply, if the operation is ok. ``expected`` lists valid ones."""
+    if op.outcome is not Outcome.OK:
+        return
+    raise HistoryError(
+        f"operation {op.index}: {op.input[0]} was answered {literal(op.output)}, which means nothing to this model",
+        advice=f"It knows {expected}. Record null if the reply says that it was done, the type fail if it certainly "
+        "was not, and info if that is unknown. For the old or the new value, or whether it changed, see --replies",
+    )
+
+
+def require_acknowledgment(op: Operation, sent: Any) -> None:
+    """Raise ``HistoryError`` unless the reply acknowledges the update."""
+    if not is_acknowledgment(op.output, sent):
+        reject_reply(op, f"{ACKNOWLEDGMENTS}, which all say that it was done")
+
+
+def parse_request(input: Any, known: tuple[str, ...], index: int | None = None) -> tuple[str, Any]:
+    """Return an input as (name, value). Raise ``HistoryError`` unless the name is one of ``known``."""
+    if not isinstance(input, tuple) or len(input) != 2 or input[0] not in known:
+        shown = input[0] if isinstance(input, tuple) and input else input
+        where = "" if index is None else f"operation {index}: "
+        raise HistoryError(
+            f"{where}{literal(shown)} means nothing to this model",
+            advice=f"It knows {', '.join(known)}. If the history was recorded for another model, name that one",
+        )
+    return input
+
+
+KEY_ONLY = ("get", "delete")
+"""The requests whose value is a key. All others have a key and a value."""
+
+AMBIGUOUS = {type(None): "null", list: "list", tuple: "list", dict: "object"}
+"""The types of keys that may really be a malformed request."""
+
+
+def key_and_value(f: str, value: Any, index: int) -> tuple[Any, Any]:
+    """Return a request's key and the value that it writes. Raise ``HistoryError`` if it is malformed."""
+    if isinstance(value, dict) and "key" in value and (f in KEY_ONLY or "value" in value):
+        return value["key"], value.get("value")
+    if f in KEY_ONLY:
+        return value, None
+    if isinstance(value, list | tuple) and len(value) == 2:
+        return value[0], value[1]
+    written = "[old, new]" if f == "cas" else "value"
+    raise HistoryError(
+        f"operation {index}: {f} has the value {literal(value)}",
+        advice=f'Give [key, {written}] or {{"key": key, "value": {written}}}',
+    )
+
+
+def keys_in(operations: Sequence[Operation], known: tuple[str, ...]) -> Iterator[Any]:
+    """Yield the key of each operation that did not fail. May raise ``HistoryError``."""
+    for op in operations:
+        if op.outcome is not FAIL:
+            yield key_and_value(*parse_request(op.input, known, op.index), op.index)[0]
+
+
+def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...]) -> None:
+    """Raise ``HistoryError`` for a get or delete, such as of ``[key, null]``, whose key is unlike all written keys.
+    Such a request finds nothing, so it would hide every lost write."""
+    suspects = [op for op in operations if type(op.input[1]) in AMBIGUOUS and op.input[0] in KEY_ONLY]
+    suspects = [op for op in suspects if not (isinstance(op.input[1], dict) and "key" in op.input[1])]
+    if not suspects:
+        return
+    keys = list(keys_in([op for op in operations if op.input[0] not in KEY_ONLY], known))
+    written, kinds = set(map(as_key, keys)), {AMBIGUOUS.get(type(key)) for key in keys}
+    for op in suspects:
+        f, key = op.input
+        kind = AMBIGUOUS[type(key)]
+        is_pair = kind == "list" and len(key) == 2 and key[1] is None
+        if as_key(key) not in written and (is_pair or (kinds and kind not in kinds)):
+            raise HistoryError(
+                f"operation {op.index}: {f} has the value {literal(key)}, which is unlike every key that was written",
+                advice='Give the key alone, or {"key": key}; use the second form if this value is the key',
+            )

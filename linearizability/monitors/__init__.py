@@ -1,0 +1,27 @@
+"""Monitors for the built-in models; see ``fast_check.Monitor``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from linearizability.fast_check import Contradiction
+from linearizability.history import Operation
+from linearizability.limits import ticking
+from linearizability.model import Model
+from linearizability.overrides import monitor_of
+
+METHOD = "monitor"
+
+
+def run_monitor(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:
+    """Run the model's monitor over a complete partition, and return the violation that it finds, if any."""
+    monitor = monitor_of(model)
+    if monitor is None:
+        return None
+    events = [(op.call, False, op) for op in operations]
+    events += [(op.call if op.ret is None else op.ret, True, op) for op in operations]
+    events.sort(key=lambda event: event[:2])
+    for _, is_end, op in ticking(events, tick):
+        (monitor.ended if is_end else monitor.called)(op)
+    return monitor.contradiction(tick)

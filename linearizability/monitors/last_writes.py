@@ -1,0 +1,231 @@
+"""Monitors registers and strings: a value that is read must have been written, and not certainly overwritten.
+
+A write is *overwritten* for a read if, between its return and the read's call, another operation started and completed
+that wrote something or read another value. Of the operations completed before the read, only the last one called with
+another value matters, so two are kept per register.
+
+If all acknowledged writes of a value are overwritten, the read needs a write whose reply was lost. That write has then
+taken effect by the read's return, so each lost write excuses one reappearance of its value. A read waits while a write
+of its value is pending, since that may yet fail.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Hashable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, TypeAlias
+
+from linearizability.fast_check import Contradiction
+from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
+from linearizability.values import name_operation
+
+
+class Access(NamedTuple):
+    """What an operation ``found`` in a register and ``wrote`` to it, each ``UNKNOWN`` if nothing. ``is_certain`` means
+    that the write took place if the operation did."""
+
+    found: Hashable = UNKNOWN
+    wrote: Hashable = UNKNOWN
+    is_certain: bool = True
+
+
+Accesses: TypeAlias = Callable[[Operation], "Mapping[Hashable, Access] | None"]
+"""Returns an operation's accesses by register, which must be the same registers for any outcome. None, for an update
+that cannot be expressed this way, stops the monitor."""
+
+Latest: TypeAlias = tuple[tuple[Operation, Hashable], ...]
+"""The completed operation that was called last, and the last one with another value, each with the value it left."""
+
+
+@dataclass(slots=True)
+class _Value:
+    """What is known of the writes of one value to one register."""
+
+    last: Operation | None = None  # by whose return one of them had taken effect
+    is_initial: bool = False
+    open: int = 0
+    lost: int = 0  # and not yet needed
+    waiting: list[tuple[Operation, Operation | None]] = field(default_factory=list)  # reads, and what came before each
+
+
+class LastWrites:
+    """Monitors registers that all start with the value ``initial``. ``describe`` formats an operation."""
+
+    def __init__(self, accesses: Accesses, initial: Hashable, describe: Callable[[Operation], str]) -> None:
+        self._accesses = accesses
+        self._initial = initial
+        self._describe = describe
+        self._values: dict[tuple[Hashable, Hashable], _Value] = {}
+        self._latest: dict[Hashable, Latest] = {}
+        self._open: dict[int, tuple[Mapping[Hashable, Access], dict[Hashable, Latest]]] = {}
+        self._found: Contradiction | None = None
+        self._is_stopped = False
+
+    def called(self, operation: Operation) -> None:
+        accesses = None if self._is_stopped else self._accesses(operation)
+        if accesses is None:
+            self._is_stopped = True
+            return
+        self._open[operation.index] = accesses, {key: self._latest.get(key, ()) for key in accesses}
+        for key, access in accesses.items():
+            if access.wrote is not UNKNOWN:
+                self._of(key, access.wrote).open += 1
+
+    def ended(self, operation: Operation) -> None:
+        if self._is_stopped:
+            return
+        announced, before = self._open.pop(operation.index)
+        written = [self._of(key, access.wrote) for key, access in announced.items() if access.wrote is not UNKNOWN]
+        for value in written:
+            value.open -= 1
+        if operation.outcome is not Outcome.FAIL:
+            for key, access in (self._accesses(operation) or {}).items():
+                self._apply(operation, key, access, before[key])
+        for value in written:
+            if not value.open:
+                waiting, value.waiting = value.waiting, []
+                for read, between in waiting:
+                    self._check_read(value, read, between)
+
+    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
+        return self._found
+
+    def _of(self, key: Hashable, value: Hashable) -> _Value:
+        known = self._values.get((key, value))
+        if known is None:
+            known = self._values[key, value] = _Value(is_initial=value == self._initial)
+        return known
+
+    def _apply(self, op: Operation, key: Hashable, access: Access, before: Latest) -> None:
+        found, wrote, is_certain = access
+        if op.outcome is OK and found is not UNKNOWN:
+            self._check_read(self._of(key, found), op, next((other for other, left in before if left != found), None))
+        if wrote is not UNKNOWN:
+            value = self._of(key, wrote)
+            if op.ret is None:
+                value.lost += 1
+            else:
+                value.last = op
+        left = found if wrote is UNKNOWN else wrote
+        if op.outcome is OK and is_certain and left is not UNKNOWN:
+            first, *rest = sorted([*self._latest.get(key, ()), (op, left)], key=lambda each: -each[0].call)
+            self._latest[key] = (first, *[each for each in rest if each[1] != first[1]][:1])
+
+    def _check_read(self, value: _Value, read: Operation, between: Operation | None) -> None:
+        """Check a read of ``value``, or defer it. ``between`` completed before the read, with another value."""
+        last = value.last
+        if between is None:
+            is_there = value.is_initial or last is not None
+        else:
+            is_there = last is not None and (last.ret or 0) >= between.call
+        if is_there:
+            return
+        if value.open:
+            value.waiting.append((read, between))
+        elif value.lost:
+            value.lost -= 1
+            value.last = read
+        elif self._found is None:
+            self._found, self._is_stopped = self._stale_read(read, between, value), True
+
+    def _stale_read(self, read: Operation, between: Operation | None, value: _Value) -> Contradiction:
+        if between is None or (value.last is None and not value.is_initial):
+            return Contradiction(
+                (read,), f"{name_operation(read, self._describe)} found a value that nobody had written"
+            )
+        since = "the beginning" if value.last is None else name_operation(value.last, self._describe)
+        text = (
+            f"{name_operation(read, self._describe)} found the value of {since}, but "
+            f"{name_operation(between, self._describe)} had come in between, and no write is left to restore it"
+        )
+        operations = [op for op in (value.last, between, read) if op is not None]
+        return Contradiction(tuple(sorted(operations, key=by_call)), text)
+
+
+KeyAccess: TypeAlias = Callable[[Operation], tuple[Hashable, "Access | str"]]
+"""Returns an operation's key, and its access to the string or, for an append, the appended text."""
+
+LastByKind: TypeAlias = dict[str, tuple[Operation, str]]
+"""For each kind of operation, the completed one that was called last, and its string."""
+
+
+@dataclass(slots=True)
+class _Key:
+    last: LastByKind = field(default_factory=dict)
+    open: Counter[str] = field(default_factory=Counter)  # the texts of puts under way
+    until: dict[str, float] = field(default_factory=dict)  # the last instant at which a put of a text can take effect
+    lengths: set[int] = field(default_factory=set)  # of the texts of both
+
+
+class StringAppends:
+    """Monitors strings that start empty and support put and append.
+
+    A read is compared with the last put, read and append that completed before it. If only appends came in between, the
+    reply starts with the string that was put or read, or contains the appended text. Otherwise it starts with the
+    string of a put that may have come in between. Until the first append, ``LastWrites`` runs as well.
+    """
+
+    def __init__(self, parts: KeyAccess, describe: Callable[[Operation], str]) -> None:
+        self._parts = parts
+        self._describe = describe
+        self._values = LastWrites(self._accesses, "", describe)
+        self._keys: dict[Hashable, _Key] = {}
+        self._open: dict[int, tuple[_Key, Any, LastByKind]] = {}
+        self._found: Contradiction | None = None
+
+    def called(self, operation: Operation) -> None:
+        self._values.called(operation)
+        name, access = self._parts(operation)
+        key = self._keys.get(name) or self._keys.setdefault(name, _Key())
+        put: Any = UNKNOWN if isinstance(access, str) else access.wrote
+        self._open[operation.index] = key, put, dict(key.last)
+        if put is not UNKNOWN:
+            key.open[put] += 1
+            key.lengths.add(len(put))
+
+    def ended(self, operation: Operation) -> None:
+        self._values.ended(operation)
+        key, announced, before = self._open.pop(operation.index)
+        if announced is not UNKNOWN:
+            key.open[announced] -= 1
+        if operation.outcome is Outcome.FAIL:
+            return
+        _, access = self._parts(operation)
+        if isinstance(access, str):
+            self._note(key, "append", operation, access)
+            return
+        found, wrote, is_certain = access
+        if isinstance(found, str) and operation.outcome is OK:
+            self._check_read(key, operation, found, before)
+            self._note(key, "read", operation, found)
+        if isinstance(wrote, str):
+            key.until[wrote] = max(
+                key.until.get(wrote, -math.inf), math.inf if operation.ret is None else operation.ret
+            )
+            if is_certain:
+                self._note(key, "put", operation, wrote)
+
+    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
+        return self._values.contradiction(tick) or self._found
+
+    def _accesses(self, op: Operation) -> dict[Hashable, Access] | None:
+        name, access = self._parts(op)
+        return None if isinstance(access, str) else {name: access}
+
+    def _note(self, key: _Key, kind: str, op: Operation, text: str) -> None:
+        if op.outcome is OK and (kind not in key.last or key.last[kind][0].call <= op.call):
+            key.last[kind] = op, text
+
+    def _check_read(self, key: _Key, read: Operation, reply: str, before: LastByKind) -> None:
+        for kind, (earlier, text) in before.items():
+            if self._found is not None or (text in reply if kind == "append" else reply.startswith(text)):
+                continue
+            beginnings = (reply[:length] for length in key.lengths if length <= len(reply))
+            if not any(key.open[put] or key.until.get(put, -math.inf) >= earlier.call for put in beginnings):
+                first, second = name_operation(earlier, self._describe), name_operation(read, self._describe)
+                message = (
+                    f"{second} found nothing of {first}, which had ended before, and no put since can be the cause"
+                )
+                self._found = Contradiction((earlier, read), message)
