@@ -50,6 +50,7 @@ MODULES = (
     "telegraft.spec.language",
     "telegraft.spec.raft",
     "telegraft",
+    "telegraft.embedded",
     "telegraft.state_machine",
 )
 """Those that the documents import from, and those whose values the client takes and returns."""

@@ -31,22 +31,23 @@ from impl.chat.node.node import ChatNode
 from impl.chat.rules.chats import UnusableEntry
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.snapshot_format import SnapshotUnusable
-from impl.cli.node_tls import days_of_certificates, https, peer_security, say_what_is_in_clear, watch_certificates
 from impl.http.counters import Traffic
+from impl.http.https import Https
 from impl.http.lazy_app import LateApplication
 from impl.http.limits import REQUEST_TIMEOUT_S
 from impl.http.server import CONNECTIONS_MAX, REFUSALS_MAX, STREAMS_MAX, CannotListen, serve
 from impl.raft import ProtocolViolation
 from impl.runtime import event_loop
 from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
-from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.config import ConfigError, NodeConfig, is_loopback, load_config
 from impl.runtime.file_limit import OWN_FILES, open_file_limit
 from impl.runtime.log_config import configure_logging
 from impl.runtime.output import OUT, explain
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, SnapshotMissing, StorageError, StorageFailed
+from impl.transport.peer_tls import PeerSecurity, peer_security
 from impl.transport.tcp import AddressUnusable, TcpNetwork
-from impl.transport.tls.certificates import CertificateUnusable
+from impl.transport.tls.certificates import CertificateFiles, CertificateUnusable
 
 if TYPE_CHECKING:
     from starlette.applications import Starlette
@@ -115,6 +116,49 @@ def say_if_checksums_are_slow() -> None:
 def hand_over_timeout_s(config: NodeConfig) -> float:
     """The time that a leader that has been told to end waits for another node to take over."""
     return HAND_OVER_ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
+
+
+def https(config: NodeConfig) -> Https | None:
+    """TLS for clients; None: plain HTTP. Raises ``CertificateUnusable``."""
+    if config.http_certificate is None:
+        return None
+    return Https(CertificateFiles(config.http_certificate, config.http_key), allow_plain=config.http_allow_plain)
+
+
+async def watch_certificates(
+    *secured: PeerSecurity | Https | None, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+) -> None:
+    """Use new certificates as soon as they appear, until cancelled. SIGHUP, which programs that renew certificates
+    send, makes the node check at once, and does not end it."""
+    async with trio.open_nursery() as nursery:
+        certificates = [one.certificates for one in secured if one is not None]
+        for each in certificates:
+            nursery.start_soon(each.watch)
+        with trio.open_signal_receiver(signal.SIGHUP) as signals:
+            task_status.started()
+            async for _ in signals:
+                for each in certificates:
+                    await trio.to_thread.run_sync(each.look, abandon_on_cancel=True)
+
+
+def days_of_certificates(*secured: PeerSecurity | Https | None) -> int | None:
+    """The days until the first certificate expires; None if there is none."""
+    days = [one.certificates.expiry.days() for one in secured if one is not None]
+    return min((left for left in days if left is not None), default=None)
+
+
+def say_what_is_in_clear(config: NodeConfig) -> None:
+    """Log a warning for each port at which others than this machine can talk in clear."""
+    for who, address, certificate, allow_plain in (
+        ("peers", config.peer, config.peer_certificate, config.peer_allow_plain),
+        ("clients", config.http, config.http_certificate, config.http_allow_plain),
+    ):
+        if (certificate is None or allow_plain) and not is_loopback(address):
+            log.warning(
+                f"{who} can talk in clear on an address that others can reach",
+                address=address,
+                do="keep the port in a network of the nodes' own, or use TLS: see docs/operating.md",
+            )
 
 
 def make_application(

@@ -24,6 +24,7 @@ from typing import TypeAlias
 import trio
 
 from impl.raft.messages import NodeId
+from impl.runtime.config import NodeConfig
 from impl.transport.framing import BadFrame
 from impl.transport.tls.certificates import CertificateFiles, Certificates, for_peers, words_of
 from impl.transport.tls.error_log import Faults
@@ -123,3 +124,11 @@ class PeerSecurity:
             self._faults.say(who, f"it refuses the certificate of this node: {words_of(fault)}")
         else:
             self._faults.say(who, words_of(fault))
+
+
+def peer_security(config: NodeConfig) -> PeerSecurity | None:
+    """Return the configured TLS for peer connections, or None for plaintext. Raises ``CertificateUnusable``."""
+    if config.peer_certificate is None:
+        return None
+    files = CertificateFiles(config.peer_certificate, config.peer_key, config.peer_ca)
+    return PeerSecurity(files, config.cluster, config.node_id, allow_plain=config.peer_allow_plain)

@@ -9,9 +9,10 @@ import pytest
 from harness.cluster.ports import free_ports
 from impl.cli import dev_cluster_layout
 from impl.cli.dev_cluster_layout import ClusterError, found, lost, port_at_risk, resume
-from impl.cli.node_tls import https, peer_security
+from impl.cli.node_process import https
 from impl.storage.disk import RealDisk
 from impl.storage.identity import read_identity
+from impl.transport.peer_tls import peer_security
 
 
 @pytest.fixture

@@ -9,8 +9,9 @@ import pytest
 import structlog
 import trio
 
-from impl.cli.node_tls import days_of_certificates, https, peer_security, say_what_is_in_clear, watch_certificates
+from impl.cli.node_process import days_of_certificates, https, say_what_is_in_clear, watch_certificates
 from impl.runtime.config import NodeConfig
+from impl.transport.peer_tls import peer_security
 from impl.transport.tls.tests.authority import files_of_node
 
 CERTIFICATES = {"peer_certificate": Path("a"), "peer_ca": Path("a"), "http_certificate": Path("a")}

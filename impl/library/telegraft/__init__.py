@@ -6,8 +6,8 @@
         ann = client.log_in("ann", "correct horse battery")
         print(ann.chats())
 
-``Client`` is the same for programs on trio. ``telegraft.state_machine`` is for services that a cluster replicates: it
-does not load the client, which takes half a second.
+``Client`` is the same for programs on trio. ``telegraft.state_machine`` is for services that a cluster replicates, and
+``telegraft.embedded`` runs a node inside your own program. Neither loads the client, which takes half a second.
 """
 
 TYPE_CHECKING = False  # importing typing would slow down every start of the interpreter, see compat.py

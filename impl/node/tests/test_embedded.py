@@ -1,0 +1,352 @@
+"""The node as a library (``telegraft.embedded``), on real disks and loopback sockets."""
+
+import json
+import socket
+import subprocess
+import sys
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+
+import pytest
+import trio
+import trio.testing
+from msgspec import msgpack
+
+from impl.raft.messages import Entry
+from impl.transport.tests.ends import free_port
+from impl.transport.tls.tests.authority import CLUSTER, files_of_node
+from telegraft import embedded
+from telegraft.embedded import (
+    ConfigError,
+    NotDone,
+    OutcomeUnknown,
+    Refused,
+    ResultError,
+    StateMachineError,
+    StorageError,
+    open_node,
+)
+
+DOCS = Path(__file__).parents[3] / "docs"
+PATIENCE_S = 60
+
+
+class Journal:
+    """Records every command that it applies. Some commands and queries misbehave."""
+
+    def __init__(self):
+        self.items = []
+        self.restored = 0
+
+    def apply(self, command):
+        if command == "refuse":
+            raise Refused(f"no, at {len(self.items)}")
+        self.items.append(command)
+        if command == "crash":
+            raise KeyError("bug")
+        return {"object": object(), "huge": bytes(2**20)}.get(str(command), len(self.items))
+
+    def query(self, query):
+        return {None: self.items, "object": object()}[query]
+
+    def snapshot(self):
+        return json.dumps(self.items).encode()
+
+    def restore(self, snapshot):
+        self.items = json.loads(snapshot)
+        self.restored += 1
+
+
+async def retried(call, *arguments, **options):
+    """Repeat a call until it has a definite outcome, as a user does with a request id."""
+    with trio.fail_after(PATIENCE_S):
+        while True:
+            try:
+                return await call(*arguments, **options)
+            except (NotDone, OutcomeUnknown):
+                await trio.sleep(0.02)
+
+
+class Cluster:
+    def __init__(self, folder, nursery, count, options):
+        self.peers = {node_id: f"127.0.0.1:{free_port()}" for node_id in range(1, count + 1)}
+        self.folder, self.nursery, self.options = folder, nursery, options
+        self.nodes, self.machines, self.scopes, self.stopped = {}, {}, {}, {}
+
+    async def _run(self, node_id, task_status):
+        machine = self.machines[node_id] = Journal()
+        self.stopped[node_id] = trio.Event()
+        place = {"node_id": node_id, "peers": self.peers, "data_dir": self.folder / str(node_id)}
+        with trio.CancelScope() as self.scopes[node_id]:
+            async with open_node(machine, bootstrap=True, **place, **self.options) as self.nodes[node_id]:
+                task_status.started()
+                await trio.sleep_forever()
+        self.stopped[node_id].set()
+
+    async def start(self, node_id):
+        await self.nursery.start(self._run, node_id)
+        return self.nodes[node_id]
+
+    async def stop(self, node_id):
+        """Stop a node without handing over leadership."""
+        del self.nodes[node_id]
+        self.scopes[node_id].cancel()
+        await self.stopped[node_id].wait()
+
+    async def leader(self):
+        await retried(next(iter(self.nodes.values())).query)
+        return max((node.status().term, node.status().leader_id) for node in self.nodes.values())[1]
+
+
+@asynccontextmanager
+async def running(folder, count=3, **options):
+    async with trio.open_nursery() as nursery:
+        cluster = Cluster(folder, nursery, count, options)
+        for node_id in cluster.peers:
+            await cluster.start(node_id)
+        await cluster.leader()
+        yield cluster
+        nursery.cancel_scope.cancel()
+
+
+def alone(folder, machine=None, **options):
+    options = {"node_id": 1, "peers": {1: f"127.0.0.1:{free_port()}"}, "bootstrap": True, "tick_ms": 2} | options
+    return open_node(machine or Journal(), data_dir=folder, **options)
+
+
+async def test_a_command_is_applied_once_across_leader_changes_snapshots_and_restarts(tmp_path):
+    async with running(tmp_path, snapshot_entries=10, keep_entries=0) as cluster:
+        old = await cluster.leader()
+        assert await retried(cluster.nodes[old].execute, "first", request_id="a") == 1
+        await cluster.stop(old)
+        other = next(iter(cluster.nodes.values()))
+        assert await retried(other.execute, "first", request_id="a") == 1
+        for number in range(40):
+            await retried(other.execute, number, request_id=str(number))
+        expected = ["first", *range(40)]
+
+        assert await retried((await cluster.start(old)).query) == expected
+        assert cluster.machines[old].restored >= 1  # it had none: the leader sent it a snapshot
+
+        for node_id in cluster.peers:
+            await cluster.stop(node_id)
+        for node_id in cluster.peers:
+            await cluster.start(node_id)
+            assert cluster.machines[node_id].restored >= 1
+        for node in cluster.nodes.values():
+            assert await retried(node.execute, "first", request_id="a") == 1
+        for node in cluster.nodes.values():
+            assert await retried(node.query) == expected
+        digests = {await node.digest() for node in cluster.nodes.values()}
+        assert len(digests) == len(dict(digests))
+
+
+async def test_without_a_majority_only_stale_reads_succeed(tmp_path):
+    async with running(tmp_path) as cluster:
+        leader = await cluster.leader()
+        node, followers = cluster.nodes[leader], [node_id for node_id in cluster.peers if node_id != leader]
+        await retried(node.execute, "before", request_id="a")
+        for node_id in followers:
+            await cluster.stop(node_id)
+        with pytest.raises((OutcomeUnknown, NotDone)):
+            await node.execute("cut off", request_id="b", timeout_s=0.2)
+        with pytest.raises(NotDone):
+            await node.query(timeout_s=0.2)
+        assert await node.query(consistency="stale") == ["before"]
+        await cluster.start(followers[0])
+        assert await retried(node.execute, "cut off", request_id="b") == 2
+        assert await retried(node.query) == ["before", "cut off"]
+
+
+async def test_concurrent_commands_are_applied_once_although_few_responses_are_kept(tmp_path):
+    async with alone(tmp_path, keep_responses=3) as node:
+        await retried(node.query)
+        async with trio.open_nursery() as nursery:
+            for number in range(30):
+                nursery.start_soon(lambda number=number: node.execute(number, timeout_s=PATIENCE_S))
+        assert sorted(await node.query()) == list(range(30))
+
+
+def test_a_delayed_copy_of_a_request_is_not_applied_after_its_response_was_evicted():
+    def apply(replica, request_id, seen_index):
+        request = embedded._Request(request_id, msgpack.encode(request_id), seen_index, keep_responses=1)
+        return replica.apply([Entry(replica.applied_index + 1, 1, msgpack.encode(request))], commit=False)[0]
+
+    first, journal = embedded._Replica(Journal(), None), Journal()
+    assert [apply(first, "a", 0).status, apply(first, "b", 1).status] == ["ok", "ok"]
+    second = embedded._Replica(journal, [first.open_snapshot().data])
+    assert second.digest() == first.digest()
+    assert embedded._APPLICATION.hides_outcome(apply(second, "a", 0))
+    assert journal.items == ["a", "b"]
+
+
+def test_the_stored_formats_do_not_change():
+    replica = embedded._Replica(Journal(), None)
+    replica.apply([Entry(1, 1, b"\x95\x01\xa1a\xc4\x01\x07\x00\x05")], commit=False)
+    version, applied, evicted, responses, state = msgpack.decode(replica.open_snapshot().data)
+    assert (version, applied, evicted, state) == (1, 1, 0, b"[7]")
+    assert responses == {"a": ["ok", b"\x01", 1, bytes.fromhex("3cff2e64e2f7941d")]}
+
+
+async def test_errors_that_leave_the_node_running(tmp_path):
+    async with alone(tmp_path) as node:
+        await retried(node.query)
+        for _ in range(2):  # the second round gets the stored responses
+            with pytest.raises(Refused, match="no, at 0"):
+                await node.execute("refuse", request_id="r")
+            with pytest.raises(ResultError, match=r"was applied.*type object is unsupported"):
+                await node.execute("object", request_id="o")
+            with pytest.raises(ResultError, match=r"was applied.*exceed the limit"):
+                await node.execute("huge", request_id="h")
+        with pytest.raises(ValueError, match="already used for a different command"):
+            await node.execute("other", request_id="o")
+        for command in (object(), 2**70, bytes(2**20), "\ud800"):
+            with pytest.raises(ValueError, match="Cannot serialize the command"):
+                await node.execute(command)
+        for request_id in ("", "x" * 256, 7):
+            with pytest.raises(ValueError, match="Invalid request_id"):
+                await node.execute(1, request_id=request_id)
+        for timeout_s in (0, float("inf"), float("nan")):
+            with pytest.raises(ValueError, match="Invalid timeout_s"):
+                await node.execute(1, timeout_s=timeout_s)
+        with pytest.raises(ValueError, match="Invalid consistency 'strong'"):
+            await node.query(consistency="strong")
+        with pytest.raises(KeyError):
+            await node.query("unknown")
+        with pytest.raises(ResultError, match="result of the query"):
+            await node.query("object")
+        (await node.query()).clear()  # a copy
+        assert await node.query() == ["object", "huge"]
+
+
+async def test_an_exception_in_apply_stops_the_node_until_the_code_is_fixed(tmp_path):
+    class Fixed(Journal):
+        def apply(self, command):
+            self.items.append(command)
+
+    for _ in range(2):  # the restart replays the entry
+        with pytest.raises(StateMachineError, match=r"Cannot apply log entry \d+: KeyError") as raised:
+            async with alone(tmp_path) as node:
+                await retried(node.execute, "crash", request_id="a")
+        assert isinstance(raised.value.__cause__, KeyError)
+    async with alone(tmp_path, Fixed()) as node:
+        assert await retried(node.query) == ["crash"]
+
+
+async def test_a_failing_snapshot_or_restore_stops_the_node(tmp_path):
+    async def write_forever(machine):
+        async with alone(tmp_path, machine, snapshot_entries=2) as node:
+            with trio.fail_after(PATIENCE_S):
+                while True:
+                    await retried(node.execute, 1)
+
+    machine = Journal()
+    machine.snapshot = lambda: "text"
+    with pytest.raises(StateMachineError, match=r"Cannot take a snapshot: TypeError.*bytes-like"):
+        await write_forever(machine)
+    async with alone(tmp_path, snapshot_entries=2) as node:
+        with trio.fail_after(PATIENCE_S):
+            while not list(tmp_path.glob("snapshots/snapshot-*[0-9]")):
+                await retried(node.execute, 1)
+    machine = Journal()
+    machine.restore = lambda snapshot: 1 / 0
+    with pytest.raises(StateMachineError, match="Cannot restore a snapshot: ZeroDivisionError"):
+        await write_forever(machine)
+
+
+async def test_calls_end_with_their_node(tmp_path):
+    async def wait_for_leader():
+        with pytest.raises(OutcomeUnknown, match="stopped"):
+            await node.execute(1, timeout_s=PATIENCE_S)
+
+    peers = {node_id: f"127.0.0.1:{free_port()}" for node_id in (1, 2)}
+    async with trio.open_nursery() as nursery, alone(tmp_path, peers=peers) as node:
+        nursery.start_soon(wait_for_leader)
+        await trio.testing.wait_all_tasks_blocked()
+    for call in (node.execute, node.query):
+        with pytest.raises(NotDone, match="has stopped"):
+            await call(None)
+
+
+@pytest.mark.parametrize("error", [KeyError("mine"), ExceptionGroup("mine", [KeyError()])], ids=["plain", "group"])
+async def test_an_exception_of_the_block_propagates_unchanged(error, tmp_path):
+    with pytest.raises(type(error)) as raised:
+        async with alone(tmp_path):
+            raise error
+    assert raised.value is error
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"bootstrap": False}, "pass bootstrap=True"),
+        ({"node_id": 2}, "no address for this node"),
+        ({"peers": {1: "nowhere"}}, "Invalid peer: 'nowhere' is not an address"),
+        ({"http": "127.0.0.1:1"}, "Unknown option 'http'"),
+        ({"keep_responses": 0}, "Invalid keep_responses"),
+        ({"heartbeat_ticks": 99}, "must be less than election_ticks"),
+        ({"peer_certificate": Path("absent.pem"), "peer_ca": Path("absent.pem")}, "absent.pem"),
+        ({"machine": Journal}, "must be an object with a synchronous method apply"),
+        ({"machine": object()}, "must be an object with a synchronous method apply"),
+    ],
+)
+async def test_an_invalid_configuration_is_rejected_before_anything_is_written(options, message, tmp_path):
+    with pytest.raises(ConfigError, match=message):
+        async with alone(tmp_path / "data", **options):
+            pass
+    assert not list(tmp_path.iterdir())
+
+
+async def test_a_directory_or_port_in_use_is_reported_and_the_environment_is_ignored(tmp_path, monkeypatch):
+    monkeypatch.setenv("TELEGRAFT_NODE_ID", "9")
+    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(ConfigError, match="in use"):
+        async with alone(tmp_path, peers={1: f"127.0.0.1:{taken.getsockname()[1]}"}):
+            pass
+    async with alone(tmp_path) as node:
+        assert node.status().node_id == 1
+        with pytest.raises(StorageError, match="in use"):
+            async with alone(tmp_path):
+                pass
+
+
+async def test_nodes_replicate_over_tls(tmp_path):
+    peers = {node_id: f"127.0.0.1:{free_port()}" for node_id in (1, 2)}
+    async with AsyncExitStack() as stack:
+        nodes = []
+        for node_id in peers:
+            tls = dict(zip(("peer_certificate", "peer_key", "peer_ca"), files_of_node(tmp_path, node_id), strict=True))
+            options = {"node_id": node_id, "peers": peers, "cluster": CLUSTER, "tick_ms": 10, **tls}
+            nodes.append(await stack.enter_async_context(alone(tmp_path / f"data-{node_id}", **options)))
+        await retried(nodes[0].execute, "secret", request_id="a")
+        assert await retried(nodes[1].query) == ["secret"]
+
+
+@pytest.mark.long
+def test_the_documented_example_counts_across_runs_without_loading_the_chat(tmp_path):
+    assert (DOCS / "examples/embedded_counter.py").read_text() in (DOCS / "embedding.md").read_text()
+    script = f"""
+import sys, trio, embedded_counter as example
+example.PEERS = { ({node_id: f"127.0.0.1:{free_port()}" for node_id in (1, 2, 3)})!r}
+trio.run(example.main, {str(tmp_path)!r})
+assert "impl.node.node" in sys.modules
+loaded = [name for name in sys.modules if name.startswith(("impl.chat", "impl.api", "impl.plugin", "impl.client"))]
+assert not loaded, loaded
+"""
+    for count in (101, 102):
+        command = [sys.executable, "-B", "-c", script]
+        done = subprocess.run(command, cwd=DOCS / "examples", capture_output=True, text=True, timeout=120, check=False)
+        assert done.returncode == 0, done.stderr
+        assert f"count: {count}\n" in done.stdout
+
+
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform != "linux", reason="the harness tests other systems only on Linux")
+@pytest.mark.parametrize(
+    ("option", "verdict"), [("", "valid"), ("stale-reads", "invalid"), ("no-request-ids", "invalid")]
+)
+def test_the_example_under_the_harness(option, verdict, tmp_path):
+    command = [sys.executable, "-m", "impl", "harness", "run", "--system", DOCS / "examples/embedded_counter_system.py"]
+    command += ["--faults", "kill,pause,partition", "--duration", "15", "--seed", "1", "--no-report", "--json"]
+    command += ["--out", tmp_path, *(["--option", option] if option else [])]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
+    assert json.loads(done.stdout)["verdict"] == verdict, done.stdout
