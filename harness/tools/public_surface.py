@@ -57,8 +57,22 @@ MODULES = (
 
 PACKAGES = {"harness", "impl", "linearizability", "model_checks", "spec", "telegraft"}
 
-INTERNAL = {"encode_command", "decode_command", "encode_reply", "decode_reply", "pytest_runtest_call"}
-"""Functions in these modules that only the project itself calls."""
+REEXPORTED = {"impl.chat.commands": (".declarations", ".replies")}
+"""Submodules whose names a package without ``__all__`` exports."""
+
+INTERNAL = {
+    "Declaration",
+    "Route",
+    "Values",
+    "is_write",
+    "hides_first_answer",
+    "encode_command",
+    "decode_command",
+    "encode_reply",
+    "decode_reply",
+    "pytest_runtest_call",
+}
+"""Names in these modules that only the project itself uses."""
 
 
 def surface() -> dict[str, list[str]]:
@@ -69,9 +83,10 @@ def surface() -> dict[str, list[str]]:
 def python() -> Iterator[tuple[str, list[str]]]:
     for module_name in map(released_name, MODULES):
         module = import_module(module_name)
+        defining = [module.__name__ + suffix for suffix in ("", *REEXPORTED.get(module_name, ()))]
         for name in getattr(module, "__all__", vars(module)):
             value = getattr(module, name)
-            listed = hasattr(module, "__all__") or getattr(value, "__module__", "") == module.__name__
+            listed = hasattr(module, "__all__") or getattr(value, "__module__", "") in defining
             if name.startswith("_") or name in INTERNAL or not listed or not callable(value):
                 continue
             # Nobody makes the results of the model checker but itself: they may get new fields.

@@ -1,4 +1,4 @@
-"""Secrets that are shown once, and their digests, which the replicated state holds."""
+"""Generates secrets and the digests under which the replicated state stores them."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ import secrets
 
 
 def new_secret() -> str:
-    """256 random bits, in 43 characters that fit into a URL."""
+    """Return 256 random bits as 43 URL-safe characters."""
     return secrets.token_urlsafe(32)
 
 
 def digest_of(secret: str) -> str:
-    """The digest that the state holds. A plain hash is enough for a secret that nobody can guess."""
+    """Return the SHA-256 digest of a secret, in hex. An unguessable secret needs no salt or slow hash."""
     return hashlib.sha256(secret.encode()).hexdigest()

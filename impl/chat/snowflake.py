@@ -1,22 +1,16 @@
-"""Snowflake ids: 63-bit integers that sort by the time at which they were proposed.
+"""Generates Snowflake ids: 63-bit integers that sort by the time at which they were proposed.
 
-Theory of operation
--------------------
-From the top, an id is::
+The layout is Twitter's of 2010. The sign bit stays 0, so an id fits a signed 64-bit column::
 
-    41 bits  milliseconds since the Telegraft epoch, 2025-01-01T00:00:00Z: enough until September 2094
-    10 bits  group: number of the proposing group, so that groups with separate logs never propose the same id
-    12 bits  sequence: counts within one millisecond
+    41 bits  milliseconds since 2025-01-01T00:00:00Z, enough until September 2094
+    10 bits  number of the Raft group, so that groups with separate logs never propose the same id
+    12 bits  sequence number within the millisecond
 
-The sign bit stays 0, so an id fits a signed 64-bit column. (The layout is Twitter's of 2010.)
+An id generated here is only a proposal. The leader stamps it on a command, and the state machine assigns ``max(last id
++ 1, proposed)``. Order and uniqueness thus come from the log, and a carry into the group bits is harmless.
 
-An id made here is a *proposal*. The leader stamps it on a command before the command enters the log, and the state
-machine gives out ``max(last id + 1, proposed)``: order and uniqueness come from the log, and the clock of a leader
-only pushes ids upward. Carrying into the group bits by ``+ 1`` is therefore harmless.
-
-``Snowflakes`` keeps its own proposals growing, too. When the clock stands still or steps back, it counts on from its
-last id, and when the sequence of a millisecond is used up, it uses the next millisecond early: making an id never
-waits. A clock before the epoch (a machine that has not yet set its clock) counts as the epoch.
+Generating an id never blocks. If the clock stalls or steps back, ``Snowflakes`` counts on from its last id, and if a
+millisecond's sequence numbers run out, it borrows the next millisecond. A clock before the epoch counts as the epoch.
 """
 
 from __future__ import annotations
@@ -36,7 +30,7 @@ TIME_MAX_MS: Final = 2**TIME_BITS - 1
 GROUP_MAX: Final = 2**GROUP_BITS - 1
 SEQUENCE_MAX: Final = 2**SEQUENCE_BITS - 1
 ID_MAX: Final = 2**63 - 1
-"""The greatest id: what SQLite, and every signed 64-bit integer, can hold."""
+"""The greatest id, which is the greatest signed 64-bit integer."""
 
 LAST_DAY: Final = "2094-09-07"
 """The day on which ``TIME_MAX_MS`` have passed since the epoch."""
@@ -46,11 +40,11 @@ assert (TIME_MAX_MS << TIME_SHIFT) + (GROUP_MAX << SEQUENCE_BITS) + SEQUENCE_MAX
 
 
 class SnowflakeOutOfRange(ValueError):
-    """A part of an id, or an id, does not fit its bits."""
+    """An id, or one of its parts, does not fit its bits."""
 
 
 class Parts(NamedTuple):
-    """An id taken apart. ``time_ms`` counts from ``EPOCH_MS``."""
+    """The fields of an id. ``time_ms`` counts from ``EPOCH_MS``."""
 
     time_ms: int
     group: int
@@ -58,7 +52,7 @@ class Parts(NamedTuple):
 
 
 def encode(time_ms: int, group: int, sequence: int) -> int:
-    """The id with these parts; ``time_ms`` counts from ``EPOCH_MS``. Raises ``SnowflakeOutOfRange``."""
+    """Return the id with these parts; ``time_ms`` counts from ``EPOCH_MS``. Raises ``SnowflakeOutOfRange``."""
     for name, value, limit in (
         ("time_ms", time_ms, TIME_MAX_MS),
         ("group", group, GROUP_MAX),
@@ -72,23 +66,23 @@ def encode(time_ms: int, group: int, sequence: int) -> int:
 
 
 def decode(snowflake: int) -> Parts:
-    """The inverse of ``encode``. Raises ``SnowflakeOutOfRange`` for an integer that is no id."""
+    """Split an id into its parts. Raises ``SnowflakeOutOfRange``."""
     if not 0 <= snowflake <= ID_MAX:
         raise SnowflakeOutOfRange(f"{snowflake} is no Snowflake id: ids lie in 0..{ID_MAX}")
     return Parts(snowflake >> TIME_SHIFT, snowflake >> SEQUENCE_BITS & GROUP_MAX, snowflake & SEQUENCE_MAX)
 
 
 def unix_ms(snowflake: int) -> int:
-    """The time inside an id, in Unix milliseconds: when the thing it names was first proposed, or shortly after."""
+    """Return the timestamp in an id, in Unix milliseconds."""
     return decode(snowflake).time_ms + EPOCH_MS
 
 
 @final
 class Snowflakes:
-    """A source of growing ids for one group.
+    """A generator of increasing ids for one Raft group. Not thread-safe.
 
-    ``clock_ms`` returns Unix milliseconds and may stand still or step back. ``group`` lies in ``0..GROUP_MAX``;
-    otherwise ``SnowflakeOutOfRange``. One task or thread at a time.
+    ``clock_ms`` returns Unix milliseconds and may stall or step back. A ``group`` outside ``0..GROUP_MAX`` raises
+    ``SnowflakeOutOfRange``.
     """
 
     def __init__(self, clock_ms: Callable[[], int], group: int) -> None:
@@ -98,11 +92,10 @@ class Snowflakes:
         self._first = encode(0, group, 0)  # refuses a group out of range now, not at the first command
 
     def next(self, after: int = 0) -> int:
-        """An id greater than ``after`` and than every id that this source has made.
+        """Return an id greater than ``after`` and than every id generated so far.
 
-        ``after`` is for a new leader: with the last id that it has applied, its ids continue those of its
-        predecessor although its clock may be behind. Raises ``SnowflakeOutOfRange`` when the clock shows a time
-        beyond ``TIME_MAX_MS`` after the epoch, or ``after`` leaves no room.
+        A new leader passes its last applied id as ``after``, so that ids keep increasing even if its clock is behind.
+        Raises ``SnowflakeOutOfRange`` if the clock is past ``LAST_DAY`` or no id is left above ``after``.
         """
         since_epoch_ms = max(self._clock_ms() - EPOCH_MS, 0)
         if since_epoch_ms > TIME_MAX_MS:
@@ -118,7 +111,7 @@ class Snowflakes:
         return candidate
 
     def _following(self, floor: int) -> int:
-        """The least id of this group above ``floor``."""
+        """Return this group's smallest id above ``floor``."""
         if floor == self._last and floor & SEQUENCE_MAX < SEQUENCE_MAX:
             return floor + 1  # nearly always: spares taking the id apart
         time_ms, group, sequence = decode(floor)

@@ -1,1 +1,1 @@
-"""The Python client: begin with ``impl.client.client.Client``."""
+"""The Python client. Start with ``impl.client.client.Client``."""

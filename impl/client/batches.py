@@ -1,10 +1,8 @@
-"""Many messages in few requests, and the outcome of each.
+"""Sends many messages in few requests, and tracks the outcome of each.
 
-Theory of operation
--------------------
-The answer to such a request has an outcome for each message, which is classified as the answer to a request for that
-message alone (``impl.client.outcomes``). Messages that were not done, or whose outcome is unknown, are sent again
-together, in their order and under their own transaction ids, until the time is up.
+A batch response holds an outcome for each message, which is classified like the response to a single send
+(``impl.client.outcomes``). Messages that failed or have an unknown outcome are retried together, in order and with
+their original transaction ids, until the deadline.
 """
 
 from __future__ import annotations
@@ -25,59 +23,56 @@ Sent: TypeAlias = Posted | RequestRejected | NotDone | OutcomeUnknown | RequestI
 """The outcome of one message: what ``Client.send`` would return or raise."""
 
 Run: TypeAlias = Callable[[Request, float], Awaitable[tuple[Attempt, int, int]]]
-"""Makes attempts at one request for some seconds. Returns the last attempt, their number, and the id of the node that
-answered. Raises ``NotDone``, ``OutcomeUnknown`` or ``RequestInvalid``."""
+"""Retries one request until a timeout, and returns the last attempt, the number of attempts and the responding node's
+id. Raises ``NotDone``, ``OutcomeUnknown`` or ``RequestInvalid``."""
 
 Pause: TypeAlias = Callable[[int, float], Awaitable[bool]]
-"""Waits before another attempt. Takes the number of attempts so far and the deadline; returns False if there is no time
-for another."""
+"""Backs off, given the number of attempts so far and the deadline. Returns False if there is no time for another
+attempt."""
 
 
 async def send_many(sends: Sequence[Send], run: Run, pause: Pause, timeout_s: float) -> list[Sent]:
-    """Send messages of one user. ``timeout_s`` is the time for each request. Raises ``Unsendable`` before anything is
-    sent."""
+    """Send one user's messages, with ``timeout_s`` per request. Raises ``Unsendable`` before anything is sent."""
     sent: list[Sent] = []
-    for together, request in list(requests_of_many(sends)):
-        sent += await _send_together(together, request, run, pause, trio.current_time() + timeout_s)
+    for batch, request in list(requests_of_many(sends)):
+        sent += await _send_batch(batch, request, run, pause, trio.current_time() + timeout_s)
     return sent
 
 
-async def _send_together(
-    sends: Sequence[Send], request: Request, run: Run, pause: Pause, deadline: float
-) -> list[Sent]:
+async def _send_batch(sends: Sequence[Send], request: Request, run: Run, pause: Pause, deadline: float) -> list[Sent]:
     sent: dict[int, Sent] = {}
     waiting = list(range(len(sends)))
     rounds = 0
     while True:
-        for place, now in zip(waiting, await _ask(request, sends[0], len(waiting), run, deadline), strict=True):
-            if _is_final(now) or not isinstance(sent.get(place), OutcomeUnknown):
-                sent[place] = now  # otherwise an earlier attempt may have been carried out
-        waiting = [place for place in waiting if isinstance(sent[place], NotDone | OutcomeUnknown)]
+        for index, now in zip(waiting, await _ask(request, sends[0], len(waiting), run, deadline), strict=True):
+            if _is_final(now) or not isinstance(sent.get(index), OutcomeUnknown):
+                sent[index] = now  # otherwise an earlier attempt may have been applied
+        waiting = [index for index in waiting if isinstance(sent[index], NotDone | OutcomeUnknown)]
         rounds += 1
-        refused_for_longer = any(getattr(sent[place], "wait_s", 0) for place in waiting)
-        if not waiting or refused_for_longer or not await pause(rounds, deadline):
-            return [sent[place] for place in range(len(sends))]
-        ((_, request),) = requests_of_many([sends[place] for place in waiting])
+        rate_limited = any(getattr(sent[index], "wait_s", 0) for index in waiting)
+        if not waiting or rate_limited or not await pause(rounds, deadline):
+            return [sent[index] for index in range(len(sends))]
+        ((_, request),) = requests_of_many([sends[index] for index in waiting])
 
 
-async def _ask(request: Request, like: Send, count: int, run: Run, deadline: float) -> list[Sent]:
-    """The outcome of each message in one request; ``like`` is one of the messages."""
+async def _ask(request: Request, sample: Send, count: int, run: Run, deadline: float) -> list[Sent]:
+    """Send one batch request and return the outcome of each message. ``sample`` is any one of the messages."""
     try:
         attempt, attempts, node = await run(request, deadline - trio.current_time())
     except (NotDone, OutcomeUnknown, RequestInvalid) as error:
         return [error] * count
     if isinstance(attempt.value, Rejected):
         return [RequestRejected(attempt.value, attempts=attempts, node=node, detail=attempt.detail)] * count
-    alone = request_of(like)
-    return [_sent(outcomes.of_response(alone, *response), attempts, node) for response in attempt.value]
+    single = request_of(sample)
+    return [_outcome_of(outcomes.of_response(single, *response), attempts, node) for response in attempt.value]
 
 
 def _is_final(sent: Sent) -> bool:
-    """Whether this is the outcome, whatever became of earlier attempts."""
+    """Return whether this outcome holds regardless of earlier attempts."""
     return isinstance(sent, Posted) or (isinstance(sent, RequestRejected) and not hides_first_answer(sent.reply))
 
 
-def _sent(attempt: Attempt, attempts: int, node: int) -> Sent:
+def _outcome_of(attempt: Attempt, attempts: int, node: int) -> Sent:
     match attempt.outcome:
         case AttemptOutcome.REPLY if isinstance(attempt.value, Rejected):
             return RequestRejected(attempt.value, attempts=attempts, node=node, detail=attempt.detail)

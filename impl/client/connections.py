@@ -1,12 +1,10 @@
-"""HTTP to the nodes, for the chat client, the operator's commands and the harness, and the request for a node's status.
+"""Opens HTTP and HTTPS connections to nodes, for the client, the operator commands and the harness.
 
-*HTTPS.* A TLS context, or two environment variables, decide which nodes are trusted: ``TELEGRAFT_CA`` names the
-authority that signed their certificates (by default, the system's authorities are trusted), and
-``TELEGRAFT_CLIENT_CERTIFICATE`` a certificate, with its key, for servers that ask for one. All of this is read when the
-first https address is asked: reading the system's certificates takes 0.13 s of processor time, and most nodes speak
-plain HTTP.
+Unless a TLS context is given, ``TELEGRAFT_CA`` names the trusted CA (default: the system's), and
+``TELEGRAFT_CLIENT_CERTIFICATE`` a client certificate with its key. They are loaded at the first HTTPS request, because
+loading the system's certificates takes 0.13 s of CPU time.
 
-Proxies that the environment names are not used: a client asks the nodes that it was given.
+Proxy settings in the environment are ignored.
 """
 
 from __future__ import annotations
@@ -21,9 +19,8 @@ from impl.node.service import NodeStatus
 from impl.transport.tls.certificates import CertificateUnusable, words_of
 
 LIMITS = httpx2.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=10.0)
-"""The limits of one client, for all nodes together: requests in progress, and connections kept for later requests. Idle
-ones are closed before the server closes them (after 30 s): a request that is sent at that moment has an unknown
-outcome."""
+"""One client's connection pool limits, across all nodes. Idle connections close before the server's 30 s timeout,
+because a request sent just as the server closes one has an unknown outcome."""
 
 _WITHOUT_CERTIFICATES = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
@@ -35,7 +32,7 @@ CERTIFICATE_VARIABLE = "TELEGRAFT_CLIENT_CERTIFICATE"
 
 
 def _tls_of_environment() -> ssl.SSLContext | None:
-    """The TLS context of the environment variables; None if they are not set. Raises ``CertificateUnusable``."""
+    """Return the TLS context that the environment variables describe, or None. Raises ``CertificateUnusable``."""
     ca, certificate = os.environ.get(CA_VARIABLE), os.environ.get(CERTIFICATE_VARIABLE)
     if not ca and not certificate:
         return None
@@ -52,27 +49,27 @@ def _tls_of_environment() -> ssl.SSLContext | None:
 
 
 def tls_of_clients() -> ssl.SSLContext:
-    """The TLS context for connections to nodes that are made without this module. Raises ``CertificateUnusable``."""
+    """Return the TLS context for connections that bypass this module. Raises ``CertificateUnusable``."""
     return _tls_of_environment() or ssl.create_default_context()
 
 
 def tls_fault(error: BaseException) -> str:
-    """The reason why TLS with a node failed, with a remedy; empty if ``error`` has another cause."""
+    """Describe a TLS failure and how to fix it. Return an empty string if ``error`` has another cause."""
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLError):
         cause = cause.__cause__ or cause.__context__
     if cause is None:
         return ""
     if isinstance(cause, ssl.SSLCertVerificationError):
-        return f"its certificate is refused ({words_of(cause)}): name its authority with {CA_VARIABLE}"
-    return f"TLS with it fails ({words_of(cause)}): a node without a certificate has an address with http://"
+        return f"its certificate is refused ({words_of(cause)}): set {CA_VARIABLE} to the file of its CA"
+    return f"the TLS handshake failed ({words_of(cause)}): use http:// for a node without a certificate"
 
 
 class Transport(httpx2.AsyncBaseTransport):
-    """Plain HTTP, and HTTPS from the first request that needs it."""
+    """An HTTP transport that sets up TLS at the first HTTPS request."""
 
     def __init__(self, tls: ssl.SSLContext | None = None) -> None:
-        """``tls``: for HTTPS; without it, the environment variables decide."""
+        """Use ``tls`` for HTTPS, or by default the context from the environment variables."""
         self._tls = tls
         self._plain = httpx2.AsyncHTTPTransport(verify=_WITHOUT_CERTIFICATES, limits=LIMITS, trust_env=False)
         self._secure: httpx2.AsyncHTTPTransport | None = None
@@ -98,15 +95,15 @@ def open_http(
     token: str = "",
     tls: ssl.SSLContext | None = None,
 ) -> httpx2.AsyncClient:
-    """An HTTP client, to be closed by the caller. ``timeout_s`` for each step of a request; ``transport`` replaces the
-    network; requests are made in the session of the ``token``, if there is one; ``tls`` is used for https."""
+    """Return an HTTP client, which the caller must close. ``timeout_s`` applies to each phase of a request,
+    ``transport`` replaces the network, and ``token`` authenticates every request."""
     headers = {"Authorization": f"Bearer {token}"} if token else None
     transport = transport or Transport(tls)
     return httpx2.AsyncClient(timeout=timeout_s, transport=transport, headers=headers, trust_env=False)
 
 
 async def status_of(http: httpx2.AsyncClient, url: str) -> NodeStatus | None:
-    """The status of the node at this address; None if it does not answer."""
+    """Return the status of the node at this URL, or None if it does not respond."""
     try:
         response = await http.get(f"{url}/v1/status")
         return decode_status(response.content)

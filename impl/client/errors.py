@@ -1,7 +1,7 @@
-"""The errors of a call, which otherwise ends with a reply.
+"""Defines the exceptions that client calls raise.
 
-Every error of a call holds ``attempts``, the number of requests that were made, and ``node``, the id of the node that
-got the last one (0 if the client does not know it).
+Each has ``attempts``, the number of requests made, and ``node``, the id of the node that received the last one (0 if
+unknown).
 """
 
 from __future__ import annotations
@@ -13,11 +13,10 @@ from impl.chat.commands import Rejected
 
 
 class NotDone(service.NotDone):
-    """Certainly without effect, now and later: no attempt can have been carried out. ``reason`` as in
-    ``impl.chat.service``, or one of the client's own: ``unreachable`` (no connection),
-    ``connection-lost`` (queries only), ``timeout``, ``failed``.
+    """The call had no effect and never will.
 
-    ``wait_s``: the node refuses the request again before this number of seconds has passed; 0: it did not say so.
+    ``reason`` is the server's, or one of ``unreachable``, ``connection-lost`` (queries only), ``timeout`` and
+    ``failed``. ``wait_s`` is the server's ``Retry-After`` in seconds, or 0.
     """
 
     def __init__(self, reason: str, detail: str, *, attempts: int, node: int, wait_s: int = 0) -> None:
@@ -28,8 +27,8 @@ class NotDone(service.NotDone):
 
 
 class OutcomeUnknown(service.OutcomeUnknown):
-    """At least one attempt may have been carried out, or may still be. Calling again with the same transaction id
-    gives the first answer, or has the effect for the first time."""
+    """An attempt may have been applied, or may still be. A retry with the same transaction id is safe: it returns the
+    stored response or applies the command for the first time."""
 
     def __init__(self, detail: str, *, attempts: int, node: int) -> None:
         super().__init__(detail)
@@ -38,8 +37,10 @@ class OutcomeUnknown(service.OutcomeUnknown):
 
 
 class RequestRejected(Exception):
-    """The state machine refused: ``reply`` is its reply, ``detail`` the sentence in which the node says what to do.
-    Raised by the methods of ``Client`` that name an operation; ``execute`` and ``call`` return the reply instead."""
+    """The state machine rejected the command. ``reply`` is the rejection and ``detail`` the server's explanation.
+
+    The named operations of ``Client`` raise this; ``execute`` and ``call`` return the reply instead.
+    """
 
     def __init__(self, reply: Rejected, *, attempts: int, node: int, detail: str = "") -> None:
         super().__init__(f"{reply.reason} (as of {reply.as_of}){detail and ': '}{detail}")
@@ -50,13 +51,13 @@ class RequestRejected(Exception):
 
 
 class RequestInvalid(Exception):
-    """The server refused the request itself, or the group's own state machine did: sending it again is pointless.
+    """The server or the plug-in state machine found the request invalid, so a retry cannot succeed.
 
-    ``status`` is the HTTP status, ``problem`` the members of the RFC 9457 problem (empty when there was none).
+    ``status`` is the HTTP status, and ``problem`` the RFC 9457 problem details (empty if there were none).
     """
 
     def __init__(self, status: int, problem: dict[str, Any], *, attempts: int, node: int) -> None:
-        super().__init__(str(problem.get("detail", f"the server answered {status} without saying why")))
+        super().__init__(str(problem.get("detail", f"the server returned {status} without details")))
         self.status = status
         self.problem = problem
         self.attempts = attempts

@@ -1,4 +1,4 @@
-"""Identifies the user of a client without a token: the counterpart of ``impl.api.auth.identity``."""
+"""Builds the headers that identify a user on a cluster that does not require login."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from typing import TypeAlias
 from impl.http.wire import USER_HEADER
 
 Credentials: TypeAlias = Callable[[int], Mapping[str, str]]
-"""Takes the id of a user. Returns the request headers that identify this user."""
+"""A function from a user id to the request headers that identify that user."""
 
 
 def user_header(user_id: int) -> dict[str, str]:
-    """The header that the server trusts where nobody has to log in."""
+    """Return the ``Telegraft-User`` header, which a development cluster trusts."""
     return {USER_HEADER: str(user_id)}

@@ -1,7 +1,7 @@
-"""The messages of a chat as they are shown, with later edits, deletions and reactions applied.
+"""Applies edits, deletions and reactions to a chat's messages for display.
 
-A chat is a log with dense numbers. Edits, deletions and reactions are entries of this log, each about an earlier one.
-So the log from any number on holds all changes of the messages in it.
+Each of these changes is a log entry that refers to an earlier one, so any suffix of the log contains all changes to its
+own messages.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ from typing import NamedTuple
 from impl.chat.commands import Message
 
 CHANGES = ("edit", "delete", "react")
-"""Kinds of messages that are shown as part of another one."""
+"""The kinds of messages that are displayed as part of another message."""
 
 TEXTS = ("text", "reply")
-"""Kinds of messages that people write. One without a text was deleted: all that a user has written can be deleted at
-once, without a message about it."""
+"""The kinds of messages that users write. An empty one was deleted: erasing all of a user's texts leaves no deletion
+messages."""
 
 
 class Shown(NamedTuple):
-    """One message in its present state."""
+    """A message with its later changes applied."""
 
     message: Message
     text: str
@@ -31,7 +31,7 @@ class Shown(NamedTuple):
 
 
 class ChatLog:
-    """The end of a chat's log, without a gap."""
+    """A contiguous suffix of a chat's log."""
 
     def __init__(self) -> None:
         self._messages: dict[int, Message] = {}  # by number, ascending
@@ -39,7 +39,7 @@ class ChatLog:
 
     @property
     def first(self) -> int:
-        """The number of the first message that is known; 0: none is."""
+        """The lowest sequence number held; 0 if the log is empty."""
         return next(iter(self._messages), 0)
 
     @property
@@ -47,8 +47,8 @@ class ChatLog:
         return next(reversed(self._messages), 0)
 
     def add(self, messages: Iterable[Message]) -> bool:
-        """Add messages that directly follow the last one, or directly precede the first. Returns False, and adds none,
-        if messages between are missing. Known messages are skipped."""
+        """Add messages that directly follow the last one or precede the first, skipping duplicates. If that would leave
+        a gap, add none and return False."""
         new = [message for message in messages if message.seq not in self._messages]
         if not new:
             return True
@@ -65,7 +65,7 @@ class ChatLog:
         return True
 
     def shown(self) -> list[Shown]:
-        """All messages except changes of others, the oldest first."""
+        """Return the messages to display, oldest first."""
         return [self._show(message) for message in self._messages.values() if message.kind not in CHANGES]
 
     def get(self, seq: int) -> Shown | None:

@@ -1,15 +1,11 @@
-"""The nodes of a cluster as a client reaches them, and which of them it asks next.
+"""Chooses the node for a client's next request.
 
-Theory of operation
--------------------
-A client may reach the nodes under other addresses than they advertise (through proxies, port forwarding, names that
-only resolve inside). So it only ever asks the addresses that it was given, and matches the leader's *id*, which every
-response names, to one of them: by the mapping that it was given, or by the ids with which the nodes have answered so
-far. Where no id is known, the advertised address of the leader counts if it is among the given ones.
+A client may reach nodes at other addresses than they advertise, such as through a proxy, so it uses only the URLs that
+it was given. Every response names the leader's id, which is matched to a URL through the given mapping or through the
+ids that nodes have reported. Failing that, the leader's advertised address is used if it is among the given URLs.
 
-Any node answers any request, as followers forward: the leader is merely the shortest way. When an attempt fails, the
-next goes to the leader, if the failing node named one that has not failed in this call, or else to the next node in
-the ring; when all have failed, to each of them again.
+Followers forward requests, so going to the leader only saves a hop. After a failure, the next attempt goes to the
+reported leader, unless that has already failed in this call, and otherwise to the next node in round-robin order.
 """
 
 from __future__ import annotations
@@ -19,12 +15,13 @@ from urllib.parse import urlsplit
 
 
 class Nodes:
-    """The addresses of a cluster; ``current`` is the one to ask first."""
+    """The URLs of a cluster's nodes. ``current`` is the one to try first."""
 
     def __init__(self, nodes: Sequence[str] | Mapping[int, str]) -> None:
-        """``nodes``: base URLs, in any order, or node id -> base URL. Raises ``ValueError`` when there are none."""
+        """Take a list of base URLs, or a mapping from node id to base URL. Raises ``ValueError`` if it is empty or
+        invalid."""
         if isinstance(nodes, str):
-            raise ValueError(f"give the nodes as a list of URLs, not as the string {nodes!r}")
+            raise ValueError(f"pass the nodes as a list of URLs, not as the string {nodes!r}")
         self._url_of: dict[int, str] = {}
         if isinstance(nodes, Mapping):
             self._url_of = {node_id: _base(url) for node_id, url in nodes.items()}
@@ -33,28 +30,28 @@ class Nodes:
         self.urls = tuple(dict.fromkeys(given))
         for url in self.urls:
             if not _is_address(url):
-                raise ValueError(f"{url!r} is no URL of a node: write it like http://127.0.0.1:8101")
+                raise ValueError(f"{url!r} is not a node URL; expected the form http://127.0.0.1:8101")
         if not self.urls:
-            raise ValueError("a client needs the URL of at least one node, like http://127.0.0.1:8101")
+            raise ValueError("a client needs the URL of at least one node, such as http://127.0.0.1:8101")
         self.current = self.urls[0]
 
     def id_of(self, url: str) -> int:
-        """The id of the node at an address, 0 when it is not known."""
+        """Return the id of the node at a URL; 0 if unknown."""
         return next((node_id for node_id, known in self._url_of.items() if known == url), 0)
 
     def url_of(self, node_id: int) -> str | None:
-        """The address of a node, None when it is not known."""
+        """Return the URL of a node; None if unknown."""
         return self._url_of.get(node_id)
 
     def learn(self, url: str, node_id: int) -> None:
-        """The node at ``url`` answered with this id. An explicit mapping is not changed."""
+        """Record that the node at ``url`` reported this id, unless the client was given an explicit mapping."""
         if self._ids_given or self._url_of.get(node_id) == url:
             return
         self._url_of = {known: at for known, at in self._url_of.items() if at != url}
         self._url_of[node_id] = url
 
     def leader(self, leader_id: int, leader_url: str) -> str | None:
-        """The address at which to reach the leader with this id and advertised address; None if it is not known."""
+        """Return the URL at which to reach the leader with this id and advertised address; None if unknown."""
         known = self._url_of.get(leader_id)
         if known is not None:
             return known
@@ -62,7 +59,7 @@ class Nodes:
         return advertised if advertised in self.urls and not self._ids_given else None
 
     def after(self, failed: str, leader: str | None, failed_in_call: set[str]) -> str:
-        """The node to ask after ``failed``. Forgets ``failed_in_call`` when it holds all nodes."""
+        """Return the URL to try after ``failed``. Clears ``failed_in_call`` once it contains every node."""
         if leader is not None and leader not in failed_in_call:
             return leader
         if len(failed_in_call) >= len(self.urls):
@@ -77,7 +74,7 @@ def _base(url: str) -> str:
 
 
 def _is_address(url: str) -> bool:
-    """Whether this is the URL of a server, with a possible port."""
+    """Return whether this is an HTTP or HTTPS URL with a host and a valid port, if any."""
     try:
         parts = urlsplit(url)
         return parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0

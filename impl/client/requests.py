@@ -1,28 +1,23 @@
-"""Each command as an HTTP request: method, path, body, and how its answer becomes a reply.
+"""Builds HTTP requests from the commands' declared routes, and decodes the responses. Performs no I/O.
 
-Theory of operation
--------------------
-Pure functions from command to request and from body to reply; no network. Writes carry their transaction id in the path
-or in the ``Idempotency-Key`` header, so that the server recognises a repeated request. ``proposed_id`` is never sent:
-the leader stamps it.
-
-An answer that lacks a field of the reply counts as malformed.
+A write carries its transaction id in the path or in the ``Idempotency-Key`` header, so that the server recognizes a
+retry. ``proposed_id`` is never sent, because the leader assigns it. A response that lacks a required field is
+malformed.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Sequence
-from functools import partial
-from typing import Any, Literal, NamedTuple, get_args, get_origin
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache, partial
+from typing import Any, NamedTuple, TypeAlias, get_args, get_origin
 from urllib.parse import quote
 
 import msgspec
 
 from impl.chat import commands
-from impl.chat.commands import ChatCommand, Reply
-from impl.client.connections import decode_status
+from impl.chat.commands import Command
 from impl.http import wire
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.node.service import Consistency
@@ -30,113 +25,96 @@ from impl.node.service import Consistency
 _TXN_ID = re.compile(wire.TXN_ID_PATTERN)
 _MANY = b'{"messages":[%b]}'
 
+Decode: TypeAlias = Callable[[bytes], Any]
+"""Decodes the body of a 2xx response. Raises ``ValueError`` or ``msgspec.MsgspecError``."""
+
 
 class Request(NamedTuple):
-    """One request, without the node it goes to."""
+    """An HTTP request that can be sent to any node."""
 
     method: str
     path: str
     body: bytes | None
     headers: dict[str, str]
-    actor: int | None  # the user in whose name it is made
+    actor: int | None  # the acting user
     is_write: bool
-    decode: Callable[[bytes], Any]  # the body of a 2xx to a reply; raises ValueError or msgspec.MsgspecError
+    decode: Decode
 
 
 class Response(NamedTuple):
-    """The outcome of one of many messages: the answer to a request for this message alone."""
+    """The result of one message in a batch, in the form of the response to a single send."""
 
     status: int
     body: bytes
 
 
 class Unsendable(ValueError):
-    """The command cannot be put into a request; nothing was sent."""
+    """The command cannot be expressed as a request. Nothing was sent."""
 
 
-def request_of(command: ChatCommand, consistency: Consistency = "linearizable") -> Request:
-    """The request for a command; ``consistency`` is that of a query. Raises ``Unsendable`` for a transaction id that no
-    request can carry."""
-    fresh = consistency == "linearizable"  # the server's default
-    more = "" if fresh else f"&consistency={consistency}"
-    if isinstance(command, commands.CreateUser):
-        return _post("/v1/users", {"username": command.username}, command.txn_id, None, _user_created)
-    if isinstance(command, commands.CreateChat):
-        return _post("/v1/chats", {"name": command.name}, command.txn_id, command.actor, _chat_created)
-    if isinstance(command, commands.OpenDirect):
-        headers = {wire.TXN_HEADER: checked(command.txn_id)}
-        return Request("PUT", f"/v1/users/{command.user_id}/chat", None, headers, command.actor, True, _direct_chat)
-    if isinstance(command, commands.ListChats):
-        path = f"/v1/users/me/chats{page_query(command.page, more)}"
-        return Request("GET", path, None, {}, command.actor, False, _chats)
-    if isinstance(command, commands.LookUpUsers):
-        ids = ",".join(str(user_id) for user_id in command.user_ids)
-        return Request("GET", f"/v1/users?ids={ids}{more}", None, {}, command.actor, False, _users)
-    if isinstance(command, commands.FindUser):
-        path = f"/v1/users?username={quote(command.username, safe='')}{more}"
-        return Request("GET", path, None, {}, None, False, _users)
-    if isinstance(command, commands.CatchUp):
-        only = f"&chat={command.only_chat}" if command.only_chat else ""
-        return Request("GET", f"/v1/sync?since={command.position}{only}", None, {}, command.actor, False, missed_of)
-    chat = f"/v1/chats/{command.chat_id}"
-    if isinstance(command, commands.ReadMessages):
-        path = f"{chat}/messages?after={command.after}&limit={command.limit}{more}"
-        return Request("GET", path, None, {}, command.actor, False, messages)
-    if isinstance(command, commands.ListMembers):
-        path = f"{chat}/members{page_query(command.page, more)}"
-        return Request("GET", path, None, {}, command.actor, False, _members)
-    if isinstance(command, commands.Send):
-        path = f"{chat}/messages/{quote(checked(command.txn_id), safe='')}"
-        headers = {"Content-Type": "application/json"}
-        return Request("PUT", path, _encode({"text": command.text}), headers, command.actor, True, _posted)
-    headers = {wire.TXN_HEADER: checked(command.txn_id)}
-    if isinstance(command, commands.MakePrivate):
-        return Request("PUT", f"{chat}/private", None, headers, command.actor, True, _membership)
-    if isinstance(command, commands.Invite):
-        path = f"{chat}/invitations/{command.user_id}"
-        return Request("PUT", path, None, headers, command.actor, True, _posted)
-    if isinstance(command, commands.Describe):
-        headers["Content-Type"] = "application/json"
-        body = _encode({command.kind: command.text})
-        return Request("PUT", f"{chat}/{command.kind}", body, headers, command.actor, True, _membership)
-    if isinstance(command, commands.Manage):
-        path = f"{chat}/{'invitations' if command.kind == 'uninvite' else 'members'}/{command.user_id}"
-        if command.kind not in commands.ROLES:
-            return Request("DELETE", path, None, headers, command.actor, True, _membership)
-        headers["Content-Type"] = "application/json"
-        body = _encode({"role": command.kind})
-        return Request("PUT", f"{path}/role", body, headers, command.actor, True, _membership)
-    if isinstance(command, commands.SendAbout):
-        if command.kind == "delete":
-            path = f"{chat}/messages/{command.seq}"
-            return Request("DELETE", path, None, headers, command.actor, True, _posted)
-        path = f"{chat}/messages/{quote(command.txn_id, safe='')}"
-        body = json.dumps({"text": command.remark, "kind": command.kind, "about": command.seq}).encode()
-        return Request("PUT", path, body, {"Content-Type": "application/json"}, command.actor, True, _posted)
-    method = "PUT" if isinstance(command, commands.Join) else "DELETE"
-    return Request(method, f"{chat}/members/me", None, headers, command.actor, True, _membership)
+def request_of(command: Command, consistency: Consistency = "linearizable") -> Request:
+    """Return the request that executes a command; ``consistency`` applies to queries. Raises ``Unsendable``."""
+    fields = msgspec.structs.asdict(command)
+    return build_request(type(command), fields.get("actor"), fields | {"consistency": consistency})
 
 
-def read_near(
-    actor: int | None, chat_id: int, where: Literal["before", "around"], seq: int, limit: int, consistency: Consistency
+def build_request(
+    kind: type, actor: int | None, fields: Mapping[str, Any], body: bytes | None = None, decode: Decode | None = None
 ) -> Request:
-    """The request for the last messages before a sequence number, or for those around it."""
-    path = f"/v1/chats/{chat_id}/messages?{where}={seq}&limit={limit}&consistency={consistency}"
-    return Request("GET", path, None, {}, actor, False, messages)
+    """Fill in the declared route of a command type with these field values. Raises ``Unsendable``.
+
+    ``body`` and ``decode`` are for commands whose HTTP bodies differ from their fields and replies.
+    """
+    declared = commands.DECLARATIONS[kind]
+    route = next((one for one in declared.routes if not one.when or fields[str(one.when[0])] in one.when[1:]), None)
+    if route is None:
+        raise Unsendable(f"no route of the API takes this {kind.__name__}; check its arguments")
+    if route.body:
+        body = _encode({key: fields[name] for key, name in route.body.items()})
+    headers = {} if body is None else {"Content-Type": "application/json"}
+    if "txn_id" in fields:
+        txn_id = checked(fields["txn_id"])
+        if "{txn_id}" not in route.template:
+            headers[wire.TXN_HEADER] = txn_id
+    method, path = route.template.format_map(_Placeholders(fields)).split(" ", 1)
+    path = path if "?" in path else path.replace("&", "?", 1)
+    is_write = "proposed_id" in kind.__annotations__
+    return Request(method, path, body, headers, actor, is_write, decode or decoder_for(declared.replies))
+
+
+class _Placeholders:
+    """The text for each placeholder in a route's template."""
+
+    def __init__(self, fields: Mapping[str, Any]) -> None:
+        self._fields = fields
+
+    def __getitem__(self, name: str) -> str:
+        if name == "options":
+            consistency = self._fields["consistency"]
+            return "" if consistency == "linearizable" else f"&consistency={consistency}"
+        value = self._fields[name]
+        if name == "page":
+            return "" if value is None else f"&after={value.after}&limit={value.limit}"
+        return ",".join(map(str, value)) if isinstance(value, tuple) else quote(str(value), safe="")
+
+
+def get(path: str, actor: int | None, decode: Decode) -> Request:
+    """Return a GET request for an operation that is not a single command."""
+    return Request("GET", path, None, {}, actor, False, decode)
 
 
 def events_request(actor: int, position: int | None, chat_id: int, *, people: bool = False) -> Request:
-    """The request for a stream of the messages after a position, or of new ones only (None); of one chat, or of all
-    (0). ``people``: also report which users are present or typing."""
+    """Return the request for a stream of the messages after ``position``, or of new ones if it is None. ``chat_id`` 0
+    selects all chats, and ``people`` adds presence and typing events."""
     named = (("since", position), ("chat", chat_id or None), ("people", "true" if people else None))
     query = "&".join(f"{name}={value}" for name, value in named if value is not None)
-    return Request("GET", f"/v1/events?{query}", None, {}, actor, False, missed_of)
+    return get(f"/v1/events?{query}", actor, missed_of)
 
 
 def requests_of_many(sends: Sequence[commands.Send]) -> Iterator[tuple[Sequence[commands.Send], Request]]:
-    """As few requests as possible for messages of one user, in their order, each with the messages that it sends.
+    """Split one user's messages, in order, into as few requests as possible, and yield each with its messages.
 
-    An answer becomes one ``Response`` for each of these messages. Raises ``Unsendable``.
+    Each response decodes to one ``Response`` per message. Raises ``Unsendable``.
     """
     begin, size_bytes, messages = 0, 0, list[bytes]()
     for at, send in enumerate(sends):
@@ -155,48 +133,36 @@ def _post_many(messages: list[bytes], actor: int) -> Request:
     return Request("POST", "/v1/messages", body, headers, actor, True, partial(_responses, len(messages)))
 
 
-def page_query(page: commands.Page | None, more: str = "") -> str:
-    """The query for a list, or a page of it, and ``more`` parameters."""
-    paging = "" if page is None else f"&after={page.after}&limit={page.limit}"
-    return (paging + more).replace("&", "?", 1)
+def plugin_body(**value: Any) -> bytes:
+    """Encode a plug-in command or query. Raises ``TypeError`` or ``ValueError`` for a value that is not valid JSON."""
+    return json.dumps(value, allow_nan=False).encode("ascii")
 
 
-def status_request() -> Request:
-    """The request for a node's ``NodeStatus``."""
-    return Request("GET", "/v1/status", None, {}, None, False, decode_status)
-
-
-def _post(path: str, body: dict[str, str], txn_id: str, actor: int | None, decode: Callable[[bytes], Reply]) -> Request:
-    headers = {"Content-Type": "application/json", wire.TXN_HEADER: checked(txn_id)}
-    return Request("POST", path, _encode(body), headers, actor, True, decode)
-
-
-def _encode(body: dict[str, str]) -> bytes:
-    """JSON in ASCII: a text that is no Unicode (half a surrogate pair) reaches the server, which says what is wrong."""
+def _encode(body: dict[str, Any]) -> bytes:
+    """Encode a body as ASCII JSON, so that even a lone surrogate reaches the server, which reports the error."""
     return json.dumps(body).encode("ascii")
 
 
 def checked(txn_id: str) -> str:
-    """The transaction id. Raises ``Unsendable`` for a text that cannot be one."""
+    """Return the transaction id, or raise ``Unsendable`` if it is invalid."""
     if _TXN_ID.fullmatch(txn_id) is None or txn_id in (".", ".."):
         raise Unsendable(
-            f"{txn_id[:64]!r} cannot be a transaction id: take 1 to 128 visible ASCII characters, "
-            "and neither '.' nor '..', which a path cannot hold"
+            f"{txn_id[:64]!r} cannot be a transaction id: use 1 to 128 visible ASCII characters, "
+            "other than '.' and '..', which are not valid in a path"
         )
     return txn_id
 
 
-# --- answers -----------------------------------------------------------------------------------------------------
+# --- responses ---------------------------------------------------------------------------------------------------
 
 
 def _object_of(kind: Any) -> Any:
-    """The type of a reply in the API's JSON, where structs are objects. In the log and between nodes they are
-    arrays."""
+    """Return a reply's type in the API's JSON, where structs are objects instead of arrays."""
     if get_origin(kind) is tuple:
         return tuple[_object_of(get_args(kind)[0]), ...]  # type: ignore[misc]
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         fields = [
-            # Nodes of an earlier release leave out what has a default.
+            # Nodes of an earlier release omit fields that have a default.
             (field.name, _object_of(field.type), *([] if field.required else [field.default]))
             for field in msgspec.structs.fields(kind)
         ]
@@ -204,25 +170,17 @@ def _object_of(kind: Any) -> Any:
     return kind
 
 
-def decoder(reply: Any) -> Callable[[bytes], Any]:
-    """A function that decodes the body of an answer to a reply of this type. Unknown fields are ignored."""
-    of_object = msgspec.json.Decoder(_object_of(reply), strict=False)  # 64-bit numbers come as strings
+def decoder(reply: Any) -> Decode:
+    """Return a function that decodes a response body into a reply of this type, ignoring unknown fields."""
+    of_object = msgspec.json.Decoder(_object_of(reply), strict=False)  # 64-bit numbers arrive as strings
     return lambda body: msgspec.convert(of_object.decode(body), reply, from_attributes=True)
 
 
-_user_created = decoder(commands.UserCreated)
-_chat_created = decoder(commands.ChatCreated)
-_chat_found = decoder(commands.ChatFound)
-_posted = decoder(commands.Posted)
-_unchanged = decoder(commands.Unchanged)
 _plain_messages = decoder(commands.Messages)
-_members = decoder(commands.Members)
-_chats = decoder(commands.Chats)
-_users = decoder(commands.Users)
 
 
 class _About(msgspec.Struct):
-    """The number of the message that an item is about."""
+    """The sequence number of the message that an item refers to."""
 
     about: int = 0
 
@@ -232,7 +190,7 @@ class _Abouts(msgspec.Struct):
 
 
 def messages(body: bytes) -> commands.Messages:
-    """The messages in an answer. Those about another message get the text that they have in the log."""
+    """Decode a page of messages. Those that refer to another message get the text that they have in the log."""
     reply: commands.Messages = _plain_messages(body)
     if b'"about":' not in body:
         return reply
@@ -254,32 +212,32 @@ class _Event(msgspec.Struct, gc=False):
     text: str
     about: int = 0
 
-    def plain(self) -> commands.Event:
+    def to_event(self) -> commands.Event:
         text = f"{self.about} {self.text}" if self.about else self.text
         message = commands.Message(self.seq, self.message_id, self.kind, self.author, self.txn_id, text)
         return commands.Event(self.chat_id, message)
 
 
-class _News(msgspec.Struct):
+class _EventPage(msgspec.Struct):
     items: list[_Event]
     position: int
     more: bool
 
 
 _event = msgspec.json.Decoder(_Event, strict=False)
-_news = msgspec.json.Decoder(_News, strict=False)
+_event_page = msgspec.json.Decoder(_EventPage, strict=False)
 
 
 def event_of(data: bytes) -> commands.Event:
-    """A message in the format of the feed. Raises ``msgspec.MsgspecError``."""
-    return _event.decode(data).plain()
+    """Decode one message of an event stream. Raises ``msgspec.MsgspecError``."""
+    return _event.decode(data).to_event()
 
 
 def missed_of(body: bytes) -> commands.Missed:
-    """A page of the feed, or a frame of a WebSocket with messages. Raises ``msgspec.MsgspecError``."""
-    news = _news.decode(body)
-    events = tuple(event.plain() for event in news.items)
-    return commands.Missed(events, news.position, not news.more, last_id=news.position)
+    """Decode a page of events, or a WebSocket frame with messages. Raises ``msgspec.MsgspecError``."""
+    page = _event_page.decode(body)
+    events = tuple(event.to_event() for event in page.items)
+    return commands.Missed(events, page.position, not page.more, last_id=page.position)
 
 
 class _Outcomes(msgspec.Struct):
@@ -297,19 +255,76 @@ def _responses(count: int, body: bytes) -> list[Response]:
     return [Response(msgspec.json.decode(one, type=_Outcome).status, bytes(one)) for one in outcomes]
 
 
-class _DirectChatBody(msgspec.Struct):
-    created: bool
+class _Roles(msgspec.Struct):
+    owner: int | None
+    moderators: tuple[int, ...]
+    as_of: int
 
 
-def _direct_chat(body: bytes) -> Reply:
-    reply: Reply = (_chat_created if msgspec.json.decode(body, type=_DirectChatBody).created else _chat_found)(body)
-    return reply
+_listed_roles = msgspec.json.Decoder(_Roles, strict=False)
 
 
-class _MembershipBody(msgspec.Struct):
-    changed: bool
+def _roles(body: bytes) -> commands.Roles:
+    found = _listed_roles.decode(body)
+    return commands.Roles(found.owner or 0, found.moderators, found.as_of)
 
 
-def _membership(body: bytes) -> Reply:
-    reply: Reply = (_posted if msgspec.json.decode(body, type=_MembershipBody).changed else _unchanged)(body)
-    return reply
+class _ItemChat(msgspec.Struct):
+    """The chat of an item; its other fields are those of a message."""
+
+    chat_id: int
+
+
+class _Page(msgspec.Struct):
+    items: list[_ItemChat]
+    next: int | None
+
+
+_found_page = msgspec.json.Decoder(_Page, strict=False)  # ids come as strings
+
+
+def found_messages(body: bytes) -> commands.FoundMessages:
+    """Decode a page of mentions or search results."""
+    page = _found_page.decode(body)
+    found = messages(body)
+    items = (commands.Found(item.chat_id, message) for item, message in zip(page.items, found.items, strict=True))
+    return commands.FoundMessages(tuple(items), page.next or 0, found.as_of)
+
+
+def plugin_reply(body: bytes) -> Any:
+    """Decode the JSON value that the plug-in state machine returned."""
+    response = json.loads(body)
+    if not isinstance(response, dict) or "reply" not in response:
+        raise ValueError("the response has no reply")
+    return response["reply"]
+
+
+def ignore_body(_body: bytes) -> None:
+    """Decode a response whose body carries no information."""
+
+
+def _either(flag: str, if_true: type, if_false: type) -> Decode:
+    """Return a decoder that chooses between two reply types by a boolean member of the body."""
+    flagged = msgspec.json.Decoder(msgspec.defstruct("Flagged", [("flag", bool)], rename={"flag": flag}))
+    one, other = decoder(if_true), decoder(if_false)
+    return lambda body: (one if flagged.decode(body).flag else other)(body)  # type: ignore[attr-defined]
+
+
+_DECODERS: dict[tuple[type, ...], Decode] = {
+    (commands.Posted, commands.Unchanged): _either("changed", commands.Posted, commands.Unchanged),
+    (commands.ChatCreated, commands.ChatFound): _either("created", commands.ChatCreated, commands.ChatFound),
+    (commands.Messages,): messages,
+    (commands.Missed,): missed_of,
+    (commands.Roles,): _roles,
+    (commands.FoundMessages,): found_messages,
+    (commands.Done,): ignore_body,
+    (commands.Done, commands.DoneInPart): ignore_body,
+    (commands.Granted,): ignore_body,
+}
+"""The decoders for declared reply types whose JSON differs from the struct's fields."""
+
+
+@cache
+def decoder_for(replies: tuple[type, ...]) -> Decode:
+    """Return the decoder for a response that is one of these reply types."""
+    return _DECODERS.get(replies) or decoder(*replies)

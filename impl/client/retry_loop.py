@@ -1,43 +1,38 @@
-"""The calls of a client: a request is repeated until its outcome is known or the time is up.
+"""Retries a request across nodes until its outcome is known or its deadline passes.
 
-Theory of operation
--------------------
-One *call* is one command under one deadline. It makes *attempts*, each one HTTP request to one node under its own,
-shorter timeout. An attempt that fails is followed by another, on another node, after a pause that grows and is
-jittered, so that clients that failed together do not return together. Every attempt of a write carries the same
-transaction id, so the service carries it out at most once however many attempts get through; an attempt may therefore
-be given up and repeated at any time.
+A *call* is one command with one deadline. It makes *attempts*, each a single HTTP request with a shorter timeout. After
+a failure the next attempt goes to another node, after an exponential backoff with jitter. All attempts of a write carry
+the same transaction id, so the write is applied at most once, and an attempt can be abandoned at any time. A call ends
+with one of:
 
-A call ends in one of these ways:
+* the state machine's reply. ``execute`` and ``call`` return a ``Rejected``; named operations such as ``send`` raise
+  ``RequestRejected``;
+* ``NotDone``: the deadline passed and no attempt had an effect. A failed query always ends this way;
+* ``OutcomeUnknown``: the deadline passed and an attempt of a write may have had an effect, or may still have one;
+* ``RequestInvalid``: the server refused the request as invalid, for example because a text is too long.
 
-* the state machine's reply. ``execute`` and ``call`` return it, ``Rejected`` included; the methods that name an
-  operation (``send``, ``join`` ...) return its result and raise ``RequestRejected`` for a rejection;
-* ``NotDone``: the deadline passed and *every* attempt certainly had no effect. For a query, any failure;
-* ``OutcomeUnknown``: the deadline passed and at least one attempt of a write may have had, or may yet have, an effect;
-* ``RequestInvalid``: the server refused the request itself (a text that is too long, say).
+*Rate limits.* After a 429 the client waits for ``Retry-After`` and retries the same node, or fails at once if that
+would exceed the deadline. It ignores the header on a 503, because the header counts whole seconds and an election takes
+a fraction of one.
 
-*Limits.* A node that has had enough from a user, or from an address, answers 429 and says with ``Retry-After`` when it
-takes more. The client waits that long, and asks the same node again; if there is not that much time left, the call ends
-at once. With a 503 the header is ignored: it is meant for clients without a pause of their own, and counts whole
-seconds, while a leader is elected in a fraction of one.
-
-The client follows the leader (see ``impl.client.node_selection``), remembers it between calls and shares it, like the
-connections, with all clients made from it by ``as_user``. It may be used by many tasks at once.
+Clients derived from each other share their connections and the cached leader. Many tasks may use a client concurrently.
 """
 
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
 import httpx2
 import trio
 
-from impl.chat.commands import ChatCommand, Rejected, Reply
+from impl.chat.commands import ChatCommand, Command, Rejected, Reply
 from impl.chat.commands.replies import hides_first_answer
 from impl.client import outcomes
-from impl.client.call_counters import Calls
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.identity import Credentials
 from impl.client.node_selection import Nodes
@@ -49,43 +44,88 @@ from impl.node.service import Consistency
 Expected = TypeVar("Expected")
 
 CALL_TIMEOUT_S = 10.0
-"""The time for a whole call: several elections."""
+"""The default timeout of a call: long enough for several elections."""
 
 ATTEMPT_TIMEOUT_S = 2.0
-"""The time for one attempt: after a node that is cut off or paused, the call has time for several others."""
+"""The default timeout of an attempt, which leaves time for other nodes if one is partitioned or paused."""
 
 CONNECT_TIMEOUT_S = 0.5
-"""The time to connect: within one data centre it takes a millisecond, and a lost SYN is repeated after a second
-only."""
+"""The default connect timeout. Connecting takes a millisecond within a data center, but a lost SYN is retransmitted
+only after a second."""
 
 ATTEMPT_MIN_S = 0.02
-"""The least time left for another attempt: a shorter one would only turn "not done" into "unknown"."""
+"""The minimum time left for another attempt. A shorter one would only turn "not done" into "unknown"."""
 
 BACKOFF_MIN_S = 0.001
-"""The shortest pause between attempts: time passes with each, so that a call ends."""
+"""The minimum backoff, which guarantees that time passes and a call ends."""
 
 BACKOFF_BASE_S = 0.02
-"""The longest first pause: another node may answer at once."""
+"""The maximum first backoff. It is short because another node may respond at once."""
 
 BACKOFF_MAX_S = 0.5
-"""The longest pause: about one election."""
+"""The maximum backoff: about one election."""
 
 
 class Answer(NamedTuple):
-    """A reply, and the number of attempts that it took. ``node`` is the id of the node that gave it (0 if it did not
-    say)."""
+    """A reply, the number of attempts that it took, and the id of the responding node (0 if unknown)."""
 
     reply: Reply
     attempts: int
     node: int
 
 
+@dataclass(frozen=True, slots=True)
+class ClientStatistics:
+    """Call counts since creation, for a client and all clients that share its connections."""
+
+    open: int  # calls in progress
+    attempts: int  # requests attempted
+    answered: int  # calls that ended with a reply, including rejections
+    not_done: int  # calls that certainly had no effect
+    unknown: int  # calls that may have had an effect, or may still have one
+    invalid: int  # calls refused as invalid requests
+
+
+class CallCounters:
+    """Counts a client's calls by outcome."""
+
+    def __init__(self) -> None:
+        self.attempts = 0
+        self._open = 0
+        self._ended: Counter[str] = Counter()
+
+    @contextmanager
+    def counted(self) -> Iterator[None]:
+        """Count one call."""
+        self._open += 1
+        try:
+            yield
+            self._ended["answered"] += 1
+        except NotDone:
+            self._ended["not done"] += 1
+            raise
+        except OutcomeUnknown:
+            self._ended["unknown"] += 1
+            raise
+        except RequestInvalid:
+            self._ended["invalid"] += 1
+            raise
+        finally:
+            self._open -= 1
+
+    def statistics(self) -> ClientStatistics:
+        ended = self._ended
+        return ClientStatistics(
+            self._open, self.attempts, ended["answered"], ended["not done"], ended["unknown"], ended["invalid"]
+        )
+
+
 class Shared(NamedTuple):
-    """The state that clients made from each other share."""
+    """The state shared by clients derived from each other."""
 
     nodes: Nodes
     http: httpx2.AsyncClient
-    calls: Calls
+    calls: CallCounters
     rng: random.Random
     credentials: Credentials
     timeout_s: float
@@ -96,7 +136,7 @@ class Shared(NamedTuple):
 
 
 class Caller:
-    """The part of a client that makes calls: for one user, or in the session of a token."""
+    """The base class of ``Client``, which executes requests with retries."""
 
     user_id: int | None
     token: str
@@ -107,72 +147,67 @@ class Caller:
     async def execute(
         self, command: ChatCommand, *, timeout_s: float | None = None, consistency: Consistency = "linearizable"
     ) -> Reply:
-        """Carry out one command and return the state machine's reply, ``Rejected`` included.
+        """Execute a command as its actor and return the reply, which may be ``Rejected``.
 
-        The actor is the command's; ``timeout_s`` replaces the client's deadline. Raises ``NotDone``,
-        ``OutcomeUnknown``, ``RequestInvalid``, and ``Unsendable`` for a transaction id that no request can carry.
+        ``timeout_s`` overrides the client's timeout. Raises ``NotDone``, ``OutcomeUnknown``, ``RequestInvalid`` or
+        ``Unsendable``.
         """
         return (await self.call(command, timeout_s=timeout_s, consistency=consistency)).reply
 
     async def call(
         self, command: ChatCommand, *, timeout_s: float | None = None, consistency: Consistency = "linearizable"
     ) -> Answer:
-        """As ``execute``. Also returns the number of attempts and the node that answered; the errors hold both, too."""
+        """Execute a command as ``execute`` does, and also return the number of attempts and the responding node."""
         timeout_s = self._shared.timeout_s if timeout_s is None else timeout_s
         attempt, attempts, node = await self._counted(request_of(command, consistency), timeout_s)
         return Answer(attempt.value, attempts, node)
 
     async def _expect(
-        self, command: ChatCommand, expected: type[Expected], consistency: Consistency = "linearizable"
+        self, command: Command, expected: type[Expected], consistency: Consistency = "linearizable"
     ) -> Expected:
-        reply = await self._accepted(command, consistency)
-        assert isinstance(reply, expected)
-        return reply
+        return await self._fetch(expected, request_of(command, consistency))
 
     async def _ask(self, request: Request) -> object:
-        """The answer to a request that is no command. Raises as ``execute``, and ``RequestRejected``."""
+        """Send a request and return its decoded response. Raises ``RequestRejected``, and otherwise as ``execute``
+        does."""
         attempt, attempts, node = await self._counted(request, self._shared.timeout_s)
         if isinstance(attempt.value, Rejected):
             raise RequestRejected(attempt.value, attempts=attempts, node=node, detail=attempt.detail)
         return attempt.value
 
-    async def _told(self, expected: type[Expected], request: Request) -> Expected:
+    async def _fetch(self, expected: type[Expected], request: Request) -> Expected:
         answer = await self._ask(request)
         assert isinstance(answer, expected)
         return answer
 
-    async def _accepted(self, command: ChatCommand, consistency: Consistency = "linearizable") -> Reply:
-        reply: Reply = await self._ask(request_of(command, consistency))  # type: ignore[assignment]
-        return reply
+    def _txn_id(self, given: str | None) -> str:
+        return given or next(self._shared.txn_ids)
 
     def _actor(self) -> int:
-        """The id of the acting user; 0 with a token, which tells the nodes the user."""
+        """Return the id of the acting user, or 0 if only a token identifies the user."""
         if self.user_id is None and self.token:
             return 0
         if self.user_id is None:
             raise ValueError(
-                "this client acts for no user: log_in(...) gives one that does, or, where nobody has to log in, "
-                "as_user(user_id)"
+                "this client acts for no user: call log_in(...), or as_user(user_id) if the cluster does not "
+                "require login"
             )
         return self.user_id
 
     async def _counted(self, request: Request, timeout_s: float) -> tuple[Attempt, int, int]:
-        """``_run``, as one call of the statistics."""
+        """Run ``_run`` and count it as one call."""
         with self._shared.calls.counted():
             return await self._run(request, timeout_s)
 
     # --- attempts ------------------------------------------------------------------------------------------------
 
     async def _run(self, request: Request, timeout_s: float, only: str | None = None) -> tuple[Attempt, int, int]:
-        """Make attempts until one ends the call. Returns that attempt, their number, and the id of the node that
-        answered.
-
-        ``only``: the only address to ask.
-        """
+        """Make attempts until one ends the call, and return it with the number of attempts and the responding node's
+        id. ``only`` restricts the call to one URL."""
         nodes = self._shared.nodes
         deadline = trio.current_time() + timeout_s
         attempts = 0
-        may_be_done = False
+        maybe_applied = False
         failed_in_call: set[str] = set()
         target = only or nodes.current
         while True:
@@ -180,7 +215,7 @@ class Caller:
             self._shared.calls.attempts += 1
             attempt, leader = await self._attempt(request, target, deadline - trio.current_time())
             node = nodes.id_of(target)
-            if may_be_done and hides_first_answer(attempt.value):
+            if maybe_applied and hides_first_answer(attempt.value):
                 break
             if attempt.outcome is AttemptOutcome.REPLY:
                 if only is None:
@@ -188,12 +223,12 @@ class Caller:
                 return attempt, attempts, node
             if attempt.outcome is AttemptOutcome.INVALID:
                 break
-            may_be_done = may_be_done or attempt.outcome is AttemptOutcome.UNKNOWN
+            maybe_applied = maybe_applied or attempt.outcome is AttemptOutcome.UNKNOWN
             if attempt.wait_s:
                 if attempt.wait_s > deadline - trio.current_time() - ATTEMPT_MIN_S:
                     break
                 await trio.sleep(attempt.wait_s)
-                if trio.current_time() < deadline:  # the process may have been held up for longer
+                if trio.current_time() < deadline:  # the sleep may have taken longer than requested
                     continue
                 break
             if only is None:
@@ -203,30 +238,27 @@ class Caller:
             if not await self._pause(attempts, deadline):
                 break
 
-        said = f"{attempts} attempt{'s' if attempts > 1 else ''} in {timeout_s:g} s; the last: {attempt.detail}"
-        if may_be_done:
-            raise OutcomeUnknown(said, attempts=attempts, node=node)
+        summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {timeout_s:g} s; the last: {attempt.detail}"
+        if maybe_applied:
+            raise OutcomeUnknown(summary, attempts=attempts, node=node)
         if attempt.outcome is AttemptOutcome.INVALID:
             raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=node)
-        raise NotDone(attempt.reason, said, attempts=attempts, node=node, wait_s=attempt.wait_s)
+        raise NotDone(attempt.reason, summary, attempts=attempts, node=node, wait_s=attempt.wait_s)
 
     async def _pause(self, attempts: int, deadline: float) -> bool:
-        """Wait before another attempt; False if there is no time for one.
-
-        Full jitter: a random pause up to a bound that doubles with each attempt.
-        """
+        """Back off exponentially with full jitter. Return False if there is no time for another attempt."""
         left_s = deadline - trio.current_time() - ATTEMPT_MIN_S
         if left_s <= 0:
             return False
-        exponent = min(attempts - 1, 16)  # the bound has reached its maximum before that
+        exponent = min(attempts - 1, 16)  # the limit reaches its maximum earlier
         pause_s = self._shared.rng.uniform(0, min(BACKOFF_MAX_S, BACKOFF_BASE_S * 2**exponent))
         await trio.sleep(max(BACKOFF_MIN_S, min(left_s, pause_s)))
-        return trio.current_time() < deadline  # the process may have been held up for longer
+        return trio.current_time() < deadline  # the sleep may have taken longer than requested
 
     async def _attempt(self, request: Request, url: str, left_s: float) -> tuple[Attempt, str | None]:
-        """Send one request to one node. Returns how it ended, and the address of the leader according to that node."""
+        """Send one request to one node. Return the result and the URL of the leader that the node reported."""
         shared = self._shared
-        timeout_s = max(min(shared.attempt_timeout_s, left_s), 0.0)  # a call without any time has none left by now
+        timeout_s = max(min(shared.attempt_timeout_s, left_s), 0.0)  # left_s may be negative
         # Waiting for a free connection, and connecting, time out well before the attempt does. A request that fails
         # there was not sent.
         before_sending_s = min(shared.connect_timeout_s, timeout_s / 3)
@@ -258,7 +290,7 @@ class Caller:
         return request.headers
 
     def _observe(self, url: str, headers: httpx2.Headers) -> str | None:
-        """Learn from a response which node answered. Returns the address of the leader that it names."""
+        """Record which node responded, and return the URL of the leader that it reported."""
         nodes = self._shared.nodes
         node_id = _number(headers.get(wire.NODE_HEADER, ""))
         if node_id:
@@ -267,5 +299,5 @@ class Caller:
 
 
 def _number(text: str) -> int:
-    """A node id, or a number of seconds, out of a header; 0 for anything else."""
+    """Parse a header as a node id or a number of seconds; 0 if it is invalid."""
     return int(text) if text.isascii() and text.isdecimal() and len(text) <= 9 else 0

@@ -1,14 +1,9 @@
-"""Live messages from any node that answers: the client side of ``GET /v1/events``.
+"""Subscribes to new messages through ``GET /v1/events``, with failover between nodes.
 
-Theory of operation
--------------------
-A listener knows the *position* of the last message that it has returned. Positions are valid at every node, and
-increase. If a stream ends or falls silent, another node is asked for the messages after that position, and a message at
-or before it is dropped. So no message is lost, duplicated or out of order, whatever happens to the nodes.
-
-``Events.link`` tells the program which node it hears from, or since when there is none.
-
-If the client is far behind, the node reports a gap; the client then reads the missing messages page by page.
+A subscriber tracks the *position* of the last message that it returned. Positions increase and are valid on every node.
+If a stream ends or times out, the subscriber resumes from that position on another node and drops anything at or before
+it, so no message is lost, duplicated or reordered. If it is far behind, the node reports a gap, and the subscriber
+fetches the missing messages page by page.
 """
 
 from __future__ import annotations
@@ -33,33 +28,34 @@ from impl.client.outcomes import AttemptOutcome
 from impl.client.requests import Request, event_of
 
 SILENCE_S: Final = 15.0
-"""A node sends something more often than this."""
+"""The read timeout of a stream. A healthy node sends data more often than this."""
 
 CLOSING_S: Final = 1.0
-"""The time for closing a stream while the caller is cancelled."""
+"""The time allowed for closing a stream during cancellation."""
 
 
 class Connection(NamedTuple):
-    """The functions and settings of a client that listening needs."""
+    """The client functions and settings that a subscription needs."""
 
     open: Callable[[str, Request], Awaitable[httpx2.Response]]
-    """Sends a request to the node at a URL. The body of the answer is to be read."""
+    """Sends a request to the node at a URL and returns a streaming response."""
     missed: Callable[[int], Awaitable[Missed]]
     """Returns a page of the messages after a position."""
     pause: Callable[[int, float], Awaitable[bool]]
-    """Waits before another attempt, longer after more of them; False if there is no time for one until a deadline."""
+    """Backs off, given the number of attempts and the deadline. Returns False if there is no time for another attempt.
+    """
     urls: tuple[str, ...]
-    """The URLs of the nodes; the first is asked first."""
+    """The URLs of the nodes, in the order in which to try them."""
     timeout_s: float
 
 
 class Link(NamedTuple):
-    """The way in which new messages reach a listener."""
+    """The connection state of a subscription."""
 
     url: str
-    """The address of the node that sends them; empty while there is none."""
+    """The URL of the connected node; empty while disconnected."""
     since: datetime
-    """The time since which this is so."""
+    """The time of the last change."""
 
 
 def _link_to(url: str) -> Link:
@@ -67,11 +63,11 @@ def _link_to(url: str) -> Link:
 
 
 class Events:
-    """Messages as they are posted, each once, in the order of the log. An async iterator, and a context that ends it.
+    """An async iterator and context manager that yields new messages exactly once, in log order.
 
-    ``position`` is the ``since`` of ``Client.events`` with which another listener would continue. None: the stream has
-    not begun yet. Raises ``NotDone`` if no node could be asked within the time of a call, ``RequestRejected`` and
-    ``RequestInvalid`` if the user may not listen, or no longer.
+    To resume later, pass ``position`` as ``since`` to ``Client.events``; it is None until the stream has begun. Raises
+    ``NotDone`` if no node is reachable within the call timeout, and ``RequestRejected`` or ``RequestInvalid`` if the
+    user is not, or no longer, authorized.
     """
 
     def __init__(
@@ -84,9 +80,9 @@ class Events:
     ) -> None:
         self.position = position
         self.link = _link_to("")
-        """As it was when the last event was awaited. ``Client.events`` takes a function that is told of each change."""
+        """The connection state when the last event was awaited. ``Client.events`` accepts a callback for changes."""
         self._people = people
-        self._tell_link = link
+        self._on_link = link
         self._connection = connection
         self._request = request
         self._urls = cycle(connection.urls)
@@ -97,8 +93,8 @@ class Events:
         return self
 
     async def begin(self) -> int:
-        """Wait until a node has reported the position at which the stream begins. Chats that are read after this call
-        are complete. Raises as the iterator does."""
+        """Wait for the stream's starting position and return it. Reads made afterward leave no gap before the stream.
+        Raises as the iterator does."""
         while self.position is None:
             await self._read()
         return self.position
@@ -117,15 +113,15 @@ class Events:
             self._set_link(url)
         try:
             found = await self._stream.next()
-        except httpx2.RequestError:  # the node has left, or is silent
+        except httpx2.RequestError:  # the node is gone, or the stream timed out
             found = None
         if found is None:
             self._set_link("")
-            await self._leave()
+            await self._close_stream()
         else:
-            await self._take(*found)
+            await self._handle(*found)
 
-    async def _take(self, name: str, message_id: int, data: bytes) -> None:
+    async def _handle(self, name: str, message_id: int, data: bytes) -> None:
         position = self.position or 0
         if name == "people":
             if self._people is not None:
@@ -136,18 +132,18 @@ class Events:
             except BaseException:  # the next stream reports this gap again
                 self._set_link("")
                 with trio.move_on_after(CLOSING_S, shield=True):
-                    await self._leave()
+                    await self._close_stream()
                 raise
             self._arrived.extend(missed.events)
             if not missed.is_all:
-                await self._leave()  # the next stream reports the rest of the gap, if there is any
+                await self._close_stream()  # the next stream reports the rest of the gap
         elif name == "message" and message_id > position:
             self._arrived.append(event_of(data))
         elif self.position is None:
             self.position = message_id
 
     async def _open(self) -> tuple[str, _Stream]:
-        """Open a stream of the messages after the position, at the first node that has one. Returns its URL, too."""
+        """Open a stream from the current position on the first node that accepts. Return its URL and the stream."""
         connection, attempts = self._connection, 0
         deadline = trio.current_time() + connection.timeout_s
         while True:
@@ -165,21 +161,21 @@ class Events:
             if attempt.outcome is AttemptOutcome.INVALID:
                 raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
             if not await connection.pause(attempts, deadline):
-                detail = f"no node has opened a stream in {connection.timeout_s:g} s; the last: {attempt.detail}"
+                detail = f"no node opened a stream within {connection.timeout_s:g} s; last error: {attempt.detail}"
                 raise NotDone(attempt.reason, detail, attempts=attempts, node=0)
 
     def _set_link(self, url: str) -> None:
         if url != self.link.url:
             self.link = _link_to(url)
-            if self._tell_link is not None:
-                self._tell_link(self.link)
+            if self._on_link is not None:
+                self._on_link(self.link)
 
     async def aclose(self) -> None:
-        """End the stream; reading another event would open a new one."""
-        self.link = _link_to("")  # the caller knows
-        await self._leave()
+        """Close the stream. Reading another event opens a new one."""
+        self.link = _link_to("")  # no callback: the caller closed the stream
+        await self._close_stream()
 
-    async def _leave(self) -> None:
+    async def _close_stream(self) -> None:
         stream, self._stream = self._stream, None
         if stream is not None:
             await stream.aclose()
@@ -194,22 +190,22 @@ class Events:
 
 
 class _Stream:
-    """Server-sent events in the body of an answer."""
+    """A parser for the server-sent events in a response body."""
 
     def __init__(self, response: httpx2.Response) -> None:
         self._response = response
         self._pieces = response.aiter_bytes()
-        self._begun = b""
+        self._partial = b""
         self._blocks: deque[bytes] = deque()
 
     async def next(self) -> tuple[str, int, bytes] | None:
-        """The name, id and data of the next event; None at the end."""
+        """Return the name, id and data of the next event; None at the end."""
         while True:
             while not self._blocks:
                 piece = await anext(self._pieces, None)
                 if piece is None:
                     return None
-                *blocks, self._begun = (self._begun + piece).split(b"\n\n")
+                *blocks, self._partial = (self._partial + piece).split(b"\n\n")
                 self._blocks.extend(blocks)
             fields = dict(line.split(b": ", 1) for line in self._blocks.popleft().split(b"\n") if b": " in line)
             if b"data" in fields:

@@ -1,36 +1,29 @@
-"""Does the state machine do what ``spec.chat`` and ``spec.chat.accounts`` say? Both are compared at every step.
+"""Runs the chat state machine and its specification in lockstep, and compares them after every step.
 
-Theory of operation
--------------------
-Commands are written in the words of the specification (NamedTuples), translated into the structs of the
-implementation, encoded into log entries as a leader would, and given to both sides. After each entry the replies are
-compared, and on request the whole logical state: users, chats with their logs and members, remembered answers, the
-last id, log time and the greatest stamp.
+Commands are written in the specification's types, translated into the implementation's structs, encoded as log entries
+and given to both sides. The replies are compared after each entry, and the whole logical state on request.
 
-The translation is by position. The two vocabularies have the same names and the same fields in the same order, and
-that is asserted when this module is imported: a field added on one side only is found here first.
+Types are paired by name, starting from ``impl.chat.commands.DECLARATIONS``, and translated by position. Importing this
+module asserts that both sides have the same commands with the same fields in the same order.
 
-NamedTuples of different types are equal when their fields are (``Members((), 1) == Chats((), 1)``), so every
-comparison of replies goes through ``same``, which looks at the types as well.
-
-Answers are compared by scope and digest of the body, since the database keeps no more of the command than that;
-expired answers whose rows still wait to be deleted are not part of the logical state.
+Named tuples of different types are equal if their fields are, so ``same`` compares types as well. Stored responses are
+compared by scope and body digest, which is all that the database keeps of a command. Expired ones are ignored.
 """
 
 from __future__ import annotations
 
 import sqlite3
 from collections.abc import Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, cast, get_args
 
 import msgspec
 
 from impl.chat import commands as impl
 from impl.chat.rules import accounts as impl_accounts
-from impl.chat.rules import erasure as impl_forgetting
-from impl.chat.rules import user_views as impl_personal
+from impl.chat.rules import erasure as impl_erasure
+from impl.chat.rules import user_views as impl_user_views
 from impl.chat.rules.accounts import EVERY_NAME, SELECT_SESSION
-from impl.chat.rules.chats import body_of, scope_of
+from impl.chat.rules.idempotency import body_of, scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.applied_progress import storable
@@ -40,99 +33,49 @@ from spec import chat as spec
 from spec.chat import accounts, user_views
 
 NO_OP = None
-"""In a batch: the empty entry with which a leader opens its term."""
+"""A step that stands for the empty entry with which a leader begins its term."""
 
 LogCommand: TypeAlias = spec.Write | accounts.AccountWrite | user_views.PersonalWrite | accounts.InSession | None
 
-IMPL_COMMANDS: dict[type, type[impl.Command]] = {
-    spec.CreateUser: impl.CreateUser,
-    spec.CreateChat: impl.CreateChat,
-    spec.Join: impl.Join,
-    spec.Leave: impl.Leave,
-    spec.MakePrivate: impl.MakePrivate,
-    spec.Invite: impl.Invite,
-    spec.OpenDirect: impl.OpenDirect,
-    spec.Manage: impl.Manage,
-    spec.Describe: impl.Describe,
-    spec.Send: impl.Send,
-    spec.SendAbout: impl.SendAbout,
-    spec.ReadMessages: impl.ReadMessages,
-    spec.ListMembers: impl.ListMembers,
-    spec.ListChats: impl.ListChats,
-    spec.LookUpUsers: impl.LookUpUsers,
-    spec.FindUser: impl.FindUser,
-    accounts.Register: impl.Register,
-    accounts.LogIn: impl.LogIn,
-    accounts.MakeToken: impl.MakeToken,
-    accounts.UseSession: impl.UseSession,
-    accounts.SetPassword: impl.SetPassword,
-    accounts.ResetPassword: impl.ResetPassword,
-    accounts.CloseAccount: impl.CloseAccount,
-    accounts.DeleteChat: impl.DeleteChat,
-    accounts.ForgetTexts: impl.ForgetTexts,
-    accounts.EndSession: impl.EndSession,
-    accounts.EndOtherSessions: impl.EndOtherSessions,
-    accounts.SetAdministrator: impl.SetAdministrator,
-    accounts.SetRegistration: impl.SetRegistration,
-    accounts.AskForSessions: impl.AskForSessions,
-    accounts.ClaimAdministration: impl.ClaimAdministration,
-    accounts.FindAccount: impl.FindAccount,
-    accounts.FindSession: impl.FindSession,
-    accounts.ListSessions: impl.ListSessions,
-    accounts.MayOperate: impl.MayOperate,
-    user_views.MoveMarker: impl.MoveMarker,
-    user_views.ListOwnChats: impl.ListOwnChats,
-    user_views.ListRoles: impl.ListRoles,
-    user_views.ReadAround: impl.ReadAround,
-    user_views.ListMentions: impl.ListMentions,
-    user_views.MaySearch: impl.MaySearch,
-    user_views.SetProfile: impl.SetProfile,
+SPECIFIED_ELSEWHERE = {
+    impl.CatchUp: "spec.chat.subscriptions",
+    impl.CustomCommand: "spec.chat.plugin",
+    impl.CustomQuery: "spec.chat.plugin",
+    impl.ListCustomDigests: "nowhere, because it reads rows that are not replicated",
 }
+"""The commands that this module does not compare, and where each is specified."""
 
-IMPL_REPLIES: dict[type, type[impl.Reply]] = {
-    spec.UserCreated: impl.UserCreated,
-    spec.ChatCreated: impl.ChatCreated,
-    spec.ChatFound: impl.ChatFound,
-    spec.Posted: impl.Posted,
-    spec.Unchanged: impl.Unchanged,
-    spec.Messages: impl.Messages,
-    spec.Members: impl.Members,
-    spec.Chats: impl.Chats,
-    user_views.Users: impl.Users,
-    spec.Rejected: impl.Rejected,
-    accounts.SessionOpened: impl.SessionOpened,
-    accounts.Done: impl.Done,
-    accounts.DoneInPart: impl.DoneInPart,
-    accounts.Account: impl.Account,
-    accounts.Sessions: impl.Sessions,
-    user_views.MarkerMoved: impl.MarkerMoved,
-    user_views.OwnChats: impl.OwnChats,
-    user_views.Roles: impl.Roles,
-    user_views.FoundMessages: impl.FoundMessages,
-    user_views.Granted: impl.Granted,
-}
+SPEC_TYPES: dict[type, type] = {}
+"""The specification's type for each compared command and reply, and for the records in them."""
 
-SPEC_REPLIES: dict[type[impl.Reply], type] = {theirs: ours for ours, theirs in IMPL_REPLIES.items()}
+
+def pair_with_spec(kind: Any) -> None:
+    """Add a struct and those in its fields to ``SPEC_TYPES``. Raises ``AssertionError`` unless the specification has
+    a type with the same name and the same fields."""
+    for inner in get_args(kind):
+        pair_with_spec(inner)
+    if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct) or kind in SPEC_TYPES:
+        return
+    name, fields = kind.__name__, kind.__struct_fields__
+    # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
+    found = next((vars(module)[name] for module in (user_views, accounts, spec) if name in vars(module)), None)
+    assert found is not None, f"{name} is declared in impl.chat.commands but not in spec.chat: specify it"
+    assert found._fields == fields, (
+        f"{name} has the fields {found._fields} in spec.chat and {fields} in impl.chat.commands: "
+        "give both the same, in the same order"
+    )
+    SPEC_TYPES[kind] = found
+    for field in msgspec.structs.fields(kind):
+        pair_with_spec(field.type)
 
 
 def _assert_same_vocabulary() -> None:
-    pairs: list[tuple[type, type]] = [
-        *IMPL_COMMANDS.items(),
-        *IMPL_REPLIES.items(),
-        (spec.Message, impl.Message),
-        (spec.ChatSummary, impl.ChatSummary),
-        (user_views.User, impl.User),
-        (spec.Page, impl.Page),
-        (accounts.Session, impl.Session),
-        (user_views.OwnChat, impl.OwnChat),
-        (user_views.Found, impl.Found),
-    ]
-    for ours, theirs in pairs:
-        ours_fields, theirs_fields = tuple(ours.__annotations__), tuple(theirs.__annotations__)
-        assert ours_fields == theirs_fields, (
-            f"{ours.__name__} has the fields {ours_fields} in spec.chat and {theirs_fields} in "
-            "impl.chat.commands: give both the same, in the same order"
-        )
+    for command, declared in impl.DECLARATIONS.items():
+        if command not in SPECIFIED_ELSEWHERE:
+            for kind in (command, impl.Rejected, *declared.replies):
+                pair_with_spec(kind)
+    missing = set(get_args(accounts.Command)) - {accounts.InSession, *SPEC_TYPES.values()}
+    assert not missing, f"{missing} are in spec.chat but not in impl.chat.commands: declare them"
     assert spec.REASONS == impl.REASONS
     assert spec.ABOUT == impl.ABOUT
     assert (spec.ROLES, spec.MANAGE, spec.DESCRIBE) == (impl.ROLES, impl.MANAGE, impl.DESCRIBE)
@@ -140,22 +83,24 @@ def _assert_same_vocabulary() -> None:
     for limit in ("IDLE_MS", "LIFETIME_MS", "USE_STEP_MS", "MAX_SESSIONS", "MAX_TOKENS"):
         assert getattr(accounts, limit) == getattr(impl_accounts, limit)
     for limit in ("DELETED_AT_ONCE", "LOOKED_THROUGH"):
-        assert getattr(accounts, limit) == getattr(impl_forgetting, limit)
+        assert getattr(accounts, limit) == getattr(impl_erasure, limit)
     for limit in ("COUNTED", "LOOKED_AT"):
-        assert getattr(user_views, limit) == getattr(impl_personal, limit)
+        assert getattr(user_views, limit) == getattr(impl_user_views, limit)
     assert spec.RETENTION_MS == RETENTION_MS
     assert spec.LOG_TIME_STEP_MS == LOG_TIME_STEP_MS
 
 
 _assert_same_vocabulary()
 
+IMPL_TYPES: dict[type, Any] = {theirs: ours for ours, theirs in SPEC_TYPES.items()}
+
 
 class Divergence(AssertionError):
-    """Specification and implementation disagree; the message shows where, and what each says."""
+    """The specification and the implementation disagree. The message shows where, and both values."""
 
 
 def same(ours: object, theirs: object) -> bool:
-    """Equal in type and value."""
+    """Return whether two values are equal and of the same type."""
     return type(ours) is type(theirs) and ours == theirs
 
 
@@ -163,43 +108,19 @@ def same(ours: object, theirs: object) -> bool:
 
 
 def to_impl(command: accounts.Command) -> impl.Command:
-    """A command of the specification as the struct that goes into the log."""
+    """Translate a command of the specification into the implementation's struct."""
     if isinstance(command, accounts.InSession):
-        asked = to_impl(command.command)
-        is_write = isinstance(command.command, spec.Write | accounts.AccountWrite | user_views.PersonalWrite)
-        kind: Any = impl.WriteInSession if is_write else impl.QueryInSession
-        in_session: impl.Command = kind(command.session_id, asked)
-        return in_session
-    fields: list[Any] = [impl.Page(*field) if isinstance(field, spec.Page) else field for field in command]
-    return IMPL_COMMANDS[type(command)](*fields)
+        inner: Any = to_impl(command.command)
+        return (impl.WriteInSession if impl.is_write(inner) else impl.QueryInSession)(command.session_id, inner)
+    fields = [to_impl(field) if type(field) in IMPL_TYPES else field for field in cast("Any", command)]
+    return cast("impl.Command", IMPL_TYPES[type(command)](*fields))
 
 
-def to_spec(reply: impl.Reply) -> accounts.Reply:
-    """A reply of the state machine in the words of the specification."""
-    if isinstance(reply, impl.Messages):
-        return spec.Messages(tuple(message_to_spec(item) for item in reply.items), reply.as_of)
-    if isinstance(reply, impl.Chats):
-        chats = tuple(spec.ChatSummary(*msgspec.structs.astuple(item)) for item in reply.items)
-        return spec.Chats(chats, reply.as_of)
-    if isinstance(reply, impl.Users):
-        return user_views.Users(
-            tuple(user_views.User(*msgspec.structs.astuple(item)) for item in reply.items), reply.as_of
-        )
-    if isinstance(reply, impl.Sessions):
-        items = tuple(accounts.Session(*msgspec.structs.astuple(session)) for session in reply.items)
-        return accounts.Sessions(items, reply.time_ms)
-    if isinstance(reply, impl.OwnChats):
-        own_chats = tuple(user_views.OwnChat(*msgspec.structs.astuple(item)) for item in reply.items)
-        return user_views.OwnChats(own_chats, reply.as_of)
-    if isinstance(reply, impl.FoundMessages):
-        found = tuple(user_views.Found(item.chat_id, message_to_spec(item.message)) for item in reply.items)
-        return user_views.FoundMessages(found, reply.next, reply.as_of)
-    translated: accounts.Reply = SPEC_REPLIES[type(reply)](*msgspec.structs.astuple(reply))
-    return translated
-
-
-def message_to_spec(message: impl.Message) -> spec.Message:
-    return spec.Message(message.seq, message.message_id, message.kind, message.author, message.txn_id, message.text)
+def to_spec(value: object) -> Any:
+    """Translate a reply of the state machine, or a part of one, into the specification's types."""
+    if isinstance(value, msgspec.Struct):
+        return SPEC_TYPES[type(value)](*map(to_spec, msgspec.structs.astuple(value)))
+    return tuple(map(to_spec, value)) if type(value) is tuple else value
 
 
 # --- logical states --------------------------------------------------------------------------------------------
@@ -232,7 +153,7 @@ class LogicalState(NamedTuple):
 
 
 def specified_state(service: accounts.State) -> LogicalState:
-    """The logical state as the specification has it."""
+    """Return the logical state according to the specification."""
     state = service.chat
     answers = []
     for answer in state.answers:
@@ -258,14 +179,14 @@ def specified_state(service: accounts.State) -> LogicalState:
 
 
 def _with_storable_guests(chat: spec.Chat) -> spec.Chat:
-    """Guests that the database cannot hold will never be users."""
+    """Return the chat without guests whose ids do not fit the database; no user can have such an id."""
     if chat.guests is None:
         return chat
     return chat._replace(guests=frozenset(user for user in chat.guests if storable(user) == user))
 
 
 def implemented_state(machine: ChatStateMachine) -> LogicalState:
-    """The logical state as it stands in the database; reads every row."""
+    """Return the logical state in the database. Reads every row."""
     connection = machine.database.conn
     users = tuple(spec.User(*row) for row in connection.execute("SELECT user_id, username FROM users ORDER BY user_id"))
     chats = []
@@ -316,7 +237,7 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
 
 
 def _users_in(connection: sqlite3.Connection, table: str, chat_id: int, condition: str = "1") -> frozenset[int]:
-    """The users in the rows of one chat."""
+    """Return the user ids in a table's rows for one chat."""
     rows = connection.execute(f"SELECT user_id FROM {table} WHERE chat_id = ? AND {condition}", (chat_id,))
     return frozenset(user_id for (user_id,) in rows)
 
@@ -341,7 +262,7 @@ class Lockstep:
         assert self.last_index == 0, "lockstep begins with an empty database"
 
     def apply(self, steps: Sequence[LogCommand]) -> list[accounts.Reply | None]:
-        """Give both sides one batch of entries. A no-op begins a new term. Raises ``Divergence``."""
+        """Apply one batch of entries to both sides. A no-op begins a new term. Raises ``Divergence``."""
         self.agrees = False
         entries = [self._entry(step) for step in steps]
         replies = self.machine.apply(entries)
@@ -363,7 +284,7 @@ class Lockstep:
     def ask(
         self, query: spec.Query | accounts.AccountQuery | user_views.PersonalQuery | accounts.InSession
     ) -> accounts.Reply:
-        """Put one question to both sides. Raises ``Divergence``."""
+        """Run one query on both sides. Raises ``Divergence``."""
         command = to_impl(query)
         assert isinstance(command, impl.Query)
         wanted = accounts.told(self.state, query, accounts.apply(self.state, query)[1])

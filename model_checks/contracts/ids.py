@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+from typing import Any
+
 from impl.chat import commands, snowflake
-from impl.chat.rules.chats import ChatRules, Progress
+from impl.chat.rules import accounts, dispatch, idempotency
 from impl.chat.snowflake import EPOCH_MS, ID_MAX, SEQUENCE_MAX, TIME_SHIFT, Snowflakes
-from impl.chat.store.cache import FirstAnswer
+from impl.chat.store.applied_progress import Progress
 from model_checks.contracts.contract import bug, contract
+from model_checks.mutants.injection import Bug, Replacement, planted
 from spec import chat
 
 
@@ -83,36 +87,34 @@ def ids_grow(clock1: int, clock2: int, group: int) -> bool:
     return one < two and snowflake.decode(two).group == group
 
 
-class Stamped(ChatRules):
-    """A state machine without a database: it records the id that a command gets."""
+def _record_horizon(state: Any, scope: bytes, horizon_ms: int) -> None:
+    state.horizon_ms = horizon_ms
 
-    def __init__(self) -> None:
-        self.given = 0
-        self.horizon_ms = 0
-        self.needs_sessions = False
 
-    def first_answer(self, scope: bytes, horizon_ms: int) -> FirstAnswer | None:
-        self.horizon_ms = horizon_ms
-        return None
+def _record_id(state: Any, progress: Progress, command: commands.Write, new_id: int) -> commands.Reply:
+    state.given = new_id
+    return commands.UserCreated(new_id, 1)
 
-    def _write(self, progress: Progress, command: commands.Write, new_id: int) -> commands.Reply:
-        self.given = new_id
-        return commands.UserCreated(new_id, 1)
 
-    def _remember(self, progress: Progress, scope: bytes, body: bytes, reply: commands.Reply) -> None:
-        pass
-
-    def _is_closed_for(self, session_id: int) -> bool:
-        return False
+WITHOUT_DATABASE = Bug(
+    "without-database",
+    "The rules record the id that a command gets and the expiry horizon, and run no SQL.",
+    (
+        Replacement(idempotency, "stored_response", lambda _: _record_horizon),
+        Replacement(idempotency, "store_response", lambda _: lambda *_: None),
+        Replacement(dispatch, "run_transaction", lambda _: _record_id),
+        Replacement(accounts, "is_registration_closed", lambda _: lambda *_: False),
+    ),
+)
 
 
 @contract(
     "spec.chat, Stamps",
     bug(
         "clock-too-fast",
-        ChatRules,
-        "_advance",
-        lambda right: lambda rules, progress, stamp: right(rules, progress, stamp + (1 << TIME_SHIFT)),
+        dispatch,
+        "advance_time",
+        lambda right: lambda progress, stamp: right(progress, stamp + (1 << TIME_SHIFT)),
     ),
 )
 def stamps(last_id: int, time_ms: int, stamp_ms: int, proposed: int, answered_ms: int) -> bool:
@@ -122,10 +124,11 @@ def stamps(last_id: int, time_ms: int, stamp_ms: int, proposed: int, answered_ms
     pre: 0 <= answered_ms <= time_ms
     post: _
     """
-    machine = Stamped()
+    machine: Any = SimpleNamespace(given=0, horizon_ms=0, needs_sessions=False)
     progress = Progress(applied_index=1, applied_term=1, last_id=last_id, time_ms=time_ms, users=0, stamp_ms=stamp_ms)
-    machine._advance(progress, proposed)
-    machine._execute(progress, commands.CreateUser("txn", "name", proposed), b"scope", proposed)
+    dispatch.advance_time(progress, proposed)
+    with planted(WITHOUT_DATABASE):
+        dispatch.execute(machine, progress, commands.CreateUser("txn", "name", proposed), b"scope", proposed)
     earlier = chat.Answer(("earlier",), chat.CreateUser("", ""), chat.UserCreated(1, 1), answered_ms)
     state = chat.State(answers=(earlier,), last_id=last_id, time_ms=time_ms, stamp_ms=stamp_ms)
     after, _ = chat.apply(state, chat.CreateUser("txn", "name", proposed))

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from impl.chat import commands
-from impl.chat.rules.chats import ChatRules, Standing
+from impl.chat.rules import chats
+from impl.chat.rules.context import Membership
 from model_checks.contracts.contract import bug, contract
 from spec import chat
 
@@ -14,12 +15,12 @@ LENGTH = 3
 FAR = 2**62
 
 
-class Paged(ChatRules):
+class Paged:
     """A state machine over one chat of ``LENGTH`` messages, which answers the one query in the place of SQLite."""
 
     def __init__(self) -> None:
         self.database: Any = SimpleNamespace(conn=self)
-        self._known: Any = SimpleNamespace(pages={}, remember_page=lambda place, messages: None)
+        self.cache: Any = SimpleNamespace(pages={}, remember_page=lambda place, messages: None)
 
     def execute(self, statement: str, parameters: tuple[int, int, int]) -> list[tuple[object, ...]]:
         """``seq > after ORDER BY seq LIMIT limit``"""
@@ -30,13 +31,13 @@ class Paged(ChatRules):
 
 
 def begins_one_earlier(right: Any) -> Any:
-    def read_messages(machine: Paged, query: commands.ReadMessages, standing: Standing) -> Any:
-        return right(machine, commands.ReadMessages(1, 1, query.after - 1, query.limit), standing)
+    def read_messages(machine: Paged, query: commands.ReadMessages, membership: Membership) -> Any:
+        return right(machine, commands.ReadMessages(1, 1, query.after - 1, query.limit), membership)
 
     return read_messages
 
 
-@contract("spec.chat, ReadMessages", bug("one-message-too-many", ChatRules, "_read_messages", begins_one_earlier))
+@contract("spec.chat, ReadMessages", bug("one-message-too-many", chats, "read_messages", begins_one_earlier))
 def page(after: int, limit: int, far_after: bool, far_limit: bool) -> bool:
     """Any two bounds, negative and huge ones too, select the messages that the specification selects.
 
@@ -44,7 +45,8 @@ def page(after: int, limit: int, far_after: bool, far_limit: bool) -> bool:
     post: _
     """
     after, limit = after + FAR * far_after, limit + FAR * far_limit
-    found = Paged()._read_messages(commands.ReadMessages(1, 1, after, limit), Standing(True, LENGTH, True))
+    machine: Any = Paged()
+    found = chats.read_messages(machine, commands.ReadMessages(1, 1, after, limit), Membership(True, LENGTH, True))
     messages = tuple(chat.Message(seq, seq, "text", 1, "txn", "") for seq in range(1, LENGTH + 1))
     state = chat.State((chat.User(1, "name"),), (chat.Chat(1, "", messages, frozenset({1})),))
     expected = chat.query(state, chat.ReadMessages(1, 1, after, limit))

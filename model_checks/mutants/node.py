@@ -12,10 +12,11 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from impl.api.auth.sessions import WithinSession
-from impl.chat.commands import Command, Done, Rejected, Reply
+from impl.chat.commands import Command, DeleteChat, Done, Rejected, Reply
 from impl.chat.node.node import ChatNode
+from impl.chat.rules import accounts, chats, dispatch, idempotency
 from impl.chat.state_machine import ChatStateMachine, Replied
-from impl.chat.store.cache import Known
+from impl.chat.store.cache import TableCache
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.writes import Writes
 from impl.raft import Core
@@ -90,11 +91,11 @@ def _as_of_the_last_entry(open_log: Any) -> Any:
     return classmethod(wrong)
 
 
-def _believed_without_session(refuse_caller: Callable[..., Rejected | None]) -> Callable[..., Rejected | None]:
+def _believed_without_session(check_caller: Callable[..., Rejected | None]) -> Callable[..., Rejected | None]:
     """Where everybody has to log in, commands of nodes that leave out the session would be refused."""
 
-    def wrong(self: ChatStateMachine, now_ms: int, session_id: int, *asked: Any) -> Rejected | None:
-        return refuse_caller(self, now_ms, session_id, *asked) if session_id else None
+    def wrong(state: ChatStateMachine, now_ms: int, session_id: int, *asked: Any) -> Rejected | None:
+        return check_caller(state, now_ms, session_id, *asked) if session_id else None
 
     return wrong
 
@@ -126,7 +127,7 @@ BUGS: dict[str, Bug] = subscriptions.BUGS | {
             "no-dedupe",
             DEMONSTRATED["no-dedupe"],
             source="C8",
-            replaces=(Replacement(ChatStateMachine, "first_answer", lambda _: lambda self, scope, horizon_ms: None),),
+            replaces=(Replacement(idempotency, "stored_response", lambda _: lambda state, scope, horizon_ms: None),),
         ),
         Bug(
             "lost-vote",
@@ -137,25 +138,25 @@ BUGS: dict[str, Bug] = subscriptions.BUGS | {
         Bug(
             "open-door",
             DEMONSTRATED["open-door"],
-            replaces=(Replacement(ChatStateMachine, "_may_join", lambda _: lambda self, chat_id, user_id: True),),
+            replaces=(Replacement(chats, "may_join", lambda _: lambda state, chat_id, user_id: True),),
         ),
         Bug(
             "kept-key",
             DEMONSTRATED["kept-key"],
-            replaces=(Replacement(Known, "forget_member", lambda _: lambda self, chat_id, user_id: None),),
+            replaces=(Replacement(TableCache, "forget_member", lambda _: lambda self, chat_id, user_id: None),),
         ),
         Bug(
             "late-log-out",
             DEMONSTRATED["late-log-out"],
             replaces=(
                 Replacement(WithinSession, "_asked", lambda _: lambda self, command: command),
-                Replacement(ChatStateMachine, "refuse_caller", _believed_without_session),
+                Replacement(accounts, "check_caller", _believed_without_session),
             ),
         ),
         Bug(
             "kept-chat",
             DEMONSTRATED["kept-chat"],
-            replaces=(Replacement(ChatStateMachine, "_delete_chat", lambda _: lambda self, *command: Done()),),
+            replaces=(Replacement(dispatch, "HANDLERS", lambda table: table | {DeleteChat: lambda *_: Done()}),),
         ),
         Bug(
             "definite-failure-of-a-write-in-the-log",

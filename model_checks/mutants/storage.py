@@ -69,7 +69,7 @@ def _index_saved_after(apply: Callable[..., Any]) -> Callable[..., Any]:
         finally:
             self._save = save  # type: ignore[method-assign]
         with self.database.atomic():
-            save(self._progress)
+            save(self.progress)
         return replies
 
     return wrong

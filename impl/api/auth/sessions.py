@@ -37,9 +37,9 @@ from impl.chat.commands import (
     Write,
     WriteInSession,
     in_session,
+    is_write,
 )
 from impl.chat.rules.accounts import USE_STEP_MS
-from impl.chat.rules.chats import is_write
 from impl.chat.search_index import Question
 from impl.chat.secrets import digest_of
 from impl.chat.service import ChatService, Outcome, execute_many, search

@@ -1,15 +1,11 @@
-"""Writes that one entry of the log carries together.
+"""Encodes several writes as one log entry.
 
-Theory of operation
--------------------
-A client may send hundreds of messages in one request. Half of a message's cost is that of its entry, whatever the entry
-holds: the leader's stamp, a place in the log, the wait for an outcome. So these messages share an entry. The state
-machine carries them out one after the other, as if each had an entry of its own, and gives a reply for each.
+Half the cost of a message is that of its entry: the leader's stamp, the log append and the wait for the commit. The
+messages of one request therefore share an entry. The state machine applies them in order, as if each had its own entry,
+and returns a reply for each. Only the entry has a stamp, so the commands receive consecutive ids.
 
-The entry has one stamp, and the commands in it have none: the ids that they give out follow one another.
-
-The schema version of the entry says nothing about the commands in it. So only those share one that every release with
-shared entries knows, as it does all plain messages; later commands have an entry each.
+The entry's schema version does not cover the commands in it. Only commands that every release with batch entries knows
+may share one; newer commands get an entry each.
 """
 
 from __future__ import annotations
@@ -22,21 +18,21 @@ import msgspec
 from impl.chat.commands import Reply, Write, schema_of
 
 TOGETHER_SCHEMA: Final = 3
-"""The schema version in which writes share an entry."""
+"""The schema version of batch entries."""
 
 _MARK: Final = bytes((TOGETHER_SCHEMA,))
-"""The first byte of the payload: no single command has this schema version."""
+"""The first byte of a batch entry. No single command has this schema version."""
 
 
 class Together(msgspec.Struct, frozen=True, array_like=True):
-    """Several writes, in their order."""
+    """A batch entry: several writes, in order."""
 
     commands: tuple[Write, ...]
     proposed_id: int = 0
 
 
 def may_share(commands: Iterable[Write]) -> bool:
-    """Whether every node that can read a shared entry knows these commands, too."""
+    """Return whether every node that can read a batch entry also knows these commands."""
     return max(map(schema_of, commands), default=0) <= TOGETHER_SCHEMA
 
 
@@ -46,27 +42,27 @@ _replies: msgspec.msgpack.Decoder[tuple[Reply, ...]] = msgspec.msgpack.Decoder(t
 
 
 def encode_together(together: Together) -> bytes:
-    """The payload of the log entry, and of the forwarded request."""
+    """Encode a batch as the payload of a log entry or of a forwarded request."""
     return _MARK + _encode(together)
 
 
 def decode_together(payload: bytes) -> Together:
-    """The inverse of ``encode_together``. Raises ``msgspec.DecodeError``, and ``ValueError`` for another payload."""
+    """Decode a batch entry. Raises ``msgspec.DecodeError``, or ``ValueError`` for another kind of payload."""
     if not is_together(payload):
         raise ValueError("the payload is not that of writes together")
     return _together.decode(memoryview(payload)[1:])
 
 
 def is_together(payload: bytes) -> bool:
-    """Whether the payload is that of writes together, not of a single command."""
+    """Return whether the payload is a batch entry rather than a single command."""
     return payload[:1] == _MARK
 
 
 def encode_replies(replies: tuple[Reply, ...]) -> bytes:
-    """The replies as bytes, for forwarding between nodes."""
+    """Encode the replies to a batch entry, to forward them to another node."""
     return _encode(replies)
 
 
 def decode_replies(payload: bytes) -> tuple[Reply, ...]:
-    """The inverse of ``encode_replies``. Raises ``msgspec.DecodeError`` for bytes that are no replies."""
+    """Decode the replies to a batch entry. Raises ``msgspec.DecodeError`` for invalid bytes."""
     return _replies.decode(payload)

@@ -1,4 +1,4 @@
-"""The replies of the chat service. ``impl.chat.commands`` has all these names, too."""
+"""Defines the replies of the chat service and the records in them. Import them from ``impl.chat.commands``."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from impl.chat.commands.chats import ABOUT
-from impl.chat.commands.plugin import CustomDigests, CustomError, CustomReply
 from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
+
+ABOUT = ("reply", "edit", "delete", "react")
+"""The kinds of messages that refer to another message. Only its author may edit it; moderators may also delete it."""
 
 
 class Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -29,12 +30,12 @@ class Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def about(self) -> int:
-        """The message that this one is about; 0: none."""
+        """The sequence number of the message that this one refers to; 0 if there is none."""
         return int(self.text.partition(" ")[0]) if self.kind in ABOUT else 0
 
     @property
     def remark(self) -> str:
-        """The text without the number of the message that it is about."""
+        """The text without the leading sequence number of the message that it refers to."""
         return self.text.partition(" ")[2] if self.kind in ABOUT else self.text
 
 
@@ -64,7 +65,7 @@ class ChatCreated(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class ChatFound(msgspec.Struct, frozen=True, array_like=True, tag=60):
-    """The direct chat was there already."""
+    """The direct chat already existed."""
 
     chat_id: int
     as_of: int  # of the directory
@@ -79,7 +80,7 @@ class Posted(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Unchanged(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """The reply to a command that had nothing to change: to a join by a member, for example."""
+    """The command had nothing to change, such as a join by a member."""
 
     as_of: int
 
@@ -107,15 +108,15 @@ class Rejected(msgspec.Struct, frozen=True, array_like=True, tag=8):
 
 
 def hides_first_answer(reply: object) -> bool:
-    """Whether a reply, or one of several, refuses the caller whatever was answered before: the session has ended, or
-    one is needed since. If an attempt before this one may have been carried out, the outcome is unknown."""
+    """Return whether a reply, or any in a tuple, rejects the session before stored responses are consulted. If an
+    earlier attempt may have been applied, the outcome is then unknown."""
     if isinstance(reply, tuple):
         return any(map(hides_first_answer, reply))
     return isinstance(reply, Rejected) and reply.reason in ("session-ended", "session-needed")
 
 
 class Users(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """The users that were looked up; an id or a name that no user has is left out."""
+    """The users that a lookup found. Unknown ids and names are omitted."""
 
     items: tuple[User, ...]
     as_of: int
@@ -160,7 +161,7 @@ class Sessions(msgspec.Struct, frozen=True, array_like=True, tag=13):
 
 
 class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
-    """The marker is at this message, or was beyond it already."""
+    """The read marker is now at or beyond the requested message."""
 
     read: int  # the number of the message at which it is now
     as_of: int  # of the chat
@@ -184,7 +185,7 @@ class Roles(msgspec.Struct, frozen=True, array_like=True, tag=57):
 
 
 class Found(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A message out of one of the user's chats."""
+    """A message from one of the user's chats."""
 
     chat_id: int
     message: Message
@@ -202,14 +203,14 @@ class OwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):
 
 
 class Event(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A message for the listeners of its chat."""
+    """A message, as delivered to the subscribers of its chat."""
 
     chat_id: int
     message: Message
 
 
 class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
-    """The messages that a listener has not seen yet."""
+    """The messages that a subscriber has not seen yet."""
 
     events: tuple[Event, ...]
     position: int  # of a listener that has seen these events
@@ -220,9 +221,31 @@ class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
 
 
 class Granted(msgspec.Struct, frozen=True, array_like=True, tag=53):
-    """The change is made, or the request is permitted."""
+    """The change was made, or the request is permitted."""
 
     as_of: int
+
+
+class CustomReply(msgspec.Struct, frozen=True, array_like=True, tag=70):
+    """The reply of the plug-in state machine."""
+
+    value: str  # JSON
+
+
+class CustomError(msgspec.Struct, frozen=True, array_like=True, tag=71):
+    """The plug-in state machine rejected the request, and nothing changed."""
+
+    error: str
+
+
+class CustomDigest(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    log_index: int
+    digest: str  # of all that the command changed, and of its reply; in hex
+    command: str  # its beginning
+
+
+class CustomDigests(msgspec.Struct, frozen=True, array_like=True, tag=72):
+    items: tuple[CustomDigest, ...]  # ascending by index
 
 
 REASONS = (
@@ -251,6 +274,8 @@ ACCOUNT_REASONS = (
     "wrong-claim",
     "registration-closed",
 )
+
+CUSTOM_REASONS = ("no-state-machine",)
 
 Reply: TypeAlias = (
     UserCreated

@@ -34,6 +34,7 @@ from impl.chat.commands import (
     encode_command,
     encode_reply,
     in_session,
+    is_write,
     stamped,
 )
 from impl.chat.commands.batch_entry import (
@@ -50,7 +51,6 @@ from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, open_configured
 from impl.chat.node.maintenance import Erasure, advance_log_time, make_checkpoints
 from impl.chat.node.version_gate import VersionGate
-from impl.chat.rules.chats import is_write
 from impl.chat.rules.user_views import COUNTED
 from impl.chat.search_index import Question, SearchIndex
 from impl.chat.service import Outcome, execute_each

@@ -1,7 +1,7 @@
 """Keeps commands out of the log until every member can apply them, during a rolling upgrade.
 
 A node stops at a committed entry that its release does not know, and at a plug-in command if it has no plug-in. Each
-member announces its schema version (``impl.chat.commands.versions``) in its ``Hello``. A member that has not connected
+member announces its schema version (``impl.chat.commands``) in its ``Hello``. A member that has not connected
 since this process started is ignored: it is assumed to be down for its upgrade.
 """
 
@@ -57,9 +57,7 @@ class VersionGate:
         """Raises ``NotDone`` if a member does not know all commands of this schema version. No member is taken to know
         more than this release does."""
         if schema > SCHEMA_VERSION:
-            raise NotDone(
-                EARLIER_RELEASE, "no release knows this command yet: it has no version in impl.chat.commands.versions"
-            )
+            raise NotDone(EARLIER_RELEASE, "no release knows this command yet: it has no version in impl.chat.commands")
         for member in self._driver.core.configuration.members:
             if self._earlier.get(member.node_id, SCHEMA_VERSION) < schema:
                 raise NotDone(

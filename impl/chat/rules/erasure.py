@@ -1,99 +1,180 @@
-"""Deleting chats, and all texts of a user, in the tables of the state. The specification of accounts defines what that
-means.
+"""Implements the commands that close an account, delete a chat, or erase a user's messages.
 
-Theory of operation
--------------------
-A command deletes a part of a bounded size, so that no entry of the log keeps a node busy for long. The caller repeats
-the command until everything is deleted.
+One command deletes a bounded number of messages, so that no log entry blocks a node for long. The caller repeats the
+command until everything is deleted.
 
-Each node's search index (``impl.chat.search_index``) still holds the words of the deleted texts, and no message in a
-chat tells of these deletions. So the table ``forgotten`` holds the index of the last log entry that made one. The
-search index is cleaned when that value has changed.
+No chat message announces these deletions, yet each node's search index still holds the deleted words. The table
+``forgotten`` therefore holds the index of the last entry that deleted texts, and the search index is cleaned when that
+value changes.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from impl.chat.commands import DeleteChat, Done, DoneInPart, ForgetTexts, Rejected
-from impl.chat.rules.account_closure import ClosingRules
+from impl.chat import commands
+from impl.chat.commands import (
+    Done,
+    Rejected,
+)
+from impl.chat.rules import accounts, chats
+from impl.chat.rules.context import (
+    Handlers,
+    State,
+    membership_of,
+    user_exists,
+)
+from impl.chat.rules.idempotency import scope_of
+from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.applied_progress import Progress, storable
 from impl.chat.store.cache import WITHOUT_TEXT
 from impl.chat.store.database import mark_format_2
 
 DELETED_AT_ONCE: Final = 1000
-"""Messages of a chat that one command deletes: some 10 ms."""
+"""The number of messages that one ``DeleteChat`` deletes: about 10 ms of work."""
 
 LOOKED_THROUGH: Final = 10_000
-"""Messages among which one command looks for those of the user: some 10 ms."""
+"""The number of messages that one ``ForgetTexts`` scans: about 10 ms of work."""
 
-OF_MEMBERS: Final = ("members", "guests", "markers", "direct_chats")
-"""Tables whose rows for a chat are deleted with its members."""
+USER_TABLES: Final = ("users", "passwords", "administrators", "markers", "profiles")
+"""Tables that hold more about a user than the id."""
 
-OF_A_CHAT: Final = ("chats", "private_chats", "roles", "topics", "mentions")
-"""Tables whose rows for a chat are deleted with its last messages."""
+MEMBER_TABLES: Final = ("members", "guests", "markers", "direct_chats")
+"""Tables whose rows for a chat are deleted together with its members."""
+
+CHAT_TABLES: Final = ("chats", "private_chats", "roles", "topics", "mentions")
+"""Tables whose rows for a chat are deleted together with its last messages."""
 
 
-class ForgettingRules(ClosingRules):
-    """A part of the rules, which needs those of ``ChatRules``."""
-
-    def _delete_chat(self, progress: Progress, command: DeleteChat, _session_id: int) -> Rejected | Done | DoneInPart:
-        connection, chat_id = self.database.conn, storable(command.chat_id)
-        if not self._user_exists(command.actor):
-            return Rejected("unknown-user", 0)
-        self._known.write()
-        (length,) = connection.execute("SELECT max(seq) FROM messages WHERE chat_id = ?", (chat_id,)).fetchone()
-        if length is None:
-            return Done()
-        if self._owner(chat_id) != command.actor and command.actor not in self._administrators():
-            return Rejected("not-allowed", 0)
-
-        members = connection.execute("SELECT user_id FROM members WHERE chat_id = ? ORDER BY user_id", (chat_id,))
-        for (user_id,) in members.fetchall():
-            self._known.forget_member(chat_id, user_id)
-        for table in OF_MEMBERS:
-            connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
-        connection.execute("DELETE FROM roles WHERE chat_id = ? AND role = 'moderator'", (chat_id,))
-        connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,))
-        left = max(length - DELETED_AT_ONCE, 0)
-        connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, left))
-        self._has_forgotten(progress)
-        if left:
-            return DoneInPart(0)
-        for table in OF_A_CHAT:
-            connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
+def close_account(
+    state: State, progress: Progress, command: commands.CloseAccount, _session_id: int
+) -> Rejected | Done:
+    user_id, administrators = command.user_id, accounts.load_administrators(state)
+    if not user_exists(state, command.actor):
+        return Rejected("unknown-user", 0)
+    if command.actor != user_id and state.needs_sessions and command.actor not in administrators:
+        return Rejected("not-an-administrator", 0)
+    if command.actor == user_id and accounts.password_hash(state, user_id) != command.password:
+        return Rejected("password-changed", 0)
+    if administrators == {user_id}:
+        return Rejected("last-administrator", 0)
+    if not user_exists(state, user_id):
         return Done()
+    rows = state.database.conn.execute("SELECT chat_id FROM members WHERE user_id = ? ORDER BY chat_id", (user_id,))
+    for (chat_id,) in rows.fetchall():
+        for step in _exit_commands(state, chat_id, user_id):
+            new_id = progress.next_id(command.proposed_id)
+            chats.HANDLERS[type(step)](state, progress, step, new_id, membership_of(state, user_id, chat_id))
+        state.cache.forget_member(chat_id, user_id)  # also in a direct chat, which cannot be left
+    delete_user(state, user_id)
+    progress.users -= 1
+    return Done()
 
-    def _forget_texts(self, progress: Progress, command: ForgetTexts, _session_id: int) -> Rejected | Done | DoneInPart:
-        connection = self.database.conn
-        if not self._user_exists(command.actor):
-            return Rejected("unknown-user", 0)
-        if command.actor != command.user_id and command.actor not in self._administrators():
-            return Rejected("not-an-administrator", 0)
-        self._known.write()
-        after = min(max(command.after, 0), ID_MAX)
-        following = connection.execute(
-            "SELECT message_id FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?",
-            (after, LOOKED_THROUGH + 1),
-        ).fetchall()
-        if not following:
-            return Done()
-        *_, (last_id,) = following[:LOOKED_THROUGH]
-        emptied = connection.execute(
-            f"""
-            UPDATE messages SET text = {WITHOUT_TEXT}
-            WHERE message_id > ? AND message_id <= ? AND author = ? AND kind IN ('text', 'reply', 'edit')
-            """,
-            (after, last_id, storable(command.user_id)),
-        )
-        if emptied.rowcount:
-            self._has_forgotten(progress)
-        return Done() if len(following) <= LOOKED_THROUGH else DoneInPart(last_id)
 
-    def _has_forgotten(self, progress: Progress) -> None:
-        self._known.forget_pages()
-        connection = self.database.conn
-        connection.execute("DELETE FROM forgotten")
-        connection.execute("INSERT INTO forgotten (log_index) VALUES (?)", (progress.applied_index,))
-        mark_format_2(connection)
+def _exit_commands(state: State, chat_id: int, user_id: int) -> tuple[commands.Manage | commands.Leave, ...]:
+    """Return the commands with which a member hands over and leaves a chat; none for a direct chat."""
+    owner = chats.owner_of(state, chat_id)
+    if not owner:  # a direct chat
+        return ()
+    leave = commands.Leave(user_id, chat_id, "")
+    next_owner = state.database.conn.execute(
+        """
+        SELECT user_id FROM members LEFT JOIN roles USING (chat_id, user_id)
+        WHERE chat_id = ? AND user_id != ? ORDER BY role IS NULL, user_id LIMIT 1
+        """,
+        (chat_id, user_id),
+    ).fetchone()
+    if owner != user_id or next_owner is None:
+        return (leave,)
+    return (commands.Manage(user_id, chat_id, "", "owner", next_owner[0]), leave)
+
+
+def delete_user(state: State, user_id: int) -> None:
+    connection = state.database.conn
+    (name,) = connection.execute("SELECT username FROM users WHERE user_id = ?", (user_id,)).fetchone()
+    connection.execute("INSERT INTO closed_names (name) VALUES (?)", (digest_of(name),))
+    mark_format_2(connection)
+    accounts.end_sessions_except(state, user_id, 0)
+    for table in USER_TABLES:
+        connection.execute(f"DELETE FROM {table} WHERE user_id = ?", (user_id,))
+    state.cache.administrators = None
+
+    state.cache.write()
+    beginning = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
+    connection.execute("DELETE FROM answers WHERE scope BETWEEN ? AND ?", (beginning, beginning + b"\xff"))
+    state.cache.forget_answers()
+
+
+def delete_chat(
+    state: State, progress: Progress, command: commands.DeleteChat, _session_id: int
+) -> Rejected | Done | commands.DoneInPart:
+    connection, chat_id = state.database.conn, storable(command.chat_id)
+    if not user_exists(state, command.actor):
+        return Rejected("unknown-user", 0)
+    state.cache.write()
+    (length,) = connection.execute("SELECT max(seq) FROM messages WHERE chat_id = ?", (chat_id,)).fetchone()
+    if length is None:
+        return Done()
+    if chats.owner_of(state, chat_id) != command.actor and command.actor not in accounts.load_administrators(state):
+        return Rejected("not-allowed", 0)
+
+    members = connection.execute("SELECT user_id FROM members WHERE chat_id = ? ORDER BY user_id", (chat_id,))
+    for (user_id,) in members.fetchall():
+        state.cache.forget_member(chat_id, user_id)
+    for table in MEMBER_TABLES:
+        connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
+    connection.execute("DELETE FROM roles WHERE chat_id = ? AND role = 'moderator'", (chat_id,))
+    connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,))
+    left = max(length - DELETED_AT_ONCE, 0)
+    connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, left))
+    _record_erasure(state, progress)
+    if left:
+        return commands.DoneInPart(0)
+    for table in CHAT_TABLES:
+        connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
+    return Done()
+
+
+def forget_texts(
+    state: State, progress: Progress, command: commands.ForgetTexts, _session_id: int
+) -> Rejected | Done | commands.DoneInPart:
+    connection = state.database.conn
+    if not user_exists(state, command.actor):
+        return Rejected("unknown-user", 0)
+    if command.actor != command.user_id and command.actor not in accounts.load_administrators(state):
+        return Rejected("not-an-administrator", 0)
+    state.cache.write()
+    after = min(max(command.after, 0), ID_MAX)
+    following = connection.execute(
+        "SELECT message_id FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?",
+        (after, LOOKED_THROUGH + 1),
+    ).fetchall()
+    if not following:
+        return Done()
+    *_, (last_id,) = following[:LOOKED_THROUGH]
+    emptied = connection.execute(
+        f"""
+        UPDATE messages SET text = {WITHOUT_TEXT}
+        WHERE message_id > ? AND message_id <= ? AND author = ? AND kind IN ('text', 'reply', 'edit')
+        """,
+        (after, last_id, storable(command.user_id)),
+    )
+    if emptied.rowcount:
+        _record_erasure(state, progress)
+    return Done() if len(following) <= LOOKED_THROUGH else commands.DoneInPart(last_id)
+
+
+def _record_erasure(state: State, progress: Progress) -> None:
+    state.cache.forget_pages()
+    connection = state.database.conn
+    connection.execute("DELETE FROM forgotten")
+    connection.execute("INSERT INTO forgotten (log_index) VALUES (?)", (progress.applied_index,))
+    mark_format_2(connection)
+
+
+HANDLERS: Final[Handlers] = {
+    commands.CloseAccount: close_account,
+    commands.DeleteChat: delete_chat,
+    commands.ForgetTexts: forget_texts,
+}

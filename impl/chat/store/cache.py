@@ -29,16 +29,16 @@ from impl.chat.commands import Message, Session
 from impl.chat.store.mentions import INSERT_MENTION, WITH_MENTIONS, names_in
 from impl.chat.subscriptions.change_log import MessageRow, News
 
-MAX_KNOWN: Final = 100_000
+MAX_CACHED: Final = 100_000
 """Memberships and lengths of chats: some 20 MB. A full cache is cleared."""
 
-MAX_KNOWN_PAGES: Final = 8_000_000
+MAX_CACHED_PAGES: Final = 8_000_000
 """Characters in cached pages of messages, with ``MESSAGE_CHARACTERS`` more for each message and page: 8 to 32 MB."""
 
 MESSAGE_CHARACTERS: Final = 500
 """The memory that a message takes besides its text."""
 
-MAX_KNOWN_SESSIONS: Final = 20_000
+MAX_CACHED_SESSIONS: Final = 20_000
 """Cached sessions: some 10 MB."""
 
 SCOPES_AT_ONCE: Final = 32
@@ -94,14 +94,15 @@ EMPTY_EDITS: Final = """
 """
 
 
-TOGETHER: Final = 1 << 62
-"""Values of ``log_index`` from here on are for answers to entries with many commands: see ``Known.begin_entry``."""
+BATCH_INDEX_BASE: Final = 1 << 62
+"""Values of ``log_index`` from here on are for answers to entries with many commands: see ``TableCache.begin_entry``.
+"""
 
-TOGETHER_SHIFT: Final = 20
+BATCH_INDEX_SHIFT: Final = 20
 """Bits for the position of a command in its entry: no entry holds more commands, and no log more than 2^42 entries."""
 
 
-class FirstAnswer(msgspec.Struct, frozen=True, gc=False):
+class StoredResponse(msgspec.Struct, frozen=True, gc=False):
     """The first reply to a transaction, the digest of its request, and the log time of the reply."""
 
     body: bytes
@@ -109,11 +110,11 @@ class FirstAnswer(msgspec.Struct, frozen=True, gc=False):
     time_ms: int
 
 
-UNKNOWN: Final = FirstAnswer(b"", b"", 0)
+UNKNOWN: Final = StoredResponse(b"", b"", 0)
 """In place of an answer that has not been looked up."""
 
 
-class Known:
+class TableCache:
     """The cache of the tables of one connection."""
 
     def __init__(self, connection: sqlite3.Connection, news: News | None = None) -> None:
@@ -125,7 +126,7 @@ class Known:
         self.administrators: frozenset[int] | None = None  # None: not looked up yet
         self.pages: dict[tuple[int, int, int], tuple[Message, ...]] = {}  # by chat, the message before it, and length
         self._pages_characters = 0
-        self._answers: dict[bytes, FirstAnswer | None] = {}  # by scope, for the transactions of this batch
+        self._answers: dict[bytes, StoredResponse | None] = {}  # by scope, for the transactions of this batch
         self._next_answer = 0  # the ``log_index`` of its row
         self._new_messages: list[MessageRow] = []
         self._new_mentions: list[tuple[str, int, int, int]] = []
@@ -140,7 +141,7 @@ class Known:
         return self._lengths[chat_id] if (chat_id, user_id) in self._members else 0
 
     def remember_member(self, chat_id: int, user_id: int, length: int) -> None:
-        if len(self._members) + len(self._lengths) >= MAX_KNOWN:
+        if len(self._members) + len(self._lengths) >= MAX_CACHED:
             self._members.clear()
             self._lengths.clear()
         self._members.add((chat_id, user_id))
@@ -156,13 +157,13 @@ class Known:
         them."""
         size = MESSAGE_CHARACTERS + sum([MESSAGE_CHARACTERS + len(message.text) for message in messages])
         self._pages_characters += size
-        if self._pages_characters > MAX_KNOWN_PAGES:
+        if self._pages_characters > MAX_CACHED_PAGES:
             self.pages.clear()
             self._pages_characters = size
         self.pages[place] = messages
 
     def remember_session(self, session: Session) -> None:
-        if len(self.sessions) >= MAX_KNOWN_SESSIONS:
+        if len(self.sessions) >= MAX_CACHED_SESSIONS:
             self.sessions.clear()
         self.sessions[session.session_id] = session
 
@@ -176,9 +177,9 @@ class Known:
                 self.write()
             self._answers.update(dict.fromkeys(some))
             for scope, *answer in self._connection.execute(LOOK_UP_ANSWERS[len(some)], tuple(map(bytearray, some))):
-                self._answers[scope] = FirstAnswer(*answer)
+                self._answers[scope] = StoredResponse(*answer)
 
-    def answer(self, scope: bytes) -> FirstAnswer | None:
+    def answer(self, scope: bytes) -> StoredResponse | None:
         """The first answer in this scope, an expired one too."""
         if scope not in self._answers:
             self.look_up_answers((scope,))
@@ -187,9 +188,9 @@ class Known:
     def begin_entry(self, index: int, *, together: bool) -> None:
         """The next answers are to this entry of the log. The answer to a single command has the entry's index in its
         row. Answers to commands that share an entry have numbers far above all indexes; they grow with the log, too."""
-        self._next_answer = TOGETHER + (index << TOGETHER_SHIFT) if together else index
+        self._next_answer = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT) if together else index
 
-    def add_answer(self, scope: bytes, answer: FirstAnswer) -> None:
+    def add_answer(self, scope: bytes, answer: StoredResponse) -> None:
         """Add the answer, in place of an expired one that still waits to be deleted."""
         if self._answers.get(scope, UNKNOWN) is not None and self.answer(scope) is not None:
             self.write()

@@ -37,9 +37,11 @@ from impl.chat.commands import (
 )
 from impl.chat.out_of_process.proxy import AnyMachine
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
-from impl.chat.rules.chats import UnusableEntry, body_of, scope_of
+from impl.chat.rules import dispatch
+from impl.chat.rules.idempotency import body_of, scope_of
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import PURGED_PER_WRITE, ChatStateMachine, OutOfOrder, StateMachineStatistics
+from impl.chat.store.applied_progress import UnusableEntry
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
 from impl.chat.tests.logs import entries_of, quiet_day, stamp
 from impl.raft.messages import Entry
@@ -312,20 +314,15 @@ def test_a_stamp_beyond_the_last_id_stops_the_node(machine: AnyMachine) -> None:
         told(machine, Send(ANN, CHAT, "s2", "", stamp(4)))
 
 
-class BreaksAtTheSecondSend(ChatStateMachine):
-    """A disk that fills up in the middle of a batch."""
+def test_a_batch_that_fails_leaves_nothing_behind(in_memory: ChatStateMachine, monkeypatch) -> None:
+    broken, send_one = ChatStateMachine(in_memory.database), dispatch.send_one
 
-    sends = 0
-
-    def _send_one(self, *arguments):
-        self.sends += 1
-        if self.sends == 2:
+    def disk_fills_at_the_second_send(machine, progress, command, *more):
+        if machine is broken and command.txn_id == "s1":
             raise sqlite3.OperationalError("database or disk is full")
-        return super()._send_one(*arguments)
+        return send_one(machine, progress, command, *more)
 
-
-def test_a_batch_that_fails_leaves_nothing_behind(in_memory: ChatStateMachine) -> None:
-    broken = BreaksAtTheSecondSend(in_memory.database)
+    monkeypatch.setattr(dispatch, "send_one", disk_fills_at_the_second_send)
     digest, statistics = broken.digest(), broken.statistics()
     batch = entries_of([Send(ANN, CHAT, f"s{n}", "text", stamp(4 + n)) for n in range(3)], after=3)
     with pytest.raises(sqlite3.OperationalError, match="full"):

@@ -25,10 +25,9 @@ from impl.chat.commands import (
     decode_command,
     encode_command,
     schema_of,
-    versions,
 )
 from impl.chat.commands.batch_entry import TOGETHER_SCHEMA, may_share
-from impl.chat.commands.versions import ARGUMENTS, SCHEMA_VERSION, UNKNOWN, Values, version_of
+from impl.chat.commands.declarations import DECLARATIONS, SCHEMA_VERSION, UNKNOWN, Values
 
 LIST = Path(__file__).with_name("released_commands.txt")
 
@@ -49,12 +48,12 @@ def known():
         kinds = KINDS.get(command, ())
         given = {"kind": kinds[0]} if kinds else {}
         for field in msgspec.structs.fields(command):
-            values = ARGUMENTS.get(command, {}).get(field.name)
+            values = DECLARATIONS[command].values.get(field.name)
             is_later = values is not None and not field.required
-            version = values.others if is_later else version_of(sample(command, **given))
+            version = values.others if is_later else schema_of(sample(command, **given))
             yield f"{command.__name__}.{field.name}", version
         for kind in kinds:
-            yield f"{command.__name__} {kind}", version_of(sample(command, kind=kind))
+            yield f"{command.__name__} {kind}", schema_of(sample(command, kind=kind))
 
 
 def problems(now, released, schema_version=SCHEMA_VERSION):
@@ -66,7 +65,7 @@ def problems(now, released, schema_version=SCHEMA_VERSION):
         if released.get(name, version) != version:
             yield f"{name} is of version {released[name]}, and not {version}"
         elif name not in released and not newest < version <= schema_version:
-            yield f"{name} is new: give it version {newest + 1} in impl/chat/commands/versions.py"
+            yield f"{name} is new: give it version {newest + 1} in impl/chat/commands/declarations.py"
         elif name not in released:
             yield f"{name} is new: add the line `{version} {name}` to {LIST.name}"
 
@@ -82,17 +81,17 @@ def test_each_version_has_what_it_was_released_with():
 
 def test_every_argument_that_names_a_kind_has_a_version_for_each():
     assert {kind for kind in WRITES if "kind" in kind.__struct_fields__} == KINDS.keys()
-    assert {kind: (*ARGUMENTS[kind]["kind"].since,) for kind in KINDS} == KINDS
+    assert {kind: (*DECLARATIONS[kind].values["kind"].since,) for kind in KINDS} == KINDS
 
 
 def test_a_new_kind_needs_a_new_version(monkeypatch):
     following = SCHEMA_VERSION + 1
     monkeypatch.setitem(KINDS, SendAbout, (*ABOUT, "pin"))
-    wanted = [f"SendAbout pin is new: give it version {following} in impl/chat/commands/versions.py"]
+    wanted = [f"SendAbout pin is new: give it version {following} in impl/chat/commands/declarations.py"]
     assert [*problems(dict(known()), released())] == wanted  # it has none
-    monkeypatch.setitem(ARGUMENTS[SendAbout]["kind"].since, "pin", 2)
+    monkeypatch.setitem(DECLARATIONS[SendAbout].values["kind"].since, "pin", 2)
     assert [*problems(dict(known()), released())] == wanted  # it has that of the other kinds
-    monkeypatch.setitem(ARGUMENTS[SendAbout]["kind"].since, "pin", following)
+    monkeypatch.setitem(DECLARATIONS[SendAbout].values["kind"].since, "pin", following)
     wanted = [f"SendAbout pin is new: add the line `{following} SendAbout pin` to {LIST.name}"]
     assert [*problems(dict(known()), released(), following)] == wanted
 
@@ -112,9 +111,8 @@ def test_a_command_of_an_unknown_kind_is_of_a_version_that_no_node_reads():
 
 
 def test_an_argument_that_was_added_later_counts_if_it_is_used(monkeypatch):
-    monkeypatch.setitem(ARGUMENTS, Send, {"text": Values({"": 1}, others=4)})
-    monkeypatch.delitem(versions.BY_TYPE, Send)
-    assert commands.BY_TYPE is versions.BY_TYPE
+    monkeypatch.setitem(DECLARATIONS[Send].values, "text", Values({"": 1}, others=4))
+    monkeypatch.delitem(commands._VERSION_BY_TYPE, Send)
     assert [schema_of(Send(1, 2, "t", text)) for text in ("", "x")] == [1, 4]
 
 

@@ -15,7 +15,7 @@ from impl.client.errors import NotDone
 def test_an_address_that_is_none_is_named_in_one_line(url, capfd):
     assert chat.main([url], "ann", None) == 2
     (line,) = capfd.readouterr().err.splitlines()
-    assert line.startswith(f"telegraft: {url!r} is no URL of a node")
+    assert line.startswith(f"telegraft: {url!r} is not a node URL")
 
 
 class Client:

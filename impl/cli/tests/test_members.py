@@ -210,5 +210,5 @@ async def test_another_server_at_the_address_is_said(answer, autojump_clock):
     http = open_http(1.0, httpx2.MockTransport(lambda request: httpx2.Response(200, content=answer)))
     api = NodeApi("http://printer", http)
     for ask in (api.status, api.group):
-        with pytest.raises(OperatorError, match="http://printer answers, and not as a node"):
+        with pytest.raises(OperatorError, match="http://printer sent an unexpected response"):
             await ask()

@@ -8,9 +8,9 @@ from trio.testing import wait_all_tasks_blocked
 
 from impl.chat import commands
 from impl.chat import service as chat_service
-from impl.client.call_counters import ClientStatistics
 from impl.client.client import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, Answer, Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.retry_loop import ClientStatistics
 from impl.client.tests.scripted import (
     LOST,
     REFUSED,

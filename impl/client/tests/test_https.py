@@ -59,7 +59,7 @@ async def test_a_client_shows_a_certificate_to_a_server_that_asks_for_one(made, 
 async def test_a_node_that_is_not_trusted_is_told_from_one_that_is_down(made, tmp_path, monkeypatch):
     monkeypatch.setenv(CA_VARIABLE, str(files(tmp_path / "theirs", "127.0.0.1", ca="theirs").ca))
     async with serving(Https(made, allow_plain=False)) as address, open_http(10.0) as http:
-        with pytest.raises(OperatorError, match=f"its certificate is refused .* with {CA_VARIABLE}"):
+        with pytest.raises(OperatorError, match=f"its certificate is refused .* set {CA_VARIABLE}"):
             await NodeApi(f"https://{address}", http).status()
         with pytest.raises(httpx2.ConnectError) as caught:
             await http.get(f"https://{address}")
@@ -70,7 +70,7 @@ async def test_a_node_that_is_not_trusted_is_told_from_one_that_is_down(made, tm
 
 async def test_a_node_without_a_certificate_is_told_from_one_that_is_down():
     async with serving(None) as address, open_http(10.0) as http:
-        with pytest.raises(OperatorError, match=r"TLS with it fails .* an address with http://"):
+        with pytest.raises(OperatorError, match=r"the TLS handshake failed .* use http://"):
             await NodeApi(f"https://{address}", http).status()
 
 

@@ -13,8 +13,7 @@ from impl.api.app import create_app
 from impl.api.tests.one_machine import OneMachine
 from impl.chat.commands import AskForSessions, Unchanged
 from impl.chat.secrets import digest_of
-from impl.client.client import Client
-from impl.client.sync import SyncClient
+from impl.client.client import Client, SyncClient
 from impl.http.wire import ID_MAX
 
 PASSWORD = "correct horse"
@@ -47,7 +46,7 @@ def test_a_user_logs_in_and_talks(client):
         assert [message.seq for message in ann.read(chat, before=before, limit=limit).items] == seqs
     for around, limit, seqs in [(5, 3, [4, 5, 6]), (5, 4, [3, 4, 5, 6]), (1, 3, [1, 2, 3]), (ID_MAX, 2, [9, 10])]:
         assert [message.seq for message in ann.read(chat, around=around, limit=limit).items] == seqs
-    with pytest.raises(ValueError, match="one of them"):
+    with pytest.raises(ValueError, match="only one of after, before and around"):
         ann.read(chat, around=5, before=7)
     assert [message.text for message in again.read(chat, limit=2).items] == ["tea", "hello"]
     assert ann.edit(chat, 2, "hi there").seq == 11

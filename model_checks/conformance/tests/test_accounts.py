@@ -8,12 +8,15 @@ in which session, is drawn apart, so that ended, foreign and invented sessions c
 from __future__ import annotations
 
 import sqlite3
+from functools import partial
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from impl.chat.rules import erasure
+from impl.chat.commands import DeleteChat
+from impl.chat.rules import accounts as account_rules
+from impl.chat.rules import dispatch, erasure
 from impl.chat.state_machine import ChatStateMachine
 from model_checks.conformance.chat import Divergence
 from model_checks.conformance.tests.program import BothSides
@@ -539,78 +542,65 @@ def test_what_was_taken_back_means_the_same_when_it_is_applied_again():
 # --- planted bugs ----------------------------------------------------------------------------------------------
 
 
-class KeepsSessionsInMind(ChatStateMachine):
-    """An ended session goes on in what is known."""
-
-    def _end(self, which, values):
-        kept = dict(self._known.sessions)
-        super()._end(which, values)
-        self._known.sessions.update(kept)
+def keeps_ended_sessions_cached(right, state, which, values):
+    kept = dict(state.cache.sessions)
+    right(state, which, values)
+    state.cache.sessions.update(kept)
 
 
-class SeesNoExpiry(ChatStateMachine):
-    def refuse_caller(self, now_ms, session_id, asked):
-        return super().refuse_caller(0, session_id, asked)
+def ignores_expiry(right, state, now_ms, session_id, asked):
+    return right(state, 0, session_id, asked)
 
 
-class KeepsSessionsAfterAChange(ChatStateMachine):
-    def _end_others(self, user_id, session_id):
-        pass
+def keeps_other_sessions(right, state, user_id, session_id):
+    pass
 
 
-class RemembersNames(ChatStateMachine):
-    """In the answers to those who registered."""
-
-    def _forget_user(self, user_id):
-        answers = self.database.conn.execute("SELECT * FROM answers").fetchall()
-        super()._forget_user(user_id)
-        self.database.conn.executemany("INSERT OR IGNORE INTO answers VALUES (?, ?, ?, ?, ?)", answers)
+def keeps_names_in_stored_responses(right, state, user_id):
+    answers = state.database.conn.execute("SELECT * FROM answers").fetchall()
+    right(state, user_id)
+    state.database.conn.executemany("INSERT OR IGNORE INTO answers VALUES (?, ?, ?, ?, ?)", answers)
 
 
-class ForgetsScopes(ChatStateMachine):
-    def refuse_caller(self, now_ms, session_id, asked):
-        refusal = super().refuse_caller(now_ms, session_id, asked)
-        return None if refusal is not None and refusal.reason == "out-of-scope" else refusal
+def ignores_scopes(right, state, now_ms, session_id, asked):
+    refusal = right(state, now_ms, session_id, asked)
+    return None if refusal is not None and refusal.reason == "out-of-scope" else refusal
 
 
-class BelievesAnySession(ChatStateMachine):
-    """Of whichever user."""
-
-    def refuse_caller(self, now_ms, session_id, asked):
-        session = self._session(session_id) if session_id else None
-        return None if session is not None else super().refuse_caller(now_ms, session_id, asked)
+def accepts_any_users_session(right, state, now_ms, session_id, asked):
+    session = account_rules.load_session(state, session_id) if session_id else None
+    return None if session is not None else right(state, now_ms, session_id, asked)
 
 
-class LetsEverybodyIn(ChatStateMachine):
-    """Though registration is closed."""
-
-    def _is_closed_for(self, session_id):
-        return False
-
-
-class LetsMembersStay(ChatStateMachine):
-    """In a chat of which a part is deleted."""
-
-    def _delete_chat(self, progress, command, session_id):
-        members = self.database.conn.execute("SELECT * FROM members").fetchall()
-        reply = super()._delete_chat(progress, command, session_id)
-        self.database.conn.executemany("INSERT OR IGNORE INTO members VALUES (?, ?)", members)
-        return reply
+def ignores_closed_registration(right, state, session_id):
+    return False
 
 
 @pytest.mark.parametrize(
-    "mutant",
+    ("module", "name", "wrong"),
     [
-        KeepsSessionsInMind,
-        SeesNoExpiry,
-        KeepsSessionsAfterAChange,
-        RemembersNames,
-        ForgetsScopes,
-        BelievesAnySession,
-        LetsEverybodyIn,
-        LetsMembersStay,
+        (account_rules, "delete_sessions", keeps_ended_sessions_cached),
+        (account_rules, "check_caller", ignores_expiry),
+        (account_rules, "end_sessions_except", keeps_other_sessions),
+        (erasure, "delete_user", keeps_names_in_stored_responses),
+        (account_rules, "check_caller", ignores_scopes),
+        (account_rules, "check_caller", accepts_any_users_session),
+        (account_rules, "is_registration_closed", ignores_closed_registration),
     ],
 )
-def test_a_planted_bug_is_caught(mutant):
+def test_a_planted_bug_is_caught(module, name, wrong, monkeypatch):
+    monkeypatch.setattr(module, name, partial(wrong, getattr(module, name)))
     with pytest.raises(Divergence):
-        tell_rare_cases(mutant)
+        tell_rare_cases(ChatStateMachine)
+
+
+def test_members_that_stay_in_a_partly_deleted_chat_are_caught(monkeypatch):
+    def keeps_members(state, *arguments):
+        members = state.database.conn.execute("SELECT * FROM members").fetchall()
+        reply = erasure.delete_chat(state, *arguments)
+        state.database.conn.executemany("INSERT OR IGNORE INTO members VALUES (?, ?)", members)
+        return reply
+
+    monkeypatch.setitem(dispatch.HANDLERS, DeleteChat, keeps_members)
+    with pytest.raises(Divergence):
+        tell_rare_cases(ChatStateMachine)

@@ -27,13 +27,13 @@ from hypothesis.stateful import (
 
 from impl.chat import commands, snowflake
 from impl.chat.commands import Send
-from impl.chat.rules.chats import Progress
+from impl.chat.rules import idempotency
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.cache import FirstAnswer
+from impl.chat.store.applied_progress import Progress
 from impl.chat.store.snapshot_import import PreparedState, prepare_state
 from impl.storage.disk import Disk
 from impl.tests.cleanup import closed_after_test
-from model_checks.conformance.chat import IMPL_REPLIES, NO_OP, Divergence, Lockstep, LogCommand, same, to_impl, to_spec
+from model_checks.conformance.chat import NO_OP, Divergence, Lockstep, LogCommand, same, to_impl, to_spec
 from spec import chat as spec
 from spec.chat import user_views
 
@@ -433,7 +433,7 @@ def test_equal_fields_in_another_type_are_not_the_same() -> None:
     ],
 )
 def test_every_kind_of_reply_survives_the_translation(reply: spec.Reply) -> None:
-    struct = IMPL_REPLIES[type(reply)]
+    struct = getattr(commands, type(reply).__name__)
     encoded = commands.encode_reply(struct(*reply))
     assert same(to_spec(commands.decode_reply(encoded)), reply)
 
@@ -443,16 +443,6 @@ def test_commands_are_translated_by_position() -> None:
 
 
 # --- planted bugs ----------------------------------------------------------------------------------------------
-
-
-class NoDedupe(ChatStateMachine):
-    def first_answer(self, scope: bytes, horizon_ms: int) -> FirstAnswer | None:
-        return None
-
-
-class ExpiresOneMillisecondEarly(ChatStateMachine):
-    def _horizon_ms(self, progress: Progress) -> int:
-        return super()._horizon_ms(progress) + 1
 
 
 class LogTimeNotSaved(ChatStateMachine):
@@ -468,7 +458,19 @@ class SnapshotWithoutAnswers(ChatStateMachine):
         self.database.conn.commit()
 
 
-@pytest.mark.parametrize("mutant", [NoDedupe, ExpiresOneMillisecondEarly, LogTimeNotSaved, SnapshotWithoutAnswers])
+@pytest.mark.parametrize(
+    ("name", "wrong"),
+    [
+        ("stored_response", lambda *_: None),  # no deduplication
+        ("horizon_ms", lambda progress: progress.time_ms - spec.RETENTION_MS + 1),  # expires one millisecond early
+    ],
+)
+def test_a_bug_in_the_stored_responses_is_caught(name, wrong, monkeypatch) -> None:
+    monkeypatch.setattr(idempotency, name, wrong)
+    test_a_planted_bug_is_caught(ChatStateMachine)
+
+
+@pytest.mark.parametrize("mutant", [LogTimeNotSaved, SnapshotWithoutAnswers])
 def test_a_planted_bug_is_caught(mutant: type[ChatStateMachine]) -> None:
     planted = type(f"Lockstep{mutant.__name__}", (ChatLockstep,), {"machine_type": mutant})
     # A bug may also violate a constraint of the database before it is seen.

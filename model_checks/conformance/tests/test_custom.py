@@ -15,7 +15,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from impl.chat import commands as impl
-from impl.chat.rules.plugin import CustomRules
+from impl.chat.rules import plugin as plugin_rules
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
 from impl.plugin.process import CustomProcess
@@ -135,15 +135,15 @@ def test_the_state_machine_does_what_the_specification_says(process):
 
 
 def test_effects_that_outlive_a_refusal_are_found(process, monkeypatch):
-    attempt = CustomRules._attempt
+    attempt = plugin_rules.call_plugin
 
-    def committed(self, custom, question, *, may_change):
-        found = attempt(self, custom, question, may_change=may_change)
+    def committed(state, custom, question, *, may_change):
+        found = attempt(state, custom, question, may_change=may_change)
         if may_change:
-            self.database.conn.execute("RELEASE custom")
-            self.database.conn.execute("SAVEPOINT custom")
+            state.database.conn.execute("RELEASE custom")
+            state.database.conn.execute("SAVEPOINT custom")
         return found
 
-    monkeypatch.setattr(CustomRules, "_attempt", committed)
+    monkeypatch.setattr(plugin_rules, "call_plugin", committed)
     with pytest.raises(AssertionError):
         lockstep(process, [("write", 0, [("put", "a", 1), ("refuse", "a", 0)])])

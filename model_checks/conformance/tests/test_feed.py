@@ -9,6 +9,7 @@ from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
 from impl.chat.commands import QueryInSession
+from impl.chat.rules import accounts as account_rules
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.subscriptions import dispatcher as feed_module
 from impl.chat.subscriptions import subscriber as listener_module
@@ -16,7 +17,7 @@ from impl.chat.subscriptions.dispatcher import Feed
 from impl.chat.subscriptions.subscriber import Ended, Gap, Listener
 from impl.http.wire import ID_MAX
 from impl.tests.cleanup import closed_after_test
-from model_checks.conformance.chat import Lockstep, message_to_spec
+from model_checks.conformance.chat import Lockstep, to_spec
 from spec import chat
 from spec.chat import accounts
 from spec.chat.subscriptions import News, news
@@ -131,7 +132,7 @@ class World:
         if isinstance(found, Gap):
             assert found == (position, state.last_id)
             return
-        told = tuple(News(event.chat_id, message_to_spec(event.message)) for event in found)
+        told = tuple(News(event.chat_id, to_spec(event.message)) for event in found)
         assert told == wanted[: len(told)]
         assert told or not wanted
         assert listener.position >= max((one.message.message_id for one in told), default=0)
@@ -205,7 +206,7 @@ def _doubles_after_a_snapshot(patch):
 
 
 def _lives_on_after_the_session(patch):
-    patch.setattr(ChatStateMachine, "refuse_caller", lambda *_: None)
+    patch.setattr(account_rules, "check_caller", lambda *_: None)
 
 
 @pytest.mark.long

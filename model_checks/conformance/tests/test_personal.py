@@ -3,12 +3,15 @@ catches."""
 
 from __future__ import annotations
 
+from functools import partial
+
 import msgspec
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from impl.chat.commands import ReadMessages
+from impl.chat.commands import ListMentions, ListOwnChats, MoveMarker, ReadAround, ReadMessages
+from impl.chat.rules import chats, dispatch
 from impl.chat.state_machine import ChatStateMachine
 from model_checks.conformance.chat import Divergence
 from model_checks.conformance.tests.program import STRANGER, BothSides
@@ -214,35 +217,30 @@ def test_the_state_machine_does_what_the_specification_says():
     assert not missed, missed
 
 
-class GoesBack(ChatStateMachine):
-    def _move_marker(self, command, standing):
-        self.database.conn.execute("DELETE FROM markers WHERE chat_id = ?", (command.chat_id,))
-        return super()._move_marker(command, standing)
+def goes_back(right, state, command, membership):
+    state.database.conn.execute("DELETE FROM markers WHERE chat_id = ?", (command.chat_id,))
+    return right(state, command, membership)
 
 
-class ReadsAhead(ChatStateMachine):
-    def _move_marker(self, command, standing):
-        return super()._move_marker(command, type(standing)(True, standing.as_of + 1, True))
+def reads_ahead(right, state, command, membership):
+    return right(state, command, type(membership)(True, membership.as_of + 1, True))
 
 
-class CountsOnesOwn(ChatStateMachine):
-    def _list_own_chats(self, query):
-        reply = super()._list_own_chats(query)
-        items = tuple(msgspec.structs.replace(item, unread=item.as_of) for item in getattr(reply, "items", ()))
-        return type(reply)(items, reply.as_of) if items else reply
+def counts_own_messages(right, state, query):
+    reply = right(state, query)
+    items = tuple(msgspec.structs.replace(item, unread=item.as_of) for item in getattr(reply, "items", ()))
+    return type(reply)(items, reply.as_of) if items else reply
 
 
-class ShowsWhatWasLeft(ChatStateMachine):
-    def _list_mentions(self, query):
-        self.database.conn.execute("INSERT OR IGNORE INTO members SELECT chat_id, ? FROM chats", (query.actor,))
-        return super()._list_mentions(query)
+def shows_chats_that_were_left(right, state, query):
+    state.database.conn.execute("INSERT OR IGNORE INTO members SELECT chat_id, ? FROM chats", (query.actor,))
+    return right(state, query)
 
 
-class ForgetsEdits(ChatStateMachine):
-    def _read_around(self, query, standing):
-        reply = super()._read_around(query, standing)
-        first = reply.items[0].seq if reply.items else 1
-        return self._read_messages(ReadMessages(query.actor, query.chat_id, first - 1, query.limit), standing)
+def forgets_edits(right, state, query, membership):
+    reply = right(state, query, membership)
+    first = reply.items[0].seq if reply.items else 1
+    return chats.read_messages(state, ReadMessages(query.actor, query.chat_id, first - 1, query.limit), membership)
 
 
 def tell(story, machine_type):
@@ -254,15 +252,16 @@ def tell(story, machine_type):
 
 
 @pytest.mark.parametrize(
-    ("mutant", "story"),
+    ("command", "wrong", "story"),
     [
-        (GoesBack, a_long_chat),
-        (ReadsAhead, a_long_chat),
-        (CountsOnesOwn, a_long_chat),
-        (ShowsWhatWasLeft, many_mentions),
-        (ForgetsEdits, old_messages),
+        (MoveMarker, goes_back, a_long_chat),
+        (MoveMarker, reads_ahead, a_long_chat),
+        (ListOwnChats, counts_own_messages, a_long_chat),
+        (ListMentions, shows_chats_that_were_left, many_mentions),
+        (ReadAround, forgets_edits, old_messages),
     ],
 )
-def test_a_planted_bug_is_caught(mutant, story):
+def test_a_planted_bug_is_caught(command, wrong, story, monkeypatch):
+    monkeypatch.setitem(dispatch.HANDLERS, command, partial(wrong, dispatch.HANDLERS[command]))
     with pytest.raises(Divergence):
-        tell(story, mutant)
+        tell(story, ChatStateMachine)

@@ -23,7 +23,7 @@ from harness.run.recorded_calls import RecordedCaller, SetUpFailed
 from impl.api.app import create_app
 from impl.api.auth.passwords import Passwords
 from impl.api.tests.one_machine import OneMachine
-from impl.chat.state_machine import ChatStateMachine
+from impl.chat.rules import accounts as account_rules
 from impl.client.client import Client
 from impl.runtime.config import load_config
 from impl.transport.tls.tests.authority import files
@@ -109,7 +109,7 @@ async def test_the_first_operation_after_logins_are_required_probes_without_a_to
 
 
 async def test_a_node_that_takes_a_request_without_a_token_is_named(quick, monkeypatch, autojump_clock):
-    monkeypatch.setattr(ChatStateMachine, "refuse_caller", lambda *_: None)
+    monkeypatch.setattr(account_rules, "check_caller", lambda *_: None)
     lane = await chatted()
     assert re.fullmatch("node [12] took a request without a token for one of user [0-9]+", lane.log.violation())
 

@@ -6,8 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from harness.simulation.memory_cluster import ask
-from impl.chat.commands import Posted, Send, SendAbout
-from impl.chat.commands.versions import ARGUMENTS, SCHEMA_VERSION
+from impl.chat.commands import DECLARATIONS, SCHEMA_VERSION, Posted, Send, SendAbout
 from impl.node.node import Node
 from impl.node.service import EARLIER_RELEASE, NotDone
 from impl.node.tests.chatting import chatting
@@ -22,7 +21,7 @@ async def test_a_new_kind_of_a_command_waits_until_all_members_know_it(tmp_path,
         return hello if node.config.node_id != earlier else replace(hello, schema=SCHEMA_VERSION - 1)
 
     monkeypatch.setattr(Node, "introduce", as_before)
-    monkeypatch.setitem(ARGUMENTS[SendAbout]["kind"].since, "react", SCHEMA_VERSION)
+    monkeypatch.setitem(DECLARATIONS[SendAbout].values["kind"].since, "react", SCHEMA_VERSION)
     earlier = 0
     async with chatting(tmp_path) as chat:
         leader = chat.leader

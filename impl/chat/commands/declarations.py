@@ -1,0 +1,605 @@
+"""Declares each chat command once: its fields, schema version, reply types and HTTP routes.
+
+The version gate, the client's requests and the conformance check are derived from these declarations. Class names,
+tags and field order are part of the log format and never change. A new field goes last and has a default, so that older
+entries still decode.
+
+*Schema versions.* During an upgrade, nodes of two releases apply the same log, so a leader proposes a command only if
+every member knows its version. The type alone is not enough: an older node would decode an unknown ``kind``, or drop an
+unknown field, and diverge without an error. A command's version is therefore the greatest of the versions of its type
+and of its field values (``Values``). To add a write, a kind or a field, raise ``SCHEMA_VERSION`` and declare the
+addition with the new version. Anything undeclared has the version ``UNKNOWN``, which every leader refuses. A released
+version never changes: ``tests/released_commands.txt`` lists what each one contains.
+
+A node that is far behind receives a snapshot instead of entries. If the rules of other commands depend on an addition,
+the snapshot and database formats need new versions too (``impl.chat.store``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from types import UnionType
+from typing import Final, NamedTuple, TypeAlias, TypeVar, get_args
+
+import msgspec
+
+from impl.chat.commands import replies
+
+SCHEMA_VERSION: Final = 4
+"""The newest version that this release knows. Version 2 added accounts, sessions, private chats and messages about
+other messages, version 3 batch entries, and version 4 closed registration."""
+
+UNKNOWN: Final = SCHEMA_VERSION + 1
+"""The version of anything that no release knows."""
+
+
+class Values(NamedTuple):
+    """The first schema version that knows each value of a field.
+
+    ``Values({"reply": 2, "pin": 5})`` describes a field with a fixed set of values, and ``Values({0: 1}, others=5)`` a
+    field that version 5 added with the default 0.
+    """
+
+    since: Mapping[object, int]
+    others: int = UNKNOWN
+
+
+class Route(NamedTuple):
+    """The HTTP request that executes a command; ``impl.client.requests`` fills it in."""
+
+    template: str
+    """The method and the path, with field names in braces. ``{page}`` expands to the paging parameters, ``{options}``
+    to the consistency parameter unless it is the default, and ``{consistency}`` to the value of that parameter."""
+    body: Mapping[str, str] | None = None
+    """The field for each key of the JSON body. None if there is no body, or if the server derives the fields from it,
+    as it derives a hash from a password."""
+    when: tuple[object, ...] = ()
+    """A field name, followed by the values for which this route applies. The first route that applies is used."""
+
+
+class Declaration(NamedTuple):
+    """The facts about a command type that do not follow from its fields."""
+
+    since: int  # the first schema version that knows the type
+    replies: tuple[type, ...]  # besides ``Rejected``
+    routes: tuple[Route, ...]
+    internal: bool  # only nodes issue the command, so it has no route
+    values: dict[str, Values]  # by name, for the fields whose values have their own versions
+
+
+DECLARATIONS: Final[dict[type, Declaration]] = {}
+
+_Type = TypeVar("_Type", bound=type)
+
+
+def _declare(
+    since: int, reply: type | UnionType, *routes: Route, internal: bool = False, **values: Values
+) -> Callable[[_Type], _Type]:
+    """Return a class decorator that adds a command to ``DECLARATIONS``. ``reply`` is a type or a union."""
+
+    def add(kind: _Type) -> _Type:
+        reply_types = get_args(reply) if isinstance(reply, UnionType) else (reply,)
+        DECLARATIONS[kind] = Declaration(since, reply_types, routes, internal, values)
+        return kind
+
+    return add
+
+
+# --- users and chats --------------------------------------------------------------------------------------------
+
+
+@_declare(1, replies.UserCreated, Route("POST /v1/users", {"username": "username"}))
+class CreateUser(msgspec.Struct, frozen=True, array_like=True, tag=1):
+    txn_id: str
+    username: str
+    proposed_id: int = 0
+
+
+@_declare(1, replies.ChatCreated, Route("POST /v1/chats", {"name": "name"}))
+class CreateChat(msgspec.Struct, frozen=True, array_like=True, tag=2):
+    actor: int
+    txn_id: str
+    name: str
+    proposed_id: int = 0
+
+
+@_declare(2, replies.ChatCreated | replies.ChatFound, Route("PUT /v1/users/{user_id}/chat"))
+class OpenDirect(msgspec.Struct, frozen=True, array_like=True, tag=62):
+    """Find or create the direct chat of the actor and another user."""
+
+    actor: int
+    txn_id: str
+    user_id: int
+    proposed_id: int = 0
+
+
+@_declare(1, replies.Posted | replies.Unchanged, Route("PUT /v1/chats/{chat_id}/members/me"))
+class Join(msgspec.Struct, frozen=True, array_like=True, tag=3):
+    actor: int
+    chat_id: int
+    txn_id: str
+    proposed_id: int = 0
+
+
+@_declare(1, replies.Posted | replies.Unchanged, Route("DELETE /v1/chats/{chat_id}/members/me"))
+class Leave(msgspec.Struct, frozen=True, array_like=True, tag=4):
+    actor: int
+    chat_id: int
+    txn_id: str
+    proposed_id: int = 0
+
+
+@_declare(1, replies.Posted, Route("PUT /v1/chats/{chat_id}/messages/{txn_id}", {"text": "text"}))
+class Send(msgspec.Struct, frozen=True, array_like=True, tag=5):
+    actor: int
+    chat_id: int
+    txn_id: str
+    text: str
+    proposed_id: int = 0
+
+
+@_declare(
+    2,
+    replies.Posted,
+    Route("DELETE /v1/chats/{chat_id}/messages/{seq}", when=("kind", "delete")),
+    Route("PUT /v1/chats/{chat_id}/messages/{txn_id}", {"text": "remark", "kind": "kind", "about": "seq"}),
+    kind=Values({"reply": 2, "edit": 2, "delete": 2, "react": 2}),
+)
+class SendAbout(msgspec.Struct, frozen=True, array_like=True, tag=26):
+    actor: int
+    chat_id: int
+    txn_id: str
+    kind: str  # one of ABOUT
+    seq: int  # of the message that it is about
+    remark: str  # the reply, the new text, nothing, or the reaction
+    proposed_id: int = 0
+
+    @property
+    def text(self) -> str:
+        """The text stored in the log: the other message's sequence number, a space, and the remark."""
+        return f"{self.seq} {self.remark}"
+
+
+@_declare(2, replies.Posted | replies.Unchanged, Route("PUT /v1/chats/{chat_id}/private"))
+class MakePrivate(msgspec.Struct, frozen=True, array_like=True, tag=27):
+    """Admit only invited users from now on; the owner and current members may rejoin. Owner and moderators only."""
+
+    actor: int
+    chat_id: int
+    txn_id: str
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Posted, Route("PUT /v1/chats/{chat_id}/invitations/{user_id}"))
+class Invite(msgspec.Struct, frozen=True, array_like=True, tag=28):
+    actor: int
+    chat_id: int
+    txn_id: str
+    user_id: int
+    proposed_id: int = 0
+
+
+ROLES = ("moderator", "member", "owner")
+"""The kinds of ``Manage`` that assign a role. Only the owner may use them, and "owner" transfers the chat."""
+
+MANAGE = ("remove", "uninvite", *ROLES)
+"""The kinds of ``Manage``: a removal, a revoked invitation, or a new role."""
+
+
+@_declare(
+    2,
+    replies.Posted | replies.Unchanged,
+    Route("DELETE /v1/chats/{chat_id}/invitations/{user_id}", when=("kind", "uninvite")),
+    Route("PUT /v1/chats/{chat_id}/members/{user_id}/role", {"role": "kind"}, when=("kind", *ROLES)),
+    Route("DELETE /v1/chats/{chat_id}/members/{user_id}"),
+    kind=Values({"remove": 2, "uninvite": 2, "moderator": 2, "member": 2, "owner": 2}),
+)
+class Manage(msgspec.Struct, frozen=True, array_like=True, tag=60):
+    """Remove a member, revoke an unused invitation, or assign a role. A member removed from a private chat needs a new
+    invitation."""
+
+    actor: int
+    chat_id: int
+    txn_id: str
+    kind: str  # one of MANAGE
+    user_id: int
+    proposed_id: int = 0
+
+
+DESCRIBE = ("name", "topic")
+"""The kinds of ``Describe``, which sets a chat's name or topic."""
+
+
+@_declare(
+    2,
+    replies.Posted | replies.Unchanged,
+    Route("PUT /v1/chats/{chat_id}/name", {"name": "text"}, when=("kind", "name")),
+    Route("PUT /v1/chats/{chat_id}/topic", {"topic": "text"}, when=("kind", "topic")),
+    kind=Values({"name": 2, "topic": 2}),
+)
+class Describe(msgspec.Struct, frozen=True, array_like=True, tag=61):
+    actor: int
+    chat_id: int
+    txn_id: str
+    kind: str  # one of DESCRIBE
+    text: str
+    proposed_id: int = 0
+
+
+@_declare(1, replies.Messages, Route("GET /v1/chats/{chat_id}/messages?after={after}&limit={limit}{options}"))
+class ReadMessages(msgspec.Struct, frozen=True, array_like=True, tag=6):
+    """Read at most ``limit`` messages with ``seq > after``, oldest first."""
+
+    actor: int
+    chat_id: int
+    after: int
+    limit: int
+
+
+class Page(msgspec.Struct, frozen=True, array_like=True):
+    """A page of a list that is ordered by id: at most ``limit`` items with ids above ``after``."""
+
+    after: int
+    limit: int
+
+
+@_declare(1, replies.Members, Route("GET /v1/chats/{chat_id}/members{page}{options}"))
+class ListMembers(msgspec.Struct, frozen=True, array_like=True, tag=7):
+    actor: int
+    chat_id: int
+    page: Page | None = None  # None: all of them
+
+
+@_declare(1, replies.Chats, Route("GET /v1/users/me/chats{page}{options}"))
+class ListChats(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    actor: int
+    page: Page | None = None
+
+
+@_declare(1, replies.Users, Route("GET /v1/users?ids={user_ids}{options}"))
+class LookUpUsers(msgspec.Struct, frozen=True, array_like=True, tag=9):
+    """Look up users by id."""
+
+    actor: int
+    user_ids: tuple[int, ...]
+
+
+@_declare(1, replies.Users, Route("GET /v1/users?username={username}{options}"))
+class FindUser(msgspec.Struct, frozen=True, array_like=True, tag=10):
+    """Look up a user by name. Has no actor, so that a client that has lost its user id can recover it."""
+
+    username: str
+
+
+@_declare(
+    1,
+    replies.Missed,
+    Route("GET /v1/sync?since={position}", when=("only_chat", 0)),
+    Route("GET /v1/sync?since={position}&chat={only_chat}"),
+)
+class CatchUp(msgspec.Struct, frozen=True, array_like=True, tag=40):
+    """Read at most ``limit`` messages that the actor has not seen yet, in log order."""
+
+    actor: int
+    position: int  # the id of the last message seen
+    limit: int
+    only_chat: int = 0  # 0: all chats of the actor
+
+
+WriteOnChat: TypeAlias = Join | Leave | MakePrivate | Invite | Manage | Describe | Send | SendAbout
+ChatWrite: TypeAlias = CreateUser | CreateChat | OpenDirect | WriteOnChat
+ChatQuery: TypeAlias = ReadMessages | ListMembers | ListChats | LookUpUsers | FindUser | CatchUp
+ChatCommand: TypeAlias = ChatWrite | ChatQuery
+
+# --- accounts, sessions and erasure -----------------------------------------------------------------------------
+
+
+@_declare(2, replies.UserCreated, Route("POST /v1/users"))
+class Register(msgspec.Struct, frozen=True, array_like=True, tag=11):
+    """Create a user with a password. A retry does not change the password."""
+
+    txn_id: str
+    username: str
+    password: str
+    proposed_id: int = 0
+
+
+@_declare(2, replies.SessionOpened, Route("POST /v1/sessions"))
+class LogIn(msgspec.Struct, frozen=True, array_like=True, tag=12):
+    """Open a session for a user whose password has been verified."""
+
+    user_id: int
+    password: str  # the hash that it was checked against
+    secret: str  # a digest of the token's secret
+    label: str
+    proposed_id: int = 0
+
+
+@_declare(2, replies.SessionOpened, Route("POST /v1/tokens"))
+class MakeToken(msgspec.Struct, frozen=True, array_like=True, tag=30):
+    """Create an API token: a session with a limited scope, for a program."""
+
+    actor: int
+    secret: str  # a digest of the token's secret
+    label: str
+    may_write: bool
+    only_chat: int  # 0: all chats of the actor
+    lasts_ms: int  # 0: until somebody ends it
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Done, internal=True)
+class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
+    """Record the use of a session that sends only queries."""
+
+    session_id: int
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Done, Route("PUT /v1/users/me/password"))
+class SetPassword(msgspec.Struct, frozen=True, array_like=True, tag=14):
+    """Change the actor's password and end the actor's other sessions."""
+
+    actor: int
+    before: str  # the hash that the old one was checked against; empty: there is none yet
+    password: str
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Done, Route("PUT /v1/users/{user_id}/password"))
+class ResetPassword(msgspec.Struct, frozen=True, array_like=True, tag=29):
+    """Set a user's password and end all of that user's sessions. Administrators only."""
+
+    actor: int
+    user_id: int
+    password: str
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Done, Route("PUT /v1/users/{user_id}/closed"))
+class CloseAccount(msgspec.Struct, frozen=True, array_like=True, tag=36):
+    """Close the actor's account or, for an administrator, any account."""
+
+    actor: int
+    user_id: int
+    password: str  # the hash that the actor's password was checked against; ignored for the account of another user
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Done | replies.DoneInPart, Route("DELETE /v1/chats/{chat_id}"))
+class DeleteChat(msgspec.Struct, frozen=True, array_like=True, tag=37):
+    """Delete a chat, or a bounded part of it. Owner and administrators only."""
+
+    actor: int
+    chat_id: int
+    proposed_id: int = 0
+
+
+@_declare(
+    2,
+    replies.Done | replies.DoneInPart,
+    Route("DELETE /v1/users/me/messages", when=("user_id", 0)),
+    Route("DELETE /v1/users/{user_id}/messages"),
+)
+class ForgetTexts(msgspec.Struct, frozen=True, array_like=True, tag=38):
+    """Erase a user's texts in a bounded number of messages after the message id ``after``. That user and administrators
+    only."""
+
+    actor: int
+    user_id: int
+    after: int  # 0: from the beginning
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Done, Route("DELETE /v1/sessions/{session_id}"))
+class EndSession(msgspec.Struct, frozen=True, array_like=True, tag=15):
+    """End one of the actor's own sessions."""
+
+    actor: int
+    session_id: int
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Done, Route("DELETE /v1/sessions"))
+class EndOtherSessions(msgspec.Struct, frozen=True, array_like=True, tag=16):
+    """End all sessions of the actor except the one that sends this command."""
+
+    actor: int
+    proposed_id: int = 0
+
+
+@_declare(
+    2,
+    replies.Done,
+    Route("DELETE /v1/administrators/{user_id}", when=("is_one", False)),
+    Route("PUT /v1/administrators/{user_id}"),
+)
+class SetAdministrator(msgspec.Struct, frozen=True, array_like=True, tag=17):
+    """Grant or revoke the administrator role."""
+
+    actor: int  # any user as long as nobody has to log in, then an administrator
+    user_id: int
+    is_one: bool
+    proposed_id: int = 0
+
+
+@_declare(
+    4,
+    replies.Done,
+    Route("PUT /v1/registration/closed", when=("is_open", False)),
+    Route("DELETE /v1/registration/closed"),
+)
+class SetRegistration(msgspec.Struct, frozen=True, array_like=True, tag=39):
+    """Close or reopen registration. Administrators only; they can always register users."""
+
+    actor: int
+    is_open: bool
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Done, internal=True)
+class AskForSessions(msgspec.Struct, frozen=True, array_like=True, tag=24):
+    """Require login. This is the first command of a new cluster that other hosts can reach."""
+
+    claim: str  # a digest of the secret that makes the first administrator
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Done, Route("POST /v1/administrators"))
+class ClaimAdministration(msgspec.Struct, frozen=True, array_like=True, tag=25):
+    """Become the first administrator."""
+
+    actor: int
+    claim: str
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Account, internal=True)
+class FindAccount(msgspec.Struct, frozen=True, array_like=True, tag=18):
+    """Look up an account and its password hash by username."""
+
+    username: str
+
+
+@_declare(2, replies.Sessions, internal=True)
+class FindSession(msgspec.Struct, frozen=True, array_like=True, tag=19):
+    """Look up a session and the digest of its token."""
+
+    session_id: int
+
+
+@_declare(2, replies.Sessions, Route("GET /v1/sessions{page}"))
+class ListSessions(msgspec.Struct, frozen=True, array_like=True, tag=20):
+    """List the actor's sessions."""
+
+    actor: int
+
+
+@_declare(2, replies.Done, internal=True)
+class MayOperate(msgspec.Struct, frozen=True, array_like=True, tag=21):
+    """Check that the actor may change cluster membership and take backups."""
+
+    actor: int
+
+
+AccountWrite: TypeAlias = (
+    Register
+    | LogIn
+    | MakeToken
+    | UseSession
+    | SetPassword
+    | ResetPassword
+    | CloseAccount
+    | DeleteChat
+    | ForgetTexts
+    | EndSession
+    | EndOtherSessions
+    | SetAdministrator
+    | SetRegistration
+    | AskForSessions
+    | ClaimAdministration
+)
+AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | MayOperate
+
+# --- per-user views ---------------------------------------------------------------------------------------------
+
+
+@_declare(2, replies.MarkerMoved, Route("PUT /v1/chats/{chat_id}/marker", {"read": "seq"}))
+class MoveMarker(msgspec.Struct, frozen=True, array_like=True, tag=50):
+    """Record that the actor has read the chat up to this message."""
+
+    actor: int
+    chat_id: int
+    seq: int
+    proposed_id: int = 0
+
+
+@_declare(2, replies.OwnChats, Route("GET /v1/users/me/chats{page}&consistency={consistency}"))
+class ListOwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):
+    """List the actor's chats, with the numbers of unread messages and mentions."""
+
+    actor: int
+    page: Page
+
+
+@_declare(
+    2, replies.FoundMessages, Route("GET /v1/users/me/mentions?before={before}&limit={limit}&consistency={consistency}")
+)
+class ListMentions(msgspec.Struct, frozen=True, array_like=True, tag=52):
+    """List other users' messages that mention the actor and have ids below ``before``, newest first."""
+
+    actor: int
+    before: int
+    limit: int
+
+
+@_declare(2, replies.Roles, Route("GET /v1/chats/{chat_id}/roles{page}&consistency={consistency}"))
+class ListRoles(msgspec.Struct, frozen=True, array_like=True, tag=57):
+    """List the owner and the moderators of one of the actor's chats."""
+
+    actor: int
+    chat_id: int
+    page: Page | None = None  # of the moderators; None: all of them
+
+
+@_declare(
+    2, replies.Messages, Route("GET /v1/chats/{chat_id}/messages?around={seq}&limit={limit}&consistency={consistency}")
+)
+class ReadAround(msgspec.Struct, frozen=True, array_like=True, tag=58):
+    """Read at most ``limit`` messages around the sequence number ``seq``, as last edited."""
+
+    actor: int
+    chat_id: int
+    seq: int
+    limit: int
+
+
+@_declare(2, replies.Granted, Route("PUT /v1/users/me/profile", {"name": "name", "about": "about"}))
+class SetProfile(msgspec.Struct, frozen=True, array_like=True, tag=53):
+    """Set the actor's display name and bio."""
+
+    actor: int
+    name: str
+    about: str
+    proposed_id: int = 0
+
+
+@_declare(2, replies.Granted, internal=True)
+class MaySearch(msgspec.Struct, frozen=True, array_like=True, tag=56):
+    """Check that the actor may search."""
+
+    actor: int
+
+
+PersonalWrite: TypeAlias = MoveMarker | SetProfile
+PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles | ReadAround
+
+# --- plug-in state machine --------------------------------------------------------------------------------------
+
+
+@_declare(2, replies.CustomReply | replies.CustomError, Route("POST /v1/state-machine/commands"))
+class CustomCommand(msgspec.Struct, frozen=True, array_like=True, tag=70):
+    """A command for the plug-in state machine."""
+
+    actor: int  # 0: the request names no user
+    txn_id: str
+    command: str  # JSON
+    proposed_id: int = 0
+
+
+@_declare(
+    2, replies.CustomReply | replies.CustomError, Route("POST /v1/state-machine/queries?consistency={consistency}")
+)
+class CustomQuery(msgspec.Struct, frozen=True, array_like=True, tag=71):
+    """A read-only query for the plug-in state machine."""
+
+    actor: int
+    query: str
+
+
+@_declare(2, replies.CustomDigests, Route("GET /v1/state-machine/digests"))
+class ListCustomDigests(msgspec.Struct, frozen=True, array_like=True, tag=72):
+    """List the digests of the effects that recent plug-in commands had on this node."""
+
+
+CustomQueries: TypeAlias = CustomQuery | ListCustomDigests

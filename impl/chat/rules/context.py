@@ -1,0 +1,99 @@
+"""Defines the state that the rules work on, and the lookups that all of them share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, Protocol, TypeAlias, TypeGuard, get_args
+
+import msgspec
+from sqlite_utils import Database
+
+from impl.chat.commands import (
+    Command,
+    Reply,
+    Transaction,
+    Write,
+)
+from impl.chat.store.applied_progress import Progress, storable
+from impl.chat.store.cache import TableCache
+from impl.chat.subscriptions.change_log import News
+
+if TYPE_CHECKING:
+    from impl.plugin.process import CustomProcess  # few nodes have a plug-in
+
+
+class State(Protocol):
+    """The parts of ``ChatStateMachine`` that the rules use. For a write, the caller has begun a transaction."""
+
+    database: Database
+    cache: TableCache
+    news: News
+    progress: Progress
+    """The progress before the current batch. Writes receive the current progress as an argument."""
+    needs_sessions: bool
+    """Whether callers must log in; otherwise the user id in a request is trusted. Once set, it stays set."""
+    claim: str
+    """The digest of the secret that makes a user the first administrator; empty if there is none."""
+    custom: CustomProcess | None
+    """The process of the plug-in state machine, if this node has one."""
+
+
+Handlers: TypeAlias = dict[type, Callable[..., Reply]]
+"""A table of handlers by command type. ``impl.chat.rules.dispatch`` describes their signatures."""
+
+# A set lookup is ten times as fast as ``isinstance`` with a union, and each command is checked often.
+TRANSACTIONS: Final = frozenset(get_args(Transaction))
+ON_CHAT: Final = frozenset(kind for kind in get_args(Command) if "chat_id" in kind.__struct_fields__)
+
+
+class OnChat(Protocol):
+    """A command that has a ``chat_id``."""
+
+    @property
+    def actor(self) -> int: ...
+
+    @property
+    def chat_id(self) -> int: ...
+
+
+class Membership(msgspec.Struct, frozen=True, gc=False):
+    """A user's relation to a chat, against which a command on that chat is checked."""
+
+    user_exists: bool
+    as_of: int  # the length of the chat's log, 0 for a chat that does not exist
+    is_member: bool
+
+
+def is_transaction(command: Write) -> TypeGuard[Transaction]:
+    """Return whether the write has a transaction id, and therefore a stored response."""
+    return type(command) in TRANSACTIONS
+
+
+def is_on_chat(command: Command) -> TypeGuard[OnChat]:
+    """Return whether the command concerns a single chat, as opposed to the directory of users and chats."""
+    return type(command) in ON_CHAT
+
+
+def user_exists(state: State, user_id: int) -> bool:
+    row = state.database.conn.execute("SELECT 1 FROM users WHERE user_id = ?", (storable(user_id),)).fetchone()
+    return row is not None
+
+
+def membership_of(state: State, user_id: int, chat_id: int) -> Membership:
+    length = state.cache.length_for(chat_id, user_id)
+    if length:
+        return Membership(True, length, True)
+    state.cache.write()
+    row = state.database.conn.execute(
+        """
+        SELECT EXISTS (SELECT 1 FROM users WHERE user_id = :user),
+               (SELECT coalesce(max(seq), 0) FROM messages WHERE chat_id = :chat),
+               EXISTS (SELECT 1 FROM members WHERE chat_id = :chat AND user_id = :user)
+        """,
+        {"user": storable(user_id), "chat": storable(chat_id)},
+    ).fetchone()
+    exists, as_of, is_member = row
+    membership = Membership(exists, as_of, is_member and exists)  # direct chats keep members with closed accounts
+    if membership.is_member:
+        state.cache.remember_member(chat_id, user_id, membership.as_of)
+    return membership

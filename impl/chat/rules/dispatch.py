@@ -1,0 +1,296 @@
+"""Authorizes each command and runs its handler.
+
+The executable specification defines every command, down to the order of its checks, and the handlers are compared with
+it in lockstep. Each rules module lists its handlers in a table ``HANDLERS``. A handler's arguments depend on the union
+in which its command is declared::
+
+    Transaction             (state, progress, command, new_id)      runs once for each transaction id
+    AccountWrite            (state, progress, command, session_id)
+    PersonalWrite, queries  (state, command)
+
+Except for an ``AccountWrite``, the handler of a command with a ``chat_id`` also receives the actor's ``Membership``. It
+runs only if the user and the chat exist and, in the last group, only for members.
+
+*Determinism.* All replicas must reach the same state and give the same replies, so no handler reads a clock, draws a
+random number or depends on the order of a set. Time and ids come from the leader's stamp, ``proposed_id``.
+
+*Cache.* ``state.cache`` buffers new rows. A handler calls its ``write`` before SQL that reads ``messages`` or
+``answers``, and its ``forget_member`` when a membership ends. A new table goes into ``store.database`` and
+``store.logical_state``.
+
+*Ids.* A msgpack integer can exceed SQLite's 64 bits. No id outside ``1..ID_MAX`` is ever assigned, so such an id is
+reported as unknown (``storable``), and such a stamp is treated as corruption.
+
+*Fast path.* Nearly all entries are new plain messages from cached members. For these the general checks cost as much as
+the message itself, and their result is known in advance, so ``send_one`` and ``send_all`` skip them. Tests compare both
+paths.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from impl.chat import commands
+from impl.chat.commands import (
+    Command,
+    Posted,
+    Rejected,
+    Reply,
+    Transaction,
+    Unchanged,
+    Write,
+    decode_reply,
+    encode_reply,
+    in_session,
+)
+from impl.chat.rules import accounts, chats, erasure, idempotency, plugin, user_views
+from impl.chat.rules.context import (
+    Handlers,
+    Membership,
+    State,
+    is_on_chat,
+    is_transaction,
+    membership_of,
+)
+from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
+from impl.chat.snowflake import ID_MAX, TIME_SHIFT
+from impl.chat.store.applied_progress import Progress, storable
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS
+
+REGISTRATIONS: Final = (commands.CreateUser, commands.Register)
+"""Commands that create a user."""
+
+REVEAL_LENGTH: Final = (Rejected, Unchanged)
+"""Replies that could reveal the length of a chat to a caller who is not a member."""
+
+
+def advance_time(progress: Progress, proposed_id: int) -> None:
+    """Advance log time by the interval from the greatest stamp so far to ``proposed_id``, but by at most
+    ``LOG_TIME_STEP_MS``."""
+    stamp_ms = proposed_id >> TIME_SHIFT
+    passed_ms = stamp_ms - progress.stamp_ms
+    if passed_ms > 0:
+        progress.time_ms += min(passed_ms, LOG_TIME_STEP_MS)
+        progress.stamp_ms = stamp_ms
+
+
+def execute(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Reply:
+    """Authorize and apply one write. ``proposed_id`` is the stamp of its entry."""
+    session_id, asked = in_session(command)
+    reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, asked)
+    if reply is None:
+        if session_id:
+            accounts.record_use(state, progress.time_ms, session_id)
+        if isinstance(asked, REGISTRATIONS) and _rejects_registration(state, progress, asked, session_id):
+            progress.rejections += 1
+            return Rejected("registration-closed", 0)
+        if is_transaction(asked):
+            return _execute_once(state, progress, asked, scope, proposed_id)
+        if isinstance(asked, commands.PersonalWrite):
+            reply = _run_unstored(state, asked)
+        else:
+            handler = HANDLERS[type(asked)]
+            reply = handler(state, progress, asked, session_id)
+    if isinstance(reply, Rejected):
+        progress.rejections += 1
+    return reply
+
+
+def _rejects_registration(
+    state: State, progress: Progress, command: commands.CreateUser | commands.Register, session_id: int
+) -> bool:
+    """Return whether registration is closed for this caller. A retry still gets its stored response."""
+    if not accounts.is_registration_closed(state, session_id):
+        return False
+    scope = scope_of(commands.CreateUser(command.txn_id, command.username))
+    return idempotency.stored_response(state, scope, idempotency.horizon_ms(progress)) is None
+
+
+def _execute_once(state: State, progress: Progress, command: Transaction, scope: bytes, proposed_id: int) -> Reply:
+    """Return the response stored in this scope, or else apply the command and store its response."""
+    body = body_of(command)
+    first = idempotency.stored_response(state, scope, idempotency.horizon_ms(progress))
+    if first is not None:
+        if first.body != body:
+            progress.rejections += 1
+            return Rejected("transaction-reused", _subject_length(state, progress, command))
+        progress.repeated_answers += 1
+        return decode_reply(first.reply)
+
+    new_id = progress.next_id(proposed_id)
+    reply = run_transaction(state, progress, command, new_id)
+    if isinstance(reply, Rejected):
+        progress.rejections += 1
+    idempotency.store_response(state, progress, scope, body, reply)
+    return reply
+
+
+def _subject_length(state: State, progress: Progress, command: Transaction) -> int:
+    """Return the length of the command's chat, or of the directory if it has no chat."""
+    return membership_of(state, command.actor, command.chat_id).as_of if is_on_chat(command) else progress.users
+
+
+def run_transaction(state: State, progress: Progress, command: Transaction, new_id: int) -> Reply:
+    """Run the handler of a transaction that has no stored response."""
+    handler = HANDLERS[type(command)]
+    if not is_on_chat(command):
+        return handler(state, progress, command, new_id)
+    membership = membership_of(state, command.actor, command.chat_id)
+    rejection = None if membership.is_member else _check_exists(membership)
+    return rejection or handler(state, progress, command, new_id, membership)
+
+
+def register(state: State, progress: Progress, command: commands.Register, _session_id: int) -> Reply:
+    create = commands.CreateUser(command.txn_id, command.username, command.proposed_id)
+    last_id = progress.last_id
+    reply = _execute_once(state, progress, create, scope_of(create), command.proposed_id)
+    if isinstance(reply, commands.UserCreated) and progress.last_id > last_id:  # no repetition
+        accounts.save_password(state, reply.user_id, command.password)
+    return reply
+
+
+HANDLERS: Final[Handlers] = {
+    commands.Register: register,
+    **accounts.HANDLERS,
+    **chats.HANDLERS,
+    **erasure.HANDLERS,
+    **plugin.HANDLERS,
+    **user_views.HANDLERS,
+}
+"""The handler of every command and query."""
+
+
+def query(state: State, query: commands.Query) -> Reply:
+    """Authorize a query and answer it from the applied state. The API, not this function, bounds
+    ``ReadMessages.limit``."""
+    session_id, asked = in_session(query)
+    rejection = accounts.check_caller(state, state.progress.time_ms, session_id, asked)
+    return rejection or redact(state, asked, _run_unstored(state, asked))
+
+
+def _run_unstored(state: State, query: commands.PlainQuery | commands.PersonalWrite) -> Reply:
+    handler = HANDLERS[type(query)]
+    if not is_on_chat(query):
+        return handler(state, query)
+    membership = membership_of(state, query.actor, query.chat_id)
+    rejection = _check_exists(membership)
+    if rejection is None and not membership.is_member:
+        rejection = Rejected("not-a-member", membership.as_of)
+    return rejection or handler(state, query, membership)
+
+
+def _check_exists(membership: Membership) -> Rejected | None:
+    """Return the rejection for an unknown user or an unknown chat, or None if both exist."""
+    if not membership.user_exists:
+        return Rejected("unknown-user", membership.as_of)
+    if membership.as_of == 0:
+        return Rejected("unknown-chat", 0)
+    return None
+
+
+def redact(state: State, command: Command, reply: Reply) -> Reply:
+    """Return the reply without the current length of a chat that the caller may not read.
+
+    Stored responses keep the length: they are replicated state, which must match that of nodes of release 0.1.0.
+    """
+    if not isinstance(reply, REVEAL_LENGTH):
+        return reply
+    _, asked = in_session(command)
+    if not is_on_chat(asked):
+        return reply
+    return msgspec.structs.replace(reply, as_of=_visible_length(state, asked.chat_id, asked.actor, reply.as_of))
+
+
+def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> int:
+    """Return how much of a chat's ``length`` a user may see: all for a member, the length at departure for a former
+    member, and otherwise 0."""
+    state.cache.write()
+    row = state.database.conn.execute(
+        """
+        SELECT * FROM (
+            SELECT seq, kind = 'leave' FROM messages INDEXED BY moves
+            WHERE chat_id = :chat AND author = :user AND kind != 'text' AND seq <= :length ORDER BY seq DESC LIMIT 1
+        ) UNION ALL SELECT * FROM (
+            SELECT seq, kind = 'remove' FROM messages INDEXED BY moved
+            WHERE chat_id = :chat AND text = :user_text AND kind IN ('remove', 'direct') AND seq <= :length
+            ORDER BY seq DESC LIMIT 1
+        ) ORDER BY seq DESC LIMIT 1
+        """,
+        {"chat": storable(chat_id), "user": storable(user_id), "user_text": str(user_id), "length": length},
+    ).fetchone()
+    if row is None:
+        return 0
+    seq, is_end = row
+    return int(seq) if is_end else length
+
+
+# --- fast path for plain messages -------------------------------------------------------------------------------
+
+
+def send_one(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Posted | None:
+    """Apply the write if it is a new plain message from a cached member. Otherwise do nothing and return None."""
+    session_id, send = in_session(command)
+    if type(send) is not commands.Send or not state.cache.is_new(scope):
+        return None
+    length = state.cache.length_for(send.chat_id, send.actor)
+    if not length or accounts.check_caller(state, progress.time_ms, session_id, send) is not None:
+        return None
+    if session_id:
+        accounts.record_use(state, progress.time_ms, session_id)
+    progress.last_id = new_id = progress.next_id(proposed_id)
+    reply = Posted(length + 1, new_id, length + 1)
+    state.cache.add_message((new_id, send.chat_id, length + 1, "text", send.actor, send.txn_id, send.text))
+    state.cache.add_new_answer(scope, body_of_send(send.text), encode_reply(reply), progress.time_ms)
+    return reply
+
+
+def send_all(
+    state: State, progress: Progress, writes: Sequence[Write], scopes: Sequence[bytes], proposed_id: int
+) -> tuple[Posted, ...] | None:
+    """Apply the writes of a non-empty batch entry at once. Do nothing and return None unless all are new plain messages
+    from one cached member, in one session, to one chat. Such messages cannot affect each other's checks."""
+    session_id, first = in_session(writes[0])
+    sends = _uniform_sends(writes, session_id)
+    if sends is None or not state.cache.are_new(scopes):
+        return None
+    actor, chat_id = sends[0].actor, sends[0].chat_id
+    length = state.cache.length_for(chat_id, actor)
+    first_id = progress.next_id(proposed_id)
+    last_id = first_id + len(sends) - 1
+    if not length or last_id > ID_MAX or accounts.check_caller(state, progress.time_ms, session_id, first) is not None:
+        return None
+    if session_id:
+        accounts.record_use(state, progress.time_ms, session_id)
+
+    replies = tuple([Posted(seq, new_id, seq) for seq, new_id in enumerate(range(first_id, last_id + 1), length + 1)])
+    state.cache.add_messages(
+        [
+            (reply.message_id, chat_id, reply.seq, "text", actor, send.txn_id, send.text)
+            for reply, send in zip(replies, sends, strict=True)
+        ]
+    )
+    bodies = [body_of_send(send.text) for send in sends]
+    state.cache.add_new_answers(scopes, bodies, [encode_reply(reply) for reply in replies], progress.time_ms)
+    progress.last_id = last_id
+    return replies
+
+
+def _uniform_sends(writes: Sequence[Write], session_id: int) -> list[commands.Send] | None:
+    """Return the messages if all writes are messages from one user to one chat in this session (0 for none); otherwise
+    None."""
+    sends: list[commands.Send] = []
+    for command in writes:
+        asked: object = command
+        if session_id:
+            if type(command) is not commands.WriteInSession or command.session_id != session_id:
+                return None
+            asked = command.command
+        if type(asked) is not commands.Send:
+            return None
+        if sends and (asked.chat_id != sends[0].chat_id or asked.actor != sends[0].actor):
+            return None
+        sends.append(asked)
+    return sends

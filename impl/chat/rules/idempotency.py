@@ -1,0 +1,132 @@
+"""Stores the response to each transaction, so that a retry gets the same response and has no second effect.
+
+A response, even a rejection, is stored in the same database transaction as the effect, because the retry that matters
+arrives after a crash or at another leader. Its key is the *scope*: chat (or directory), user and transaction id. A
+digest of the other fields, the *body*, detects a transaction id that is reused for a different request.
+
+Responses expire by log time. An expired response is invisible at once, but rows are deleted a few at a time, so that no
+batch has to delete those of a whole day.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Callable
+from typing import Any, Final, get_args
+
+import msgspec
+
+from impl.chat import commands
+from impl.chat.commands import (
+    Command,
+    Reply,
+    Transaction,
+    Write,
+    encode_reply,
+)
+from impl.chat.rules.context import (
+    ON_CHAT,
+    TRANSACTIONS,
+    State,
+)
+from impl.chat.store.applied_progress import Progress
+from impl.chat.store.cache import BATCH_INDEX_BASE, StoredResponse
+from impl.chat.store.logical_state import DIGEST_BYTES, RETENTION_MS
+
+NAMES: Final = {kind: re.sub(r"(?<!^)(?=[A-Z])", "_", kind.__name__).lower() for kind in get_args(Command)}
+"""The snake-case name of each command. Stored digests include it, so a renamed struct must keep its old name here."""
+
+BODY_FIELDS: Final = {
+    kind: tuple(
+        field
+        for field in kind.__struct_fields__
+        if field not in ("actor", "chat_id", "username", "txn_id", "proposed_id")
+    )
+    for kind in get_args(Transaction)
+}
+"""The fields of each transaction that are part of neither its scope nor its stamp. A field that a later release adds
+must be left out while it has its default: a retry may straddle the upgrade, and replicas would diverge."""
+
+_encoder = msgspec.msgpack.Encoder()
+
+
+def _begin_body(name: str, fields: int) -> hashlib.blake2b:
+    """Return a digest of the start of a body: a msgpack array of the name and the fields, or of the name and "" if
+    there are no fields."""
+    beginning = _encoder.encode((name, *[None] * fields))[:-fields] if fields else _encoder.encode((name, ""))
+    return hashlib.blake2b(beginning, digest_size=DIGEST_BYTES)
+
+
+_BODIES: Final = {kind: _begin_body(NAMES[kind], len(fields)) for kind, fields in BODY_FIELDS.items()}
+"""Digest prefixes by command type. Copying one takes half as long as creating it."""
+
+
+def scope_of(command: Write) -> bytes:
+    """Return the key under which the command's response is stored; empty for a command without a transaction id.
+
+    msgpack distinguishes strings, integers and their boundaries, so different scopes have different keys.
+    """
+    return _SCOPES[type(command)](command)
+
+
+def _scope_function(kind: type) -> Callable[[Any], bytes]:
+    """Return the implementation of ``scope_of`` for one command type."""
+    encode = _encoder.encode
+    if kind is commands.WriteInSession:
+        return lambda command: scope_of(command.command)
+    if kind in (commands.CreateUser, commands.Register):
+        return lambda command: encode(("user", command.username, command.txn_id))
+    if kind not in TRANSACTIONS:
+        return lambda _: b""
+    if kind is commands.CustomCommand:
+        return lambda command: encode(("custom", command.actor, command.txn_id))
+    if kind in ON_CHAT:
+        return lambda command: encode((command.chat_id, command.actor, command.txn_id))
+    return lambda command: encode(("chats", command.actor, command.txn_id))  # no chat id equals "chats"
+
+
+_SCOPES: Final = {kind: _scope_function(kind) for kind in get_args(Write)}
+
+
+def body_of(command: Transaction) -> bytes:
+    """Return a digest of the client's request, without the scope and the stamp, which differs between attempts."""
+    digest = _BODIES[type(command)].copy()
+    for field in BODY_FIELDS[type(command)]:
+        digest.update(_encoder.encode(getattr(command, field)))
+    return digest.digest()
+
+
+def body_of_send(text: str) -> bytes:
+    """Return ``body_of`` for a ``Send`` with this text."""
+    digest = _BODIES[commands.Send].copy()
+    digest.update(_encoder.encode(text))
+    return digest.digest()
+
+
+def stored_response(state: State, scope: bytes, horizon_ms: int) -> StoredResponse | None:
+    """Return the response stored in this scope at or after the log time ``horizon_ms``, or None."""
+    answer = state.cache.answer(scope)
+    return None if answer is None or answer.time_ms < horizon_ms else answer
+
+
+def horizon_ms(progress: Progress) -> int:
+    """Return the log time before which stored responses have expired."""
+    return progress.time_ms - RETENTION_MS
+
+
+def store_response(state: State, progress: Progress, scope: bytes, body: bytes, reply: Reply) -> None:
+    state.cache.add_answer(scope, StoredResponse(body, encode_reply(reply), progress.time_ms))
+
+
+def purge_expired(state: State, progress: Progress, rows_max: int) -> None:
+    """Delete the oldest expired responses: at most ``rows_max`` of single commands, and as many of batch entries."""
+    horizon = horizon_ms(progress)
+    for first in (0, BATCH_INDEX_BASE):
+        select = "SELECT log_index, time_ms FROM answers WHERE log_index >= ? ORDER BY log_index LIMIT ?"
+        oldest = state.database.conn.execute(select, (first, 1)).fetchone()
+        if oldest is not None and oldest[1] < horizon:
+            state.database.conn.execute(
+                f"DELETE FROM answers WHERE log_index IN (SELECT log_index FROM ({select}) WHERE time_ms < ?)",
+                (first, rows_max, horizon),
+            )
