@@ -61,14 +61,14 @@ def encode(time_ms: int, group: int, sequence: int) -> int:
         if not 0 <= value <= limit:
             hint = ": check the clock of this machine" if name == "time_ms" else ""
             raise SnowflakeOutOfRange(f"{name} of a Snowflake id is {value}, it must lie in 0..{limit}{hint}")
-    # A sum, and not an or of disjoint bits: symbolic execution (``telegraft model contracts``) can follow it.
+    # A sum instead of a bitwise or, so that symbolic execution (``telegraft model contracts``) can follow it.
     return (time_ms << TIME_SHIFT) + (group << SEQUENCE_BITS) + sequence
 
 
 def decode(snowflake: int) -> Parts:
     """Split an id into its parts. Raises ``SnowflakeOutOfRange``."""
     if not 0 <= snowflake <= ID_MAX:
-        raise SnowflakeOutOfRange(f"{snowflake} is no Snowflake id: ids lie in 0..{ID_MAX}")
+        raise SnowflakeOutOfRange(f"{snowflake} is not a Snowflake id: ids lie in 0..{ID_MAX}")
     return Parts(snowflake >> TIME_SHIFT, snowflake >> SEQUENCE_BITS & GROUP_MAX, snowflake & SEQUENCE_MAX)
 
 
@@ -89,7 +89,7 @@ class Snowflakes:
         self._clock_ms = clock_ms
         self._group = group
         self._last = 0
-        self._first = encode(0, group, 0)  # refuses a group out of range now, not at the first command
+        self._first = encode(0, group, 0)  # rejects an invalid group now instead of at the first command
 
     def next(self, after: int = 0) -> int:
         """Return an id greater than ``after`` and than every id generated so far.
@@ -101,7 +101,7 @@ class Snowflakes:
         if since_epoch_ms > TIME_MAX_MS:
             raise SnowflakeOutOfRange(
                 f"the clock is past {LAST_DAY}, and ids have no room for such times: check the clock of this machine, "
-                "set it right and start the node again"
+                "correct it and restart the node"
             )
         candidate = (since_epoch_ms << TIME_SHIFT) + self._first
         floor = max(self._last, after)
@@ -113,7 +113,7 @@ class Snowflakes:
     def _following(self, floor: int) -> int:
         """Return this group's smallest id above ``floor``."""
         if floor == self._last and floor & SEQUENCE_MAX < SEQUENCE_MAX:
-            return floor + 1  # nearly always: spares taking the id apart
+            return floor + 1  # the common case, which needs no decoding
         time_ms, group, sequence = decode(floor)
         if group < self._group:
             return encode(time_ms, self._group, 0)

@@ -150,7 +150,7 @@ class SendAbout(msgspec.Struct, frozen=True, array_like=True, tag=26):
     chat_id: int
     txn_id: str
     kind: str  # one of ABOUT
-    seq: int  # of the message that it is about
+    seq: int  # of the message that it refers to
     remark: str  # the reply, the new text, nothing, or the reaction
     proposed_id: int = 0
 
@@ -324,7 +324,7 @@ class MakeToken(msgspec.Struct, frozen=True, array_like=True, tag=30):
     label: str
     may_write: bool
     only_chat: int  # 0: all chats of the actor
-    lasts_ms: int  # 0: until somebody ends it
+    lasts_ms: int  # 0: no expiry
     proposed_id: int = 0
 
 
@@ -341,7 +341,7 @@ class SetPassword(msgspec.Struct, frozen=True, array_like=True, tag=14):
     """Change the actor's password and end the actor's other sessions."""
 
     actor: int
-    before: str  # the hash that the old one was checked against; empty: there is none yet
+    before: str  # the hash that the old password was checked against; empty if there is none
     password: str
     proposed_id: int = 0
 
@@ -417,7 +417,7 @@ class EndOtherSessions(msgspec.Struct, frozen=True, array_like=True, tag=16):
 class SetAdministrator(msgspec.Struct, frozen=True, array_like=True, tag=17):
     """Grant or revoke the administrator role."""
 
-    actor: int  # any user as long as nobody has to log in, then an administrator
+    actor: int  # an administrator, or any user while login is not required
     user_id: int
     is_one: bool
     proposed_id: int = 0

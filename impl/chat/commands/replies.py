@@ -51,7 +51,7 @@ class User(msgspec.Struct, frozen=True, array_like=True, gc=False):
     user_id: int
     username: str
     name: str = ""  # the display name
-    about: str = ""  # the user's text about itself
+    about: str = ""  # the bio
 
 
 class UserCreated(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -145,12 +145,12 @@ class Session(msgspec.Struct, frozen=True, array_like=True, gc=False):
     session_id: int
     user_id: int
     secret: str  # a digest
-    label: str  # by which the user recognises it: a device, a program
+    label: str  # a name for the device or program
     opened_ms: int  # log time
     used_ms: int  # log time of the last recorded use
-    scope: Literal["", "read", "write"] = ""  # of a program's token; "write" reads, too
-    only_chat: int = 0  # the only chat in which a program's token is valid; 0: all chats of the user
-    ends_ms: int = 0  # log time at which a program's token ends; 0: never
+    scope: Literal["", "read", "write"] = ""  # of an API token; "write" includes reading
+    only_chat: int = 0  # the only chat in which an API token is valid; 0: all chats of the user
+    ends_ms: int = 0  # log time at which an API token expires; 0: never
 
 
 class Sessions(msgspec.Struct, frozen=True, array_like=True, tag=13):
@@ -163,7 +163,7 @@ class Sessions(msgspec.Struct, frozen=True, array_like=True, tag=13):
 class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
     """The read marker is now at or beyond the requested message."""
 
-    read: int  # the number of the message at which it is now
+    read: int  # the marker's sequence number
     as_of: int  # of the chat
 
 
@@ -213,9 +213,9 @@ class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
     """The messages that a subscriber has not seen yet."""
 
     events: tuple[Event, ...]
-    position: int  # of a listener that has seen these events
+    position: int  # of a subscriber that has seen these events
     is_all: bool
-    last_id: int  # the position of a listener that has seen everything
+    last_id: int  # the position of a subscriber that has seen everything
     index: int = 0  # of the last log entry that was applied when this was read; 0 for clients
     chats: tuple[int, ...] = ()  # the chats of which the user is a member; empty for clients
 
@@ -240,8 +240,8 @@ class CustomError(msgspec.Struct, frozen=True, array_like=True, tag=71):
 
 class CustomDigest(msgspec.Struct, frozen=True, array_like=True, gc=False):
     log_index: int
-    digest: str  # of all that the command changed, and of its reply; in hex
-    command: str  # its beginning
+    digest: str  # of the command's changes and reply, in hex
+    command: str  # abbreviated
 
 
 class CustomDigests(msgspec.Struct, frozen=True, array_like=True, tag=72):

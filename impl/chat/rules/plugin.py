@@ -58,7 +58,7 @@ def custom_command(
     if state.custom is None:
         raise UnusableEntry(
             f"log entry {index} is a command for a state machine that this node does not have: name it in the "
-            "node's configuration (state_machine), as all nodes of the group do"
+            "node's configuration (state_machine), as on all nodes of the cluster"
         )
     if command.actor and not user_exists(state, command.actor):
         return Rejected("unknown-user", progress.users)
@@ -69,8 +69,8 @@ def custom_command(
     if outcome is None:
         raise UnusableEntry(
             f"the state machine {state.custom.program} has failed {ATTEMPTS} times at log entry {index}, the "
-            f"command {_abbreviate(command.command)}: its process {reason}. Nothing of the command was done. Mend the "
-            "program, and start the node again"
+            f"command {_abbreviate(command.command)}: its process {reason}. The command had no effect. Fix the "
+            "program and restart the node"
         )
     reply, error = outcome
     if len(reply.encode()) > MAX_REPLY_BYTES:

@@ -1,0 +1,1 @@
+"""The chat's SQLite database: schema, cache, checkpoints, digests and snapshots."""

@@ -1,16 +1,12 @@
-"""Checkpoints: committed pages are copied from the -wal file into the database, while further commits go on.
+"""Runs SQLite checkpoints, which copy committed pages from the -wal file into the database, while commits continue.
 
-Theory of operation
--------------------
-A checkpoint waits for the disk: 50 to 150 ms, several hundred on a busy one. The connection that makes it can do
-nothing else meanwhile, so another connection makes the checkpoints, in another thread. SQLite restarts the -wal file
-with the first commit after a checkpoint that has copied everything. Under load, commits go on during a checkpoint, so
-another one follows, until one finishes before the next commit.
+A checkpoint blocks its connection for 50 to 150 ms, or several hundred on a busy disk, so it uses a separate connection
+and thread. SQLite restarts the -wal file at the first commit after a checkpoint that copied everything. Under load,
+checkpoints therefore repeat until one finishes before the next commit.
 
-*Only if there is something to copy.* SQLite 3.7.0 to 3.51.2 may damage the database if a checkpoint begins with nothing
-left to copy, while a commit of another connection restarts the -wal file (the WAL-reset bug). No commit restarts the
-file while something is left to copy. So a checkpoint begins only after a commit that began after the end of the last
-checkpoint.
+*The WAL-reset bug.* SQLite 3.7.0 to 3.51.2 can corrupt the database if a checkpoint begins with nothing to copy while
+another connection's commit restarts the -wal file. No commit restarts the file while something is left to copy, so a
+checkpoint runs only after a commit that began after the previous checkpoint ended.
 """
 
 from __future__ import annotations
@@ -22,15 +18,15 @@ from typing import Final
 from impl.chat.store.database import open_reader
 
 CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
-"""The length of a -wal file that is worth copying: SQLite's own default of 1000 pages."""
+"""The -wal size that triggers a checkpoint: SQLite's default of 1000 pages."""
 
 MAX_WAL_BYTES: Final = 128 * 1024 * 1024
-"""The greatest length of the -wal file under constant load. Then the state machine waits until all of it is copied."""
+"""The -wal size at which the state machine blocks until a checkpoint has copied everything."""
 
 
 class Checkpoints:
-    """The checkpoints of one database. A database in memory has no ``path``, and needs none. ``commit_begins`` and
-    ``committed`` are for the thread of the state machine."""
+    """Schedules and runs the checkpoints of one database; ``path`` is None in memory, where none are needed. Call
+    ``commit_begins`` and ``committed`` from the state machine's thread."""
 
     def __init__(self, path: Path | None) -> None:
         self._path = path
@@ -49,7 +45,7 @@ class Checkpoints:
         return wal_bytes >= CHECKPOINT_BYTES and self._committed > self._begun_before
 
     def make(self) -> None:
-        """Copy the committed pages into the database; for any thread. Raises ``sqlite3.Error``."""
+        """Run a checkpoint if there is something to copy. Thread-safe. Raises ``sqlite3.Error``."""
         with self._one_at_a_time:
             if self._path is None or self._is_closed or self._committed <= self._begun_before:
                 return
@@ -62,6 +58,6 @@ class Checkpoints:
                 self._begun_before = self._begun
 
     def close(self) -> None:
-        """Wait for the checkpoint that is being made, and make no more: the state machine closes the database."""
+        """Wait for a running checkpoint and prevent further ones."""
         with self._one_at_a_time:
             self._is_closed = True

@@ -1,43 +1,29 @@
-"""The database file of the chat state machine: its tables, how it is opened, and when it is refused.
+"""Defines the chat's SQLite schema, and opens and validates the database file.
 
-Theory of operation
--------------------
-The file holds *applied* state only. Everything in it follows from the Raft log, which is synced before anything is
-applied, and this decides every setting:
+The file holds only applied state, all of which can be derived from the Raft log. The settings follow from that:
 
-- ``journal_mode=WAL`` with ``synchronous=NORMAL``: SQLite then syncs at checkpoints and not at commits. A power cut
-  may undo the last transactions, but never damages the file or splits a transaction; the applied index goes back
-  together with the effects, and the log is replayed from there. (``OFF`` would be a little faster, but a power cut
-  could leave a damaged file.) If the log has been shortened beyond that index, the state is rebuilt from the newest
-  snapshot.
-- ``locking_mode=NORMAL``: one connection writes, for as long as the file is open. A second one makes the checkpoints
-  (``impl.chat.store.checkpoints``), and a snapshot of the state is read through a third; while that is open nothing is
-  checkpointed. Our own lock file keeps a second node out. If another connection has written, the state machine notices
-  and stops.
-- ``vfs=unix-excl``: the process locks the file, and SQLite keeps the index of the -wal file on the heap, not in a
-  mapped ``-shm`` file. A write through a mapping cannot report an error: where the file system needs room to overwrite
-  (copy on write) or to fill a hole, a full disk ends the process with SIGBUS. Other programs cannot read the file while
-  a node has it open.
-- ``journal_size_limit=0``: SQLite cuts the ``-wal`` file when it restarts it, so its length says how much there is to
-  copy.
-- ``temp_store=MEMORY``: statement journals stay in memory. Recent versions of SQLite keep one for every statement that
-  writes several rows, and in a temporary file it would cost several system calls for each message.
-- ``application_id`` and ``user_version`` in the header name the program and the version of its tables. A file of
-  another program or of a newer release is refused before anything is written.
-- If a row cannot be read while the node runs, the node stops, and the file is *condemned*: the next start rebuilds it.
-- The table ``origin`` names the cluster. A file of another cluster, or a damaged one, cannot be used, but can be
-  rebuilt from snapshot and log: ``StateDamaged``, a kind of ``StateUnusable``.
+- ``journal_mode=WAL`` and ``synchronous=NORMAL``: SQLite syncs at checkpoints, not at commits. A power loss can undo
+  the last transactions, together with the applied index, but never corrupts the file, as it could with ``OFF``.
+- ``locking_mode=NORMAL``: one connection writes, a second runs checkpoints, and a third reads a snapshot, during which
+  nothing is checkpointed. A separate lock file keeps a second node out. The state machine stops if it detects another
+  writer.
+- ``vfs=unix-excl``: the process locks the file, so other programs cannot read it, and SQLite keeps the WAL index on the
+  heap instead of in a mapped ``-shm`` file. With a mapping, a full disk can kill the process with SIGBUS (copy on
+  write, or filling a hole).
+- ``journal_size_limit=0``: SQLite truncates the -wal file when it restarts it, so its size is the amount left to copy.
+- ``temp_store=MEMORY``: recent SQLite versions keep a journal for every multi-row statement, which in a temporary file
+  would cost several system calls per message.
 
-SQLite keeps no checksums over its pages. So opening a file finds only damage to its structure, and only in a file of up
-to ``CHECKED_BYTES``: the check would keep a node with a million messages out of service for ten seconds. In a larger
-file, the first snapshot finds such damage, because it reads all rows. A flipped bit inside a stored text is found by
-rebuilding the state from snapshot and log for comparison (``impl.chat.store.log_comparison``).
+``application_id`` and ``user_version`` identify the program and the schema version. A file of another program or of a
+newer release is refused before anything is written. A corrupt file, or one whose table ``origin`` names another
+cluster, raises ``StateDamaged`` and can be rebuilt.
 
-Tables are STRICT: a value of the wrong type is an error and not a surprise. sqlite-utils requires the connection's
-legacy transaction mode, which is the default: transactions begin and end in ``Database.atomic``.
+SQLite has no page checksums, so opening a file detects only structural damage, and only up to ``CHECKED_BYTES``: with a
+million messages the check would take ten seconds. In a larger file the first snapshot detects it, because it reads
+every row. Only a comparison with the log (``impl.chat.recovery``) detects a flipped bit in a text.
 
-The tables have no counters that could disagree with their rows: the length of a chat's log is ``max(seq)`` of its
-messages, an index look-up.
+Tables are STRICT, and have no counters that could disagree with their rows: a chat's length is ``max(seq)``, an index
+lookup. The connection uses the legacy transaction mode, which sqlite-utils requires.
 """
 
 from __future__ import annotations
@@ -57,51 +43,50 @@ from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock
 IN_MEMORY: Final = ":memory:"
 
 APPLICATION_ID: Final = 0x54475254
-"""``TGRT`` in ASCII: marks the file as ours (SQLite header, offset 68)."""
+"""``TGRT`` in ASCII, which identifies the file as Telegraft's (SQLite header, offset 68)."""
 
 DATABASE_VERSION: Final = 3
-"""``user_version`` of the file. Version 1 did not name the node, version 2 measured log time differently: such a file
-is rebuilt. A later version may bring a step that upgrades the tables of the one before."""
+"""The file's ``user_version``. Older files are rebuilt: version 1 did not name the node, and version 2 measured log
+time differently."""
 
 LATEST_VERSION: Final = 4
-"""The version of a file that holds passwords, private chats, roles, topics, read markers or custom rows. Earlier
-releases do not know these, and refuse the file."""
+"""The ``user_version`` of a file that holds passwords, private chats, roles, topics, read markers or plug-in rows.
+Releases without these features refuse it."""
 
 SQLITE_VERSION_MIN: Final = (3, 37, 0)
-"""The first version with STRICT tables. ``RETURNING`` and ``ON CONFLICT`` without a target need 3.35."""
+"""The first SQLite version with STRICT tables. ``RETURNING`` and ``ON CONFLICT`` without a target need 3.35."""
 
 LOCK_TIMEOUT_S: Final = 10.0
-"""The longest time that a start waits for another program that reads the file, to copy it for example."""
+"""How long opening the file waits for another program that is reading it, such as a backup tool."""
 
 LOCK_SUFFIX: Final = "-lock"
-"""``chat.db-lock`` stands for the file while a state machine has it open."""
+"""The suffix of the lock file that a state machine holds while the database is open."""
 
 COMPANIONS: Final = ("-wal", "-journal", "-shm")
-"""Files that SQLite keeps beside a database. They belong to *its* content: left beside another one, they destroy it.
-Only earlier releases and other programs make a -shm file."""
+"""The suffixes of SQLite's auxiliary files. Left next to a different database, they corrupt it. Only earlier releases
+and other programs create a -shm file."""
 
 CACHE_KIB: Final = 64 * 1024
-"""The size of SQLite's page cache. Random transaction ids spread over the whole index of the first answers, which is
-this large with a million of them: with SQLite's default of 2 MiB, applying such a message takes a quarter longer."""
+"""The size of SQLite's page cache, which fits the index of a million stored responses. With SQLite's default of 2 MiB,
+a message with a random transaction id takes 25% longer."""
 
 CACHED_STATEMENTS: Final = 256
-"""Prepared statements that are kept: those of the rules, and 83 of ``impl.chat.store.cache`` for each number of rows.
-"""
+"""The size of the prepared statement cache: enough for the rules, and the 83 of ``impl.chat.store.cache``."""
 
 CHECKED_BYTES: Final = 32 * 1024 * 1024
-"""The size up to which the structure of a file is checked when it is opened: some 0.3 s."""
+"""The largest file whose structure is checked when it is opened, which takes about 0.3 s."""
 
 CONDEMNED: Final = -1
-"""``user_version`` of a file in which a row could not be read while it was in use. Its structure may be intact: invalid
-UTF-8 in a text is found only when the text is read."""
+"""The ``user_version`` of a file in which a row was unreadable, so that the next start rebuilds it. Its structure may
+be intact: invalid UTF-8 is detected only when the text is read."""
 
 _NOT_A_DATABASE: Final = frozenset({sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR})
-"""SQLite's codes for wrong content; its other codes are about the disk, access rights and locks."""
+"""SQLite's error codes for invalid content, as opposed to disk, permission and lock errors."""
 
 MOVES_INDEX: Final = """
     CREATE INDEX IF NOT EXISTS moves ON messages (chat_id, author, seq) WHERE kind != 'text'
 """
-"""Finds the last join or leave of a user, however long the chat is. Files of release 0.1.0 lack it."""
+"""An index that finds a user's last join or leave in a chat of any length. Files of release 0.1.0 lack it."""
 
 FORMAT_2_TABLES: Final = (
     """
@@ -149,7 +134,7 @@ FORMAT_2_TABLES: Final = (
         about   TEXT NOT NULL
     ) STRICT
     """,
-    # The permissions of sessions that are tokens of programs.
+    # The scopes of the sessions that are API tokens.
     """
     CREATE TABLE IF NOT EXISTS programs (
         session_id INTEGER PRIMARY KEY,
@@ -164,7 +149,7 @@ FORMAT_2_TABLES: Final = (
     """,
     # Digests of the names of closed accounts.
     "CREATE TABLE IF NOT EXISTS closed_names (name TEXT NOT NULL PRIMARY KEY) STRICT, WITHOUT ROWID",
-    # Find the chats that a user has left since some message, or from which it was removed.
+    # These two find the chats that a user has left, or was removed from, since a given message.
     "CREATE INDEX IF NOT EXISTS departures ON messages (author, message_id) WHERE kind = 'leave'",
     "CREATE INDEX IF NOT EXISTS removals ON messages (text, message_id) WHERE kind = 'remove'",
     # The moderators of each chat, and its owner if that is not its creator.
@@ -181,7 +166,7 @@ FORMAT_2_TABLES: Final = (
     "CREATE INDEX IF NOT EXISTS edits ON messages (chat_id, CAST(text AS INTEGER)) WHERE kind = 'edit'",
     # Finds the last message that removed a user, or made it a member.
     "CREATE INDEX IF NOT EXISTS moved ON messages (chat_id, text, seq) WHERE kind IN ('remove', 'direct')",
-    # The last entry of the log that deleted texts without a message about it: one row at most.
+    # The last log entry that deleted texts without a chat message; at most one row.
     "CREATE TABLE IF NOT EXISTS forgotten (log_index INTEGER PRIMARY KEY) STRICT",
     # The two users of each direct chat, in ascending order.
     """
@@ -192,9 +177,9 @@ FORMAT_2_TABLES: Final = (
         UNIQUE (one, other)
     ) STRICT
     """,
-    # The rows of the custom state machine.
+    # The rows of the plug-in state machine.
     "CREATE TABLE IF NOT EXISTS custom_rows (key TEXT PRIMARY KEY, value TEXT NOT NULL) STRICT, WITHOUT ROWID",
-    # Digests of its last commands at this node; not replicated. A new one overwrites one that is long past.
+    # A ring buffer of digests of the plug-in's recent commands on this node; not replicated.
     """
     CREATE TABLE IF NOT EXISTS custom_digests (
         place     INTEGER PRIMARY KEY,
@@ -204,7 +189,7 @@ FORMAT_2_TABLES: Final = (
     ) STRICT
     """,
 )
-"""Files of earlier releases lack them."""
+"""Tables and indexes that files of earlier releases lack."""
 
 TABLES: Final = (
     # The node that the state belongs to; not replicated. ``syncs`` is always 0: the column belongs to the format.
@@ -264,9 +249,8 @@ TABLES: Final = (
     ) STRICT
     """,
     MOVES_INDEX,
-    # The first answer to each transaction. Log time never goes back, so the order of log_index is that of time_ms,
-    # and the oldest answers are found without an index on time. (Answers to entries with many commands have numbers of
-    # their own there, in their own order: ``known.TOGETHER``.)
+    # The stored response of each transaction. Log time never decreases, so log_index orders the rows by time_ms, and
+    # the oldest are found without another index. Responses to batch entries have their own range of log_index.
     """
     CREATE TABLE answers (
         log_index INTEGER PRIMARY KEY,
@@ -280,20 +264,18 @@ TABLES: Final = (
 
 
 class StateUnusable(Exception):
-    """The database cannot be opened; the message says why and what to do. Nothing was written to it."""
+    """The database cannot be opened, and was not modified. The message gives the cause and the remedy."""
 
 
 class StateDamaged(StateUnusable):
-    """The file does not hold the state of this node: it is damaged, of another cluster, or of an earlier layout.
-
-    The state can be rebuilt from the newest snapshot and the log.
-    """
+    """The file is corrupt, belongs to another cluster or has an obsolete schema. It can be rebuilt from the newest
+    snapshot and the log."""
 
 
 class Origin(NamedTuple):
-    """The node that a database belongs to: the names are those of its data directory.
+    """The identity of the node that a database belongs to, as recorded in its data directory.
 
-    ``incarnation`` tells apart the data directories that a node has had. The defaults are for a state machine without a
+    ``incarnation`` distinguishes a node's successive data directories. The defaults are for a state machine without a
     node.
     """
 
@@ -306,8 +288,8 @@ class Origin(NamedTuple):
 
 
 def lock_database(disk: Disk, path: Path) -> DiskLock:
-    """Lock the file at ``path``, whether it exists or not, for one state machine. Raises ``StateUnusable`` if another
-    process has the lock."""
+    """Take the lock file of the database at ``path``, which need not exist. Raises ``StateUnusable`` if another process
+    holds it."""
     lock = path.with_name(path.name + LOCK_SUFFIX)
     try:
         return disk.lock(lock)
@@ -316,39 +298,39 @@ def lock_database(disk: Disk, path: Path) -> DiskLock:
         raise StateUnusable(f"{path} is in use by another process{holder}: stop that one first") from error
     except OSError as error:
         raise StateUnusable(
-            f"{path} cannot be opened ({error}): check that its directory exists and may be written to"
+            f"{path} cannot be opened ({error}): check that its directory exists and is writable"
         ) from error
 
 
 def make_private(path: str | Path) -> None:
-    """Create the file if it is missing, for this account alone; SQLite gives its files beside it the same rights."""
+    """Create the file with owner-only permissions if it is missing. SQLite's auxiliary files inherit them."""
     if str(path) != IN_MEMORY:
         with suppress(OSError):  # it exists already, or SQLite will report the same error
             Path(path).touch(FILE_MODE, exist_ok=False)
 
 
 def check_sqlite_version() -> None:
-    """Raise ``StateUnusable`` if SQLite is too old. It would report an intact database as malformed."""
+    """Raise ``StateUnusable`` if SQLite is too old, in which case it would report an intact database as malformed."""
     if sqlite3.sqlite_version_info < SQLITE_VERSION_MIN:
         wanted = ".".join(map(str, SQLITE_VERSION_MIN))
         raise StateUnusable(
-            f"this Python brings SQLite {sqlite3.sqlite_version}, Telegraft needs {wanted}: use a newer Python"
+            f"this Python has SQLite {sqlite3.sqlite_version}, Telegraft needs {wanted}: use a newer Python"
         )
 
 
 def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = True) -> Database:  # noqa: B008
-    """Open the database at ``path``, creating the file and its tables where there are none; ``":memory:"`` works.
+    """Open or create the database at ``path``, in an existing directory, or ``":memory:"``.
 
-    The directory must exist. ``origin`` is written into a new file and compared with that of an old one. With ``check``
-    the structure is checked, unless the file is too large. The connection may be used from any thread, one at a time.
-    Raises ``StateUnusable``; its subclass ``StateDamaged`` means that the state can be rebuilt.
+    ``origin`` is written to a new file and compared with an existing one. ``check`` verifies the structure unless the
+    file is too large. Use the connection from one thread at a time. Raises ``StateUnusable``, or its subclass
+    ``StateDamaged`` if the state can be rebuilt.
     """
     check_sqlite_version()
     connection: sqlite3.Connection | None = None
     try:
         make_private(path)
         connection = sqlite3.connect(
-            str(path) if str(path) == IN_MEMORY else _address(Path(path), "rwc"),
+            str(path) if str(path) == IN_MEMORY else _uri(Path(path), "rwc"),
             uri=True,
             timeout=LOCK_TIMEOUT_S,
             check_same_thread=False,
@@ -356,7 +338,7 @@ def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = 
         )
         # Plugins of sqlite-utils could change what SQL means here, and differ between nodes.
         database = Database(connection, execute_plugins=False)
-        with _schema_that_can_be_read():
+        with _reporting_corrupt_schema():
             _prepare(database, path, origin)
         if check and size_bytes(connection) <= CHECKED_BYTES:
             check_structure(connection)
@@ -372,24 +354,24 @@ def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = 
 
 
 @contextmanager
-def _schema_that_can_be_read() -> Iterator[None]:
-    """Raises ``sqlite3.DatabaseError`` for a damaged schema: SQLite quotes it, and Python cannot decode that."""
+def _reporting_corrupt_schema() -> Iterator[None]:
+    """Raise ``sqlite3.DatabaseError`` for a corrupt schema, which SQLite quotes in an undecodable message."""
     try:
         yield
     except UnicodeDecodeError as error:
         raise sqlite3.DatabaseError("its schema is damaged") from error
 
 
-def _address(path: Path, mode: str) -> str:
-    """The URI of the file for ``sqlite3.connect``: locked by this process, with no file mapped into memory."""
+def _uri(path: Path, mode: str) -> str:
+    """Return the URI that opens the file with an exclusive process lock and without memory mapping."""
     return f"{path.absolute().as_uri()}?mode={mode}&vfs=unix-excl"
 
 
 def open_reader(path: Path) -> sqlite3.Connection:
-    """Another connection to a database, for reading, with an open transaction: it keeps seeing the present state,
-    whatever the writer does. For any thread, one at a time. Never checkpoints while the writer is open."""
+    """Open a second connection, whose read transaction pins the current state. Use it from one thread at a time. It
+    never checkpoints while the writer is open."""
     connection = sqlite3.connect(
-        _address(path, "rw"),  # a read-only connection that is the first of its process would map a -shm file
+        _uri(path, "rw"),  # a read-only connection that is the first of its process would map a -shm file
         uri=True,
         timeout=LOCK_TIMEOUT_S,
         isolation_level=None,
@@ -399,7 +381,7 @@ def open_reader(path: Path) -> sqlite3.Connection:
         connection.execute("PRAGMA wal_autocheckpoint = 0")
         connection.execute("PRAGMA query_only = ON")
         connection.execute("BEGIN")
-        connection.execute("SELECT applied_index FROM progress").fetchone()  # BEGIN alone does not fix the moment
+        connection.execute("SELECT applied_index FROM progress").fetchone()  # BEGIN alone does not pin the state
     except BaseException:
         connection.close()
         raise
@@ -408,20 +390,19 @@ def open_reader(path: Path) -> sqlite3.Connection:
 
 @contextmanager
 def reading_unchanged(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Connection]:
-    """Read a database that no process has open, without changing any file. Raises ``sqlite3.Error``.
+    """Read a database that no process has open, without modifying any file. Raises ``sqlite3.Error``.
 
-    ``journal`` False leaves out the journal, which cannot be read where nothing may be written: the state may then be
-    an earlier one.
+    ``journal=False`` ignores the -wal file, which cannot be read on read-only media; the state may then be older.
     """
     if not journal or not path.with_name(path.name + "-wal").exists():
         address = f"{path.absolute().as_uri()}?mode=ro&immutable=1"
-        with _schema_that_can_be_read(), closing(sqlite3.connect(address, uri=True)) as connection:
+        with _reporting_corrupt_schema(), closing(sqlite3.connect(address, uri=True)) as connection:
             yield connection
         return
     # The last connection to be closed moves the journal into the database, unless it is a read-only one.
     with (
-        _schema_that_can_be_read(),
-        closing(sqlite3.connect(_address(path, "ro"), uri=True, timeout=LOCK_TIMEOUT_S)) as last,
+        _reporting_corrupt_schema(),
+        closing(sqlite3.connect(_uri(path, "ro"), uri=True, timeout=LOCK_TIMEOUT_S)) as last,
         closing(open_reader(path)) as connection,
     ):
         last.execute("SELECT applied_index FROM progress").fetchone()
@@ -429,7 +410,7 @@ def reading_unchanged(path: Path, *, journal: bool = True) -> Iterator[sqlite3.C
 
 
 def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
-    """The tables of an empty database, its marks, and its origin; within the caller's transaction."""
+    """Create the schema, the header fields and the origin of an empty database, in the caller's transaction."""
     for statement in (*TABLES, *FORMAT_2_TABLES, *mentions.TABLES):
         connection.execute(statement)
     connection.execute("INSERT INTO origin VALUES (1, ?, ?, ?, 0)", origin)
@@ -438,12 +419,12 @@ def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
 
 
 def mark_format_2(connection: sqlite3.Connection) -> None:
-    """Mark the file as one with data that earlier releases do not know; within the caller's transaction."""
+    """Mark the file as holding data that earlier releases cannot read, in the caller's transaction."""
     connection.execute(f"PRAGMA user_version = {LATEST_VERSION}")
 
 
 def size_bytes(connection: sqlite3.Connection) -> int:
-    """The size of the database as the connection sees it, whether or not its pages are in the file yet."""
+    """Return the size of the database as the connection sees it, including pages that are not in the file yet."""
     return _header_field(connection, "page_count") * _header_field(connection, "page_size")
 
 
@@ -455,7 +436,7 @@ def check_structure(connection: sqlite3.Connection) -> None:
 
 
 def _prepare(database: Database, path: str | Path, origin: Origin) -> None:
-    """Check which program and node the file belongs to, choose the settings, and create the tables in a new file."""
+    """Validate the file's program, version and origin, apply the settings, and create any missing tables."""
     connection = database.conn
     application_id = _header_field(connection, "application_id")
     version = _header_field(connection, "user_version")
@@ -470,16 +451,16 @@ def _prepare(database: Database, path: str | Path, origin: Origin) -> None:
             "run the release that wrote it, or a newer one"
         )
     if version == CONDEMNED:
-        raise StateDamaged(f"{path} holds something that could not be read: the node makes it anew from its log")
+        raise StateDamaged(f"{path} holds data that could not be read: the node rebuilds it from its log")
     if not is_empty and version < DATABASE_VERSION:
         raise StateDamaged(
-            f"{path} has database version {version}, of an earlier release: the node makes it anew from its log"
+            f"{path} has database version {version}, of an earlier release: the node rebuilds it from its log"
         )
     if not is_empty:
         _check_rows(connection, path, origin)
     database.enable_wal()
     connection.execute("PRAGMA synchronous = NORMAL")
-    connection.execute("PRAGMA secure_delete = ON")  # what is deleted is overwritten in the file, too
+    connection.execute("PRAGMA secure_delete = ON")  # overwrite deleted data in the file
     connection.execute("PRAGMA journal_size_limit = 0")
     connection.execute("PRAGMA wal_autocheckpoint = 0")
     connection.execute("PRAGMA temp_store = MEMORY")
@@ -494,12 +475,12 @@ def _prepare(database: Database, path: str | Path, origin: Origin) -> None:
 
 
 def _check_rows(connection: sqlite3.Connection, path: str | Path, origin: Origin) -> None:
-    """Check the rows of ``progress`` and ``origin``, without which the others mean nothing."""
+    """Check that the tables ``progress`` and ``origin`` each have their row, and that the origin matches."""
     if connection.execute("SELECT count(*) FROM progress").fetchone() != (1,):
-        raise sqlite3.DatabaseError("the row that says how far the log is applied is missing")
+        raise sqlite3.DatabaseError("the row with the applied index is missing")
     row = connection.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone()
     if row is None:
-        raise sqlite3.DatabaseError("the row that says which cluster the state belongs to is missing")
+        raise sqlite3.DatabaseError("the row with the cluster identity is missing")
     found = Origin(*row)
     if found != origin:
         raise StateDamaged(
@@ -514,8 +495,8 @@ def _header_field(connection: sqlite3.Connection, name: str) -> int:
 
 
 def is_about_content(error: BaseException) -> bool:
-    """Whether the content of the file is wrong, so that it has to be rebuilt; otherwise the disk, access rights or a
-    lock are the cause."""
+    """Return whether the error means corrupt content, which needs a rebuild, rather than a disk, permission or lock
+    problem."""
     if type(error) not in (sqlite3.DatabaseError, sqlite3.OperationalError):
         return False
     # Errors without a code come from this module, or from a text that cannot be decoded.
@@ -523,21 +504,19 @@ def is_about_content(error: BaseException) -> bool:
 
 
 def refusal(path: str | Path, error: sqlite3.Error) -> StateUnusable:
-    """The exception for an error in opening the file; its message says what to do."""
+    """Convert an error from opening the file into a ``StateUnusable`` that names the remedy."""
     if "locked" in str(error):
         return StateUnusable(
             f"{path} is in use by another process ({error}): stop that one first (`fuser -v {quote(str(path))}` shows "
             "which it is)"
         )
     if "unable to open" in str(error):
-        return StateUnusable(
-            f"{path} cannot be opened ({error}): check that its directory exists and may be written to"
-        )
+        return StateUnusable(f"{path} cannot be opened ({error}): check that its directory exists and is writable")
     if not is_about_content(error):
         return StateUnusable(
-            f"{path} cannot be opened ({error}): check the disk, its free space and the rights of the node's account"
+            f"{path} cannot be opened ({error}): check the disk, its free space and the file permissions"
         )
     return StateDamaged(
-        f"{path} cannot be read as a database ({error}): move it and its -wal neighbour away and start again; "
+        f"{path} cannot be read as a database ({error}): move it and its -wal file away and start again; "
         "the node rebuilds it from its newest snapshot and its log"
     )

@@ -3,7 +3,7 @@
 Theory of operation
 -------------------
 SQLite has no checksums over its pages, so it serves a stored text with a flipped bit unnoticed. But the state can be
-made a second time: from a snapshot, whose blocks have checksums, and the entries after it, whose frames have checksums,
+made a copy time: from a snapshot, whose blocks have checksums, and the entries after it, whose frames have checksums,
 too. ``verify`` does so beside the database, and compares the two table by table.
 
 *Covered*: every column of every logical row, progress and remembered answers included, and (by SQLite's
@@ -11,7 +11,7 @@ too. ``verify`` does so beside the database, and compares the two table by table
 snapshot that was wrong when it was taken, on a node whose memory or program is at fault: compare the digests of two
 nodes for that. Without a snapshot the whole log has to be there.
 
-A process that is killed meanwhile leaves the second state behind. The next comparison removes it, and so does the next
+A process that is killed meanwhile leaves the copy state behind. The next comparison removes it, and so does the next
 start of the node.
 
 It costs what importing the snapshot and applying the entries cost, and as much disk space as the database.
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from impl.plugin.process import CustomProcess  # few nodes have one
 
 ENTRIES_AT_ONCE: Final = 512
-"""Entries applied in one transaction."""
+"""The number of entries that ``verify`` applies in one transaction."""
 
 NO_PROGRESS: Final = ProgressRow(*[0] * len(ProgressRow._fields))
 
@@ -62,17 +62,16 @@ def verify(
     path: Path | None = None,
     custom: CustomProcess | None = None,
 ) -> list[str]:
-    """Compare the state in the database ``ours`` with the one made from a snapshot and the entries after it. Returns a
-    sentence for each difference; none if the database agrees with the log.
+    """Rebuild the state from a snapshot and the log, compare it with the database ``ours``, and describe each
+    difference.
 
-    ``blocks`` is a snapshot at or before the applied index of ``ours``, None for the state before entry 1; ``entries``
-    follow it, and those beyond the applied index are left out. ``path`` is that of the database: the second state is
-    made beside it, or in memory without it. ``custom`` decides the commands of a service, if the log has any. Nobody
-    may write to ``ours`` meanwhile.
+    ``blocks`` is a snapshot at or before the applied index of ``ours``, or None for the initial state, and ``entries``
+    follow it. The copy is built next to ``path``, or in memory if that is None. ``custom`` applies plug-in commands.
+    Nothing may write to ``ours`` meanwhile.
 
-    Raises ``SnapshotUnusable`` for a snapshot that is damaged itself, ``ValueError`` when it is ahead of the state or
-    ``entries`` do not lead up to it, ``UnusableEntry`` for a command of a service without ``custom``, ``sqlite3.Error``
-    or ``OSError`` when the second state cannot be written.
+    Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of the state or ``entries`` do not
+    reach the state, ``UnusableEntry`` for a plug-in command without ``custom``, and ``sqlite3.Error`` or ``OSError`` if
+    the copy cannot be written.
     """
     wanted = progress_of(ours).applied_index
     scratch = IN_MEMORY if path is None else path.with_name(path.name + SCRATCH_SUFFIX)
@@ -84,21 +83,21 @@ def verify(
             )
         if prepared.path is None:
             assert prepared.database is not None
-            second = ChatStateMachine(Database(prepared.database, execute_plugins=False), None, origin)
+            copy = ChatStateMachine(Database(prepared.database, execute_plugins=False), None, origin)
         else:
-            second = ChatStateMachine(open_database(prepared.path, origin), prepared.path, origin)
-        second.custom = custom
+            copy = ChatStateMachine(open_database(prepared.path, origin), prepared.path, origin)
+        copy.custom = custom
         try:
             for batch in _batches(entries, prepared.applied_index, wanted):
-                second.apply(batch)
-            if second.applied_index != wanted:
+                copy.apply(batch)
+            if copy.applied_index != wanted:
                 raise ValueError(
-                    f"the entries end at {second.applied_index}, and the state at {wanted}: pass all entries between"
+                    f"the entries end at {copy.applied_index}, and the state at {wanted}: pass all entries between"
                 )
-            return _compare(ours, second)
+            return _compare(ours, copy)
         finally:
-            second.custom = None  # it belongs to the caller
-            second.close()
+            copy.custom = None  # it belongs to the caller
+            copy.close()
     finally:
         prepared.discard()
 
@@ -109,22 +108,22 @@ def _batches(entries: Iterable[Entry], after: int, up_to: int) -> Iterator[list[
         yield batch
 
 
-def _compare(ours: sqlite3.Connection, second: ChatStateMachine) -> list[str]:
-    theirs = second.database.conn
+def _compare(ours: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
+    theirs = copy.database.conn
     problems = []
-    horizon_ms = second.statistics().time_ms - RETENTION_MS
+    horizon_ms = copy.statistics().time_ms - RETENTION_MS
     try:
         if progress_of(ours) != progress_of(theirs):
-            problems.append(f"its progress is {progress_of(ours)}, and the log says {progress_of(theirs)}")
+            problems.append(f"its progress is {progress_of(ours)}, but the log gives {progress_of(theirs)}")
         known = {name for (name,) in ours.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
         for table in (*LOGICAL_TABLES, *FORMAT_2_TABLES):
-            made = _digest_of_table(theirs, table, horizon_ms)
-            # An earlier release has made the file without the tables that it did not need.
+            expected = _digest_of_table(theirs, table, horizon_ms)
+            # A file of an earlier release lacks the newer tables.
             found = _digest_of_table(ours, table, horizon_ms) if table.name in known else NO_ROWS
-            if found != made:
-                problems.append(f"the rows of its table {table.name} are not those that the log says")
+            if found != expected:
+                problems.append(f"the rows of its table {table.name} differ from the log")
         broken = ours.execute("PRAGMA integrity_check(10)").fetchall()
-        problems += [f"SQLite finds {line}" for (line,) in broken if line != "ok"]
+        problems += [f"SQLite reports {line}" for (line,) in broken if line != "ok"]
     except sqlite3.DatabaseError as error:
         problems.append(f"it cannot be read to its end: {error}")
     return problems

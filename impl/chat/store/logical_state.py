@@ -1,15 +1,10 @@
-"""The logical state of the chat service: its rows in a fixed order, whatever pages SQLite has put them on.
+"""Defines the logical state of the chat, its rows in a canonical order, and computes its digest.
 
-Theory of operation
--------------------
-Two replicas that have applied the same entries hold the same rows, but not the same files. So snapshots and digests are
-made of the rows: the progress row, then each of the tables in the order of its primary key, each row as a
-msgpack array of its columns. msgpack has one encoding for each value here, so equal states are equal bytes. Answers
-that have expired by log time are not part of the state: when their rows are deleted depends on how the entries fell
-into batches.
+Replicas that applied the same entries hold the same rows but not the same files, so snapshots and digests are built
+from rows: the progress row, then each table in primary key order, each row as a msgpack array. Equal states thus give
+equal bytes. Expired responses are excluded, because the time at which they are purged depends on batch boundaries.
 
-Rows are fetched and encoded ``ROWS_AT_ONCE`` at a time, so memory stays bounded. One call encodes them all: the
-encoding of a list is a short header and the encodings of its rows.
+Rows are fetched ``ROWS_AT_ONCE`` at a time to bound memory, and encoded as one list whose header is then stripped.
 """
 
 from __future__ import annotations
@@ -22,19 +17,19 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 RETENTION_MS: Final = 24 * 60 * 60 * 1000
-"""The log time for which the first answer to a transaction is kept: longer than any client retries."""
+"""The log time for which a transaction's response is stored: longer than any client retries."""
 
 LOG_TIME_STEP_MS: Final = 60 * 60 * 1000
-"""The most that one entry advances log time: a leader with a wrong clock takes no more than this from the retention."""
+"""The most that one entry advances log time, which limits how much retention a leader's wrong clock can cost."""
 
 ROWS_AT_ONCE: Final = 64
-"""Rows per fetch: enough to make the call cheap, few enough that 64 of the longest rows are a few megabytes."""
+"""Rows per fetch: enough to amortize the call, and few enough that the longest rows total a few megabytes."""
 
 DIGEST_BYTES: Final = 32
-"""BLAKE2b-256: no two states, and no two bodies of a transaction, will ever have the same digest."""
+"""The size of the BLAKE2b digests of states and of request bodies."""
 
 ARRAY_HEADERS: Final = ((15, 1), (65535, 3))
-"""msgpack: (items at most, bytes of the array's header); the header of a longer array has 5 bytes."""
+"""The msgpack array headers, as (maximum items, size in bytes). A longer array has a 5-byte header."""
 
 _encoder = msgspec.msgpack.Encoder()
 END_OF_TABLE: Final = _encoder.encode(None)
@@ -55,7 +50,7 @@ SAVE_PROGRESS: Final = f"UPDATE progress SET {', '.join(f'{name} = ?' for name i
 
 
 class LogicalTable(NamedTuple):
-    """One table: its columns, the first of which (``key``) sort it, and the decoder that checks its ``rows``."""
+    """A replicated table: its sort ``key``, its columns, and a decoder that validates its ``rows``."""
 
     name: str
     key: str
@@ -136,16 +131,16 @@ FORMAT_2_TABLES: Final = (
     LogicalTable("forgotten", "log_index", ("log_index",), msgspec.msgpack.Decoder(list[tuple[int]])),
     LogicalTable("custom_rows", "key", ("key", "value"), msgspec.msgpack.Decoder(list[tuple[str, str]])),
 )
-"""Empty in a group that does not use these features. Its state then has the same digest and snapshots as in earlier
-releases, which may have nodes in the same group. New tables go to the end."""
+"""Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
+of earlier releases, whose nodes may be in the same cluster."""
 
 ALWAYS_IN_FORMAT_2: Final = 6
-"""The first tables, which are part of every state in this format. The later ones are part of it up to the last one with
-rows, so that a state without rows in newer tables keeps its digest."""
+"""The number of these tables that every format 2 state includes. Later ones count only up to the last non-empty one, so
+that adding a table does not change existing digests."""
 
 
 def tables_of(connection: sqlite3.Connection) -> tuple[LogicalTable, ...]:
-    """The tables that the state consists of."""
+    """Return the tables that make up this database's logical state."""
     filled = [number for number, table in enumerate(FORMAT_2_TABLES, start=1) if _has_rows(connection, table)]
     return (*LOGICAL_TABLES, *FORMAT_2_TABLES[: max(*filled, ALWAYS_IN_FORMAT_2)]) if filled else LOGICAL_TABLES
 
@@ -156,33 +151,33 @@ def _has_rows(connection: sqlite3.Connection, table: LogicalTable) -> bool:
 
 
 class Rows(NamedTuple):
-    """Some consecutive rows of a table: their number, and their encodings one behind the other."""
+    """Consecutive rows of a table: their number and their concatenated encodings."""
 
     number: int
     data: memoryview
 
 
 def progress_of(connection: sqlite3.Connection) -> ProgressRow:
-    """The progress along the log, and the values on which the next entry depends."""
+    """Return the row of the table ``progress``."""
     return ProgressRow(*connection.execute(f"SELECT {', '.join(ProgressRow._fields)} FROM progress").fetchone())
 
 
 def encode_rows(rows: list[tuple[object, ...]]) -> Rows:
-    """Encode rows for a digest or a snapshot: without the header, which says how many were encoded together."""
+    """Encode rows for a digest or a snapshot, without the array header, which would depend on the fetch size."""
     encoded = _encoder.encode(rows)
     header_bytes = next((size for most, size in ARRAY_HEADERS if len(rows) <= most), 5)
     return Rows(len(rows), memoryview(encoded)[header_bytes:])
 
 
 def rows_of(connection: sqlite3.Connection, table: LogicalTable, horizon_ms: int) -> Iterator[Rows]:
-    """All rows of one table, in order. ``horizon_ms``: log time before which answers have expired."""
+    """Yield all rows of a table in order, omitting responses stored before the log time ``horizon_ms``."""
     cursor = connection.execute(table.select, {"horizon_ms": horizon_ms})
     while rows := cursor.fetchmany(ROWS_AT_ONCE):
         yield encode_rows(rows)
 
 
 class Digest:
-    """BLAKE2b-256 over a logical state that is added piece by piece, in its order."""
+    """An incremental BLAKE2b-256 digest of a logical state."""
 
     def __init__(self, progress: ProgressRow) -> None:
         self._digest = hashlib.blake2b(digest_size=DIGEST_BYTES)
@@ -194,7 +189,7 @@ class Digest:
         self._digest.update(data)
 
     def end_table(self) -> None:
-        """End a table, whether rows were added or not."""
+        """Mark the end of a table, even an empty one."""
         self._digest.update(END_OF_TABLE)
 
     def hexdigest(self) -> str:
@@ -202,7 +197,7 @@ class Digest:
 
 
 def digest_of(connection: sqlite3.Connection, horizon_ms: int) -> str:
-    """The digest of the state that the connection sees, in 64 hex digits. Reads every row."""
+    """Return the digest of the state that the connection sees, in hex. Reads every row."""
     digest = Digest(progress_of(connection))
     for table in tables_of(connection):
         for rows in rows_of(connection, table, horizon_ms):

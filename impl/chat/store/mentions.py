@@ -1,18 +1,13 @@
-"""The table of mentions: derived from the messages, so that mentions are found without reading all messages.
+"""Maintains the table of @mentions, an index that is derived from the messages.
 
-Theory of operation
--------------------
-A mention is ``@`` and a username, in a text or a reply. The table has a row for each, under the *username* and not the
-user's id: so it depends on the messages alone, whatever users exist, and is not part of the logical state. Nodes of
-earlier releases in the same group lack the table, and still have the same state.
+Rows are keyed by username, not user id, so the table depends only on the messages and is not part of the logical state.
+Nodes of earlier releases lack it and still have the same state.
 
-Rows are written together with their messages, because every list of chats counts mentions. A trigger of SQLite could
-write them, too, but it would cost each message 4 to 8 us, with a mention or without; Python finds out in less than
-0.1 us that a text has no ``@``.
+Rows are written together with their messages, because every chat list counts mentions. An SQLite trigger would cost
+every message 4 to 8 us, whereas Python rules out a text without ``@`` in under 0.1 us.
 
-``follows`` holds the applied index at which the table is up to date. An earlier release that uses the file does not
-update that index. The next start of this release then rebuilds the table (``catch_up``), as it does for a state from a
-snapshot.
+The table ``follows`` holds the applied index up to which the mentions are current. An earlier release does not update
+it, so ``catch_up`` rebuilds the mentions after a downgrade and upgrade, as it does after a snapshot import.
 """
 
 from __future__ import annotations
@@ -24,10 +19,10 @@ from itertools import islice
 from typing import Final
 
 MAX_MENTIONS: Final = 50
-"""Mentions in one message; further ones do not count."""
+"""The number of mentions that count in one message."""
 
 WITH_MENTIONS: Final = ("text", "reply")
-"""Kinds of messages in which a mention counts."""
+"""The kinds of messages that can mention users."""
 
 TABLES: Final = (
     """
@@ -46,18 +41,18 @@ TABLES: Final = (
 INSERT_MENTION: Final = "INSERT INTO mentions (username, message_id, chat_id, seq) VALUES (?, ?, ?, ?)"
 
 FOLLOW: Final = "UPDATE follows SET applied_index = ?"
-"""A part of each transaction that applies entries."""
+"""Marks the mentions as current; part of every transaction that applies entries."""
 
 _MENTION = re.compile(r"(?<![a-z0-9._-])@([a-z0-9][a-z0-9._-]*)", re.ASCII | re.IGNORECASE)
 
 
 def names_in(text: str) -> Iterable[str]:
-    """The usernames that a text mentions, each once. Dots and dashes at the end of a name belong to the sentence."""
+    """Return the distinct usernames that a text mentions. Trailing dots and dashes count as punctuation."""
     return islice(dict.fromkeys(match[1].rstrip("._-").lower() for match in _MENTION.finditer(text)), MAX_MENTIONS)
 
 
 def catch_up(connection: sqlite3.Connection) -> None:
-    """Rebuild the table from all messages if it is not up to date; within the caller's transaction."""
+    """Rebuild the mentions from all messages if they are out of date, in the caller's transaction."""
     (index,) = connection.execute("SELECT applied_index FROM progress").fetchone()
     if connection.execute("SELECT applied_index FROM follows").fetchall() == [(index,)]:
         return

@@ -1,21 +1,22 @@
-"""Replacing a ``chat.db`` that the node cannot use: the state is rebuilt from the newest snapshot and the log.
+"""Rebuilds ``chat.db`` from a snapshot and the log, to replace the file or to verify it.
 
-Theory of operation
--------------------
-Everything in ``chat.db`` follows from the log, or from a snapshot and the log after it. So nothing can be lost with the
-file, and the node replaces it without asking when
+*Replacing.* The file holds nothing that cannot be derived again, so ``open_or_rebuild`` replaces it automatically if it
+is
 
-- it is missing, damaged, or of another cluster, incarnation or earlier layout;
-- it is *behind* the beginning of the log (a power cut has undone transactions that were not synced, and the log had
-  been shortened up to a snapshot; or the log begins at a received snapshot that was not installed before the node
-  stopped);
-- it is *ahead* of the log, or at an index at which the log has another term: it belongs to another log. (A state is
-  never ahead of its own log, unless that log has lost its end: callers check this first with ``applied_in``.)
+- missing, corrupt, or from another cluster, incarnation or obsolete schema;
+- behind the start of the log: a power loss undid unsynced transactions after compaction, or a received snapshot was
+  never installed;
+- ahead of the log, or at an index where the log has another term, which means that it belongs to another log. Callers
+  first rule out a truncated log with ``applied_in``.
 
-A database of another program or of a newer release, or one that the node has no right to read, is left alone:
-``StateUnusable`` tells the operator what to do.
+The last replaced file is kept for inspection. A file of another program or a newer release, or one without read
+permission, is left alone and raises ``StateUnusable``.
 
-The replaced file is not removed but set aside, so that its damage can be examined. Only the last one is kept.
+*Verifying.* SQLite has no page checksums, but snapshots and the log do. ``verify`` (``telegraft doctor
+--compare-state``) builds a copy from them and compares every logical row, and SQLite's ``integrity_check`` compares
+each index with its table. This does not cover unused pages, or a snapshot that was already wrong when it was taken;
+compare two nodes' digests for that. The copy needs as much disk space as the database. If the process is killed, the
+next comparison or node start removes it.
 """
 
 from __future__ import annotations
@@ -48,16 +49,14 @@ from impl.chat.store.snapshot_import import (
 from impl.storage.disk import Disk, RealDisk
 
 SET_ASIDE_SUFFIX: Final = ".set-aside"
-"""``chat.db.set-aside`` is the file that was replaced last."""
+"""The suffix under which the last replaced database is kept."""
 
 M = TypeVar("M", bound=ChatStateMachine)
 
 
 class LogExtent(NamedTuple):
-    """The entries in the node's log: ``base_index + 1`` to ``last_index``.
-
-    ``term_at`` gives the term at an index from ``base_index`` to ``last_index``.
-    """
+    """The range of the node's log: entries ``base_index + 1`` to ``last_index``. ``term_at`` also accepts
+    ``base_index``."""
 
     base_index: int
     last_index: int
@@ -65,31 +64,32 @@ class LogExtent(NamedTuple):
 
 
 def applied_in(path: str | Path, origin: Origin) -> int:
-    """The applied index of the state at ``path``; 0 if there is no state of this origin.
+    """Return the applied index of the database at ``path``; 0 if it is missing, corrupt or of another origin.
 
-    Raises ``StateUnusable`` if the file cannot be read now, because another program has locked it for example.
+    Raises ``StateUnusable`` if the file is temporarily unreadable, for example because another program has locked it.
     """
     if str(path) == IN_MEMORY or not Path(path).exists():
         return 0
     try:
         with reading_unchanged(Path(path)) as reader:
-            whose = reader.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone()
+            stored_origin = reader.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone()
             progress = reader.execute("SELECT applied_index FROM progress").fetchone()
     except sqlite3.Error as error:
         if is_about_content(error):
             return 0
         raise refusal(path, error) from error
-    return int(progress[0]) if whose == origin and progress is not None else 0
+    return int(progress[0]) if stored_origin == origin and progress is not None else 0
 
 
 def rebuild(
     path: str | Path, origin: Origin, blocks: Iterable[bytes] | None, log: LogExtent, disk: Disk | None = None
 ) -> None:
-    """Replace the file at ``path``, whatever it holds, by the state in a snapshot (None: the state before entry 1).
+    """Replace the file at ``path`` with the state in a snapshot (None for the initial state), and set the old file
+    aside.
 
-    After a crash at any point ``open_or_rebuild`` finds a reason again, or the new state is in place. The old file is
-    set aside. Raises ``SnapshotUnusable``, ``StateUnusable``, ``OSError``, ``sqlite3.Error``; the old file is in place
-    then, unless the disk failed half-way.
+    After a crash at any point, either the new state is in place or ``open_or_rebuild`` rebuilds again. Raises
+    ``SnapshotUnusable``, ``StateUnusable``, ``OSError`` or ``sqlite3.Error``; the old file then remains, unless the
+    disk failed midway.
     """
     disk, file = disk or RealDisk(), Path(path)
     lock = lock_database(disk, file)
@@ -99,8 +99,8 @@ def rebuild(
         if reason is not None:
             prepared.discard(disk)
             raise StateUnusable(
-                f"{file} cannot be made anew: the newest snapshot ends at entry {prepared.applied_index}, and the log "
-                f"holds entries {log.base_index + 1} to {log.last_index}. Replace this node by a new one, which gets "
+                f"{file} cannot be rebuilt: the newest snapshot ends at entry {prepared.applied_index}, and the log "
+                f"holds entries {log.base_index + 1} to {log.last_index}. Replace this node with a new one, which gets "
                 "its state from the others"
             )
         _set_aside(disk, file)
@@ -118,12 +118,11 @@ def open_or_rebuild(
     newest: Callable[[], Iterable[bytes] | None],
     disk: Disk | None = None,
 ) -> tuple[M, str | None]:
-    """Open the database at ``path``, and rebuild it if the node cannot continue from it. Unfinished databases beside it
-    are removed.
+    """Open the database at ``path``, rebuilding it if it does not match the log, and remove leftover temporary
+    databases.
 
-    ``newest`` gives the newest local snapshot, None if there is none; it is called only when needed. Returns the
-    machine, and the reason for a rebuild (None without one): worth a warning in the node's log. Raises as ``rebuild``
-    and ``ChatStateMachine.open`` do.
+    ``newest`` returns the newest local snapshot or None, and is called only for a rebuild. Returns the machine and the
+    reason for the rebuild, if any, which the caller should log. Raises as ``rebuild`` and ``ChatStateMachine.open`` do.
     """
     if str(path) != IN_MEMORY:
         remove_leftovers(disk or RealDisk(), Path(path))
@@ -147,11 +146,11 @@ def _in_memory(blocks: Iterable[bytes] | None, origin: Origin) -> PreparedState:
 
 
 def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term: int) -> str | None:
-    """The reason why a state does not belong to the log, or None."""
+    """Return why a state at this index and term does not match the log, or None if it does."""
     if applied_index < log.base_index:
         return (
             f"{path} has entries applied up to {applied_index}, and the log begins only after {log.base_index}: the "
-            "state is made anew from the newest snapshot"
+            "state is rebuilt from the newest snapshot"
         )
     if applied_index > log.last_index:
         return (
@@ -167,7 +166,7 @@ def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term
 
 
 def _set_aside(disk: Disk, file: Path) -> None:
-    """Rename the database and its companions; they replace those that were set aside before."""
+    """Rename the database and its auxiliary files, replacing those set aside before."""
     aside = file.with_name(file.name + SET_ASIDE_SUFFIX)
     remove_database(disk, aside)
     for suffix in ("", *COMPANIONS):

@@ -62,15 +62,14 @@ __all__ = [
 
 
 class StateSnapshot:
-    """The state at one applied index, to be read once, in any one thread, while the machine goes on.
+    """The state at one applied index, which one thread can read once while the machine continues.
 
-    Made by ``ChatStateMachine.open_snapshot``. Close it, or use it as a context manager: an open one holds on to disk
-    space. Reading it to the end closes it, too.
+    ``ChatStateMachine.open_snapshot`` creates it. It pins disk space until it is closed or read to the end.
     """
 
     def __init__(self, connection: sqlite3.Connection, origin: Origin, horizon_ms: int) -> None:
-        """``connection`` sees the state in question and becomes the snapshot's own. ``horizon_ms``: log time before
-        which answers have expired."""
+        """Take ownership of a connection that sees the state. Responses before the log time ``horizon_ms`` have
+        expired."""
         self._connection = connection
         self._cursor = connection.cursor()
         self._origin = origin
@@ -79,7 +78,7 @@ class StateSnapshot:
         self._ended = ""
         self._started = False
         self.is_read = False
-        """Whether it was read to its end."""
+        """Whether the snapshot was read to the end."""
         with ExitStack() as on_failure:
             on_failure.callback(self.close)
             self.progress: Final[ProgressRow] = progress_of(connection)
@@ -88,7 +87,7 @@ class StateSnapshot:
 
     @classmethod
     def of(cls, database: Database, path: Path | None, origin: Origin, horizon_ms: int) -> StateSnapshot:
-        """The present state; ``path`` is that of the database, or None for one in memory."""
+        """Pin the current state of a database; ``path`` is None in memory."""
         return cls(read_beside(database, path), origin, horizon_ms)
 
     @property
@@ -112,11 +111,12 @@ class StateSnapshot:
         self.close()
 
     def close(self) -> None:
-        """Close the connection; harmless if it is closed already. For any thread."""
+        """Close the connection. Idempotent and thread-safe."""
         self.end("it was closed")
 
     def end(self, reason: str) -> None:
-        """Close, with a reason: further reading raises ``SnapshotAbandoned``. Waits for the rows being read."""
+        """Close the snapshot after the current fetch, so that further reads raise ``SnapshotAbandoned`` with this
+        reason."""
         with self._lock:
             if not self._ended:
                 self._ended = reason
@@ -125,12 +125,13 @@ class StateSnapshot:
                 self._connection.close()
 
     def blocks(self) -> Iterator[bytes]:
-        """The state as a stream of blocks of about ``BLOCK_BYTES``, see ``snapshot_format``. Call it once.
+        """Yield the snapshot in blocks of about ``BLOCK_BYTES``. Call it only once.
 
-        Raises ``SnapshotAbandoned`` when the snapshot ended meanwhile, ``sqlite3.Error`` when the file cannot be read.
+        Raises ``SnapshotAbandoned`` if the snapshot is ended meanwhile, and ``sqlite3.Error`` if the file is
+        unreadable.
         """
         if self._started:
-            raise ValueError("a snapshot is read once: open another one")
+            raise ValueError("a snapshot can be read only once: open another one")
         self._started = True
         try:
             yield encode_header(
@@ -140,7 +141,7 @@ class StateSnapshot:
             counts = []
             for number, table in enumerate(self._tables):
                 count = 0
-                for rows in self._in_blocks(table):
+                for rows in self._row_blocks(table):
                     digest.add(rows.data)
                     count += rows.number
                     yield encode_rows_block(number, rows.number, rows.data)
@@ -152,18 +153,19 @@ class StateSnapshot:
             self.close()
 
     def write_to(self, write: Callable[[bytes], object]) -> int:
-        """Pass all blocks to ``write`` and close. Returns their size in bytes. Raises as ``blocks`` does."""
+        """Pass all blocks to ``write``, close the snapshot, and return the number of bytes. Raises as ``blocks`` does.
+        """
         total = 0
         for block in self.blocks():
             write(block)
             total += len(block)
         return total
 
-    def _in_blocks(self, table: LogicalTable) -> Iterator[Rows]:
-        """The rows of one table, grouped into blocks."""
+    def _row_blocks(self, table: LogicalTable) -> Iterator[Rows]:
+        """Yield the rows of one table, grouped into blocks."""
         pending: list[memoryview] = []
         count = size = 0
-        for rows in self._fetched(table):
+        for rows in self._fetch_rows(table):
             pending.append(rows.data)
             count += rows.number
             size += len(rows.data)
@@ -173,7 +175,7 @@ class StateSnapshot:
         if count:
             yield Rows(count, memoryview(b"".join(pending)))
 
-    def _fetched(self, table: LogicalTable) -> Iterator[Rows]:
+    def _fetch_rows(self, table: LogicalTable) -> Iterator[Rows]:
         is_started = False
         while True:
             with self._lock:
@@ -191,8 +193,8 @@ class StateSnapshot:
 
 
 def read_beside(database: Database, path: Path | None) -> sqlite3.Connection:
-    """A connection that sees the present committed state, for another thread; ``path`` is that of the database, or None
-    for one in memory, which is copied. Close it soon: an open one holds on to disk space."""
+    """Return a connection for another thread that sees the committed state; a copy if ``path`` is None. Close it
+    soon, because it pins disk space."""
     if path is not None:
         return open_reader(path)
     copy = sqlite3.connect(IN_MEMORY, isolation_level=None, check_same_thread=False)
@@ -201,5 +203,5 @@ def read_beside(database: Database, path: Path | None) -> sqlite3.Connection:
 
 
 def format_of(tables: tuple[LogicalTable, ...]) -> int:
-    """The earliest format that has these tables."""
+    """Return the earliest snapshot format that has these tables."""
     return SNAPSHOT_FORMAT if tables == LOGICAL_TABLES else LATEST_FORMAT

@@ -1,23 +1,24 @@
-"""A snapshot of the chat state as a stream of bytes: self-delimiting blocks, and their contents.
+"""Exports the chat state as a snapshot while entries are being applied, and builds a database from a snapshot.
 
-Theory of operation
--------------------
-The stream is a header, the rows of each logical table in order, and a footer::
+*Format.* A snapshot is a header, the rows of each logical table in order, and a footer::
 
     block   = length (4 bytes, little-endian, of the body) | CRC32C of length and body (4) | body
     body    = kind (1 byte) | content
     header  = Header: cluster and group of the state, and the progress row
     rows    = number of the table (1 byte) | a msgpack array of rows
-    footer  = Footer: how many rows each table has, and the digest of the logical state
+    footer  = Footer: the row count of each table, and the digest of the logical state
 
-All of it follows from the logical state and from the name of the cluster: every replica that exports the state at one
-index writes the same bytes. Blocks are about ``BLOCK_BYTES`` long, so neither side holds more than one in memory, and a
-reader may be given the stream in pieces of any size.
+Every replica writes the same bytes for the same index, and neither side holds more than one block in memory. The block
+checksums are written only for nodes of release 0.1.0, which verify them; the enclosing file
+(``impl.storage.snapshot_file``) detects corruption. A release reads earlier format versions and refuses later ones.
 
-*Damage* is found by the checksums of the file that the stream is stored in (``impl.storage.snapshot_file``). Those in
-the stream are not read here: they are written for nodes of release 0.1.0 in the same group, which check them. The
-digest shows that the imported state as a whole is the exported one. The format has a version of its own: a later
-release reads earlier versions, an earlier release refuses later ones.
+*Export.* ``StateSnapshot`` holds a read transaction on a second connection, so the writer never waits, but the -wal
+file grows until the snapshot is closed. If it grows too large, the state machine abandons the snapshot. An in-memory
+database is copied instead.
+
+*Import.* ``prepare_state`` builds a new database next to the old one, with all constraints, compares the digest of its
+tables with the footer, and syncs it. ``place_database`` then renames it into place. The next attempt or node start
+removes what a crash leaves behind.
 """
 
 from __future__ import annotations
@@ -35,16 +36,17 @@ MAGIC: Final = "telegraft chat state"
 SNAPSHOT_FORMAT: Final = 2
 
 LATEST_FORMAT: Final = 3
-"""The same with further tables, for a state that has rows in them.
+"""The format of a state that has rows in ``FORMAT_2_TABLES``.
 
-Raise it when a table or a column is added; readers keep reading the earlier formats. Only format 1, which no release
-has written, is refused: it measures log time differently, so replicas would differ."""
+Raise it when a table or a column is added. Format 1, which no release wrote, is refused because it measures log time
+differently.
+"""
 
 BLOCK_BYTES: Final = 256 * 1024
-"""A block of rows ends as soon as it has this size."""
+"""The size at which a block of rows ends."""
 
 MAX_BODY_BYTES: Final = 64 * 1024 * 1024
-"""A length beyond this is damage: a body has at most ``BLOCK_BYTES`` and a few dozen of the longest rows more."""
+"""The greatest valid block length. A body exceeds ``BLOCK_BYTES`` by at most a few dozen rows."""
 
 HEADER, ROWS, FOOTER = 1, 2, 3
 
@@ -52,15 +54,15 @@ _PREFIX: Final = struct.Struct("<II")
 _LENGTH: Final = struct.Struct("<I")
 _ARRAY: Final = struct.Struct(">BI")
 _ARRAY_32: Final = 0xDD
-"""msgpack: an array whose length is given in 32 bits."""
+"""The msgpack type byte of an array with a 32-bit length."""
 
 
 class SnapshotUnusable(Exception):
-    """A snapshot cannot be imported; the message says why. The present state is untouched."""
+    """A snapshot cannot be imported. The current state is unchanged."""
 
 
 class Header(msgspec.Struct, frozen=True, array_like=True):
-    """Cluster and group of the state, and the progress row. New fields go to the end, with a default."""
+    """The first block: the cluster, the Raft group and the progress row. A new field goes last and has a default."""
 
     magic: str
     format: int
@@ -75,14 +77,14 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Footer(msgspec.Struct, frozen=True, array_like=True):
-    """``rows``: the number of rows in each table, in order. ``digest``: that of the logical state, in hex."""
+    """The last block: the row count of each table, and the digest of the logical state in hex."""
 
     rows: tuple[int, ...]
     digest: str
 
 
 class Block(NamedTuple):
-    """One block that was read; ``place`` names it in error messages."""
+    """A block read from a snapshot. ``place`` identifies it in error messages."""
 
     place: str
     kind: int
@@ -96,7 +98,7 @@ _any_decoder = msgspec.msgpack.Decoder(list[object])
 
 
 def encode_block(kind: int, *content: bytes | memoryview) -> bytes:
-    """One block, ready to be written."""
+    """Encode a block with its length and checksum."""
     body = b"".join((bytes((kind,)), *content))
     if len(body) > MAX_BODY_BYTES:
         raise ValueError(f"a block of {len(body)} bytes cannot be read again: blocks have up to {MAX_BODY_BYTES}")
@@ -109,7 +111,7 @@ def encode_header(header: Header) -> bytes:
 
 
 def encode_rows_block(table: int, count: int, data: bytes | memoryview) -> bytes:
-    """``count`` rows of the table with this number, their encodings one behind the other."""
+    """Encode a block of ``count`` rows of the table with this number, given their concatenated encodings."""
     return encode_block(ROWS, bytes((table,)), _ARRAY.pack(_ARRAY_32, count), data)
 
 
@@ -118,7 +120,7 @@ def encode_footer(footer: Footer) -> bytes:
 
 
 def decode_header(block: Block) -> Header:
-    """Raises ``SnapshotUnusable`` for a block that is no header, or one of a later format."""
+    """Decode the header. Raises ``SnapshotUnusable`` for another kind of block or an unsupported format."""
     try:
         fields = _any_decoder.decode(block.content) if block.kind == HEADER else []
     except (msgspec.MsgspecError, UnicodeDecodeError):
@@ -137,7 +139,7 @@ def decode_header(block: Block) -> Header:
 
 
 def decode_footer(block: Block) -> Footer:
-    """Raises ``SnapshotUnusable``."""
+    """Decode the footer. Raises ``SnapshotUnusable``."""
     try:
         return _footer_decoder.decode(block.content)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -145,7 +147,7 @@ def decode_footer(block: Block) -> Footer:
 
 
 def read_blocks(pieces: Iterable[bytes]) -> Iterator[Block]:
-    """The blocks in a stream that comes in pieces of any size. Raises ``SnapshotUnusable``."""
+    """Yield the blocks of a stream that arrives in pieces of any size. Raises ``SnapshotUnusable``."""
     buffer = bytearray()
     number = 1
     for piece in pieces:

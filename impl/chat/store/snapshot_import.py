@@ -45,21 +45,17 @@ from impl.chat.store.snapshot_format import (
 from impl.storage.disk import Disk, RealDisk
 
 NEW_SUFFIX: Final = ".new"
-"""``chat.db.new`` is a database that is being made, or is ready to replace ``chat.db``."""
+"""The suffix of a database that is being built to replace ``chat.db``."""
 
 SCRATCH_SUFFIX: Final = ".verify"
-"""``chat.db.verify.new`` is the state that is made a second time, to be compared (``impl.chat.store.log_comparison``).
-"""
+"""The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.verify`` builds."""
 
 IMPORT_CACHE_KIB: Final = 32 * 1024
-"""Pages of the new database kept in memory while it is filled: its indexes are filled out of order."""
+"""The size of the page cache during an import, which fills the indexes out of order."""
 
 
 class PreparedState(msgspec.Struct, frozen=True):
-    """A complete database that was made from a snapshot, checked and durable, but not yet in place.
-
-    ``path`` is its present path, None for one in memory. ``digest`` is that of the logical state.
-    """
+    """A verified, durable database built from a snapshot, which is not yet in place. ``path`` is None in memory."""
 
     origin: Origin
     progress: ProgressRow
@@ -73,7 +69,7 @@ class PreparedState(msgspec.Struct, frozen=True):
         return self.progress.applied_index
 
     def discard(self, disk: Disk | None = None) -> None:
-        """Remove it, when it is not wanted after all. Raises ``OSError``."""
+        """Delete the prepared database. Raises ``OSError``."""
         if self.database is not None:
             self.database.close()
         if self.path is not None:
@@ -83,14 +79,13 @@ class PreparedState(msgspec.Struct, frozen=True):
 def prepare_state(
     path: str | Path, blocks: Iterable[bytes] | None, origin: Origin, disk: Disk | None = None
 ) -> PreparedState:
-    """Make a database from a snapshot, to replace the one at ``path``, which is neither read nor touched.
+    """Build a database from a snapshot to replace the one at ``path``, which is not accessed and may be in use.
 
-    ``blocks`` is the stream in pieces of any size; None makes the state before the first entry. One call at a time for
-    one ``path``; it may run while a machine works on the database there. Takes about as much disk space as the
-    database will have, and a few dozen megabytes of memory.
+    ``blocks`` is the stream in pieces of any size, or None for the initial state. Only one call may run for a ``path``
+    at a time. It needs disk space for the new database and a few dozen megabytes of memory.
 
-    Raises ``SnapshotUnusable`` for a snapshot that cannot be used, ``sqlite3.Error`` or ``OSError`` when the new file
-    cannot be written, and any exception of ``blocks``. No file is left behind then.
+    Raises ``SnapshotUnusable``, ``sqlite3.Error``, ``OSError`` or whatever ``blocks`` raises, and then leaves no file
+    behind.
     """
     disk = disk or RealDisk()
     new = None if str(path) == IN_MEMORY else Path(path).with_name(Path(path).name + NEW_SUFFIX)
@@ -103,9 +98,9 @@ def prepare_state(
             progress, digest = _fill(connection, blocks, origin)
             if new is None:
                 connection.execute("PRAGMA journal_mode = MEMORY")  # from now on a batch may be rolled back
-                connection.isolation_level = "DEFERRED"  # what sqlite-utils wants
+                connection.isolation_level = "DEFERRED"  # required by sqlite-utils
                 return PreparedState(origin, progress, digest, None, connection)
-            connection.execute("PRAGMA journal_mode = WAL")  # a property of the file, as the machine wants it
+            connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
         except BaseException:
             connection.close()
             raise
@@ -118,26 +113,25 @@ def prepare_state(
         disk.sync_directory(new.parent)
     except BaseException:
         if new is not None:
-            with suppress(OSError):  # the next attempt removes it; the error that counts is the first one
+            with suppress(OSError):  # the next attempt removes it; report the first error
                 remove_database(disk, new)
         raise
     return PreparedState(origin, progress, digest, new)
 
 
 def remove_leftovers(disk: Disk, path: Path) -> None:
-    """Remove the databases beside ``path`` that a process was making when it was killed. They are as large as the
-    state, and nobody uses them. No process may be making one during this call. A file that cannot be removed does no
-    harm."""
+    """Remove the temporary databases that a killed process left next to ``path``, ignoring errors. No process may be
+    building one."""
     for suffix in (NEW_SUFFIX, SCRATCH_SUFFIX + NEW_SUFFIX):
         with suppress(OSError):
             remove_database(disk, path.with_name(path.name + suffix))
 
 
 def place_database(disk: Disk, new: Path, path: Path) -> None:
-    """Replace the database at ``path``, which no process has open, by the complete database ``new``.
+    """Replace the closed database at ``path`` with the complete database ``new``. Raises ``OSError``.
 
-    After a crash at any point, either the old or the new database is there, intact. The companions of the old one are
-    durably removed before the new one takes its name, because SQLite would replay them into it. Raises ``OSError``.
+    After a crash at any point, either the old or the new database is intact. The old auxiliary files are durably
+    removed before the rename, because SQLite would replay them into the new database.
     """
     _remove_all(disk, path, COMPANIONS)
     disk.sync_directory(path.parent)
@@ -146,7 +140,7 @@ def place_database(disk: Disk, new: Path, path: Path) -> None:
 
 
 def remove_database(disk: Disk, path: Path) -> None:
-    """Remove a database and its companions, as far as they are there. Raises ``OSError``."""
+    """Remove a database and its auxiliary files, if they exist. Raises ``OSError``."""
     _remove_all(disk, path, (*COMPANIONS, ""))
 
 
@@ -157,8 +151,8 @@ def _remove_all(disk: Disk, path: Path, suffixes: Iterable[str]) -> None:
 
 
 def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin: Origin) -> tuple[ProgressRow, str]:
-    """Fill an empty database from a snapshot, or with the state before the first entry."""
-    # Until it is complete and synced, a crash discards it: so it needs no journal.
+    """Fill an empty database from a snapshot, or with the initial state. Return its progress row and digest."""
+    # An incomplete database is discarded after a crash, so it needs no journal.
     connection.execute("PRAGMA journal_mode = OFF")
     connection.execute("PRAGMA synchronous = OFF")
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
@@ -179,7 +173,7 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
 
 
 def _load(connection: sqlite3.Connection, pieces: Iterable[bytes], origin: Origin) -> Footer:
-    """Insert everything in the stream, checking that it is whole and in order. Returns its footer."""
+    """Insert all rows of the stream, checking that it is complete and in order, and return its footer."""
     stream = read_blocks(pieces)
     first = next(stream, None)
     if first is None:
@@ -200,19 +194,19 @@ def _load(connection: sqlite3.Connection, pieces: Iterable[bytes], origin: Origi
     footer: Footer | None = None
     for block in stream:
         if footer is not None:
-            raise SnapshotUnusable(f"{block.place} stands behind the end of the snapshot: fetch it again")
+            raise SnapshotUnusable(f"{block.place} follows the end of the snapshot: fetch it again")
         if block.kind == FOOTER:
             footer = decode_footer(block)
             continue
         if block.kind != ROWS or not block.content or not reached <= block.content[0] < len(tables):
-            raise SnapshotUnusable(f"{block.place} is out of place: fetch the snapshot again")
+            raise SnapshotUnusable(f"{block.place} is out of order: fetch the snapshot again")
         reached = block.content[0]
         counts[reached] += _insert_rows(connection, block, tables[reached])
     if footer is None:
-        raise SnapshotUnusable("the snapshot has no end: fetch it again")
+        raise SnapshotUnusable("the snapshot has no footer: fetch it again")
     if tables_of(connection) != LOGICAL_TABLES:
         mark_format_2(connection)
-    if (*footer.rows, *[0] * (len(tables) - len(footer.rows))) != tuple(counts):  # it may be older than some tables
+    if (*footer.rows, *[0] * (len(tables) - len(footer.rows))) != tuple(counts):  # the snapshot may predate some tables
         raise SnapshotUnusable(
             f"the snapshot has {counts} rows by table, and {footer.rows} were exported: fetch it again"
         )
@@ -221,7 +215,7 @@ def _load(connection: sqlite3.Connection, pieces: Iterable[bytes], origin: Origi
 
 def _insert_rows(connection: sqlite3.Connection, block: Block, table: LogicalTable) -> int:
     try:
-        rows = table.rows.decode(block.content[1:])  # behind the number of the table
+        rows = table.rows.decode(block.content[1:])  # skip the table number
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise SnapshotUnusable(f"{block.place} does not hold rows of the table {table.name}: {error}") from error
     _insert(connection, block, table.insert, rows)
@@ -232,4 +226,4 @@ def _insert(connection: sqlite3.Connection, block: Block, statement: str, rows: 
     try:
         connection.executemany(statement, rows)
     except (sqlite3.IntegrityError, OverflowError) as error:
-        raise SnapshotUnusable(f"{block.place} holds what cannot be ({error}): take a new snapshot") from error
+        raise SnapshotUnusable(f"{block.place} holds invalid data ({error}): take a new snapshot") from error

@@ -349,7 +349,7 @@ def test_the_companions_of_the_old_database_are_gone_for_good_before_the_new_one
 def test_a_state_that_is_not_ahead_or_of_another_machine_is_not_installed(tmp_path: Path):
     machine = applied(tmp_path / "chat.db", the_log()[:MIDDLE])
     prepared = prepare_state(tmp_path / "chat.db", exported(machine), Origin())
-    with pytest.raises(OutOfOrder, match="leave it out"):
+    with pytest.raises(OutOfOrder, match="do not install it"):
         machine.install(prepared)
     prepared.discard()
     ahead = prepare_state(tmp_path / "chat.db", snapshot_of(the_log()), Origin("", 0, 5))
