@@ -7,6 +7,7 @@ from typing import Any, Literal
 from pydantic import BaseModel, Field
 
 from impl.api.schemas.fields import AsOf, Body, Id, NextId, Seq
+from impl.chat.commands import MessageKind
 from impl.chat.rules.user_views import COUNTED
 
 
@@ -151,14 +152,10 @@ class SentOfBatch(Sent):
     status: Literal[201]
 
 
-OnPeople = Literal["invite", "remove", "uninvite", "moderator", "member", "owner"]
-OnMessages = Literal["reply", "edit", "delete", "react"]
-
-
 class MessageItem(Body):
     seq: Seq
     message_id: Id
-    kind: Literal["create", "direct", "join", "leave", "private", "text", "name", "topic"] | OnPeople | OnMessages
+    kind: MessageKind
     author: Id
     txn_id: str
     text: str = Field(description="With `direct`, and `invite` to `owner`: the id of the user to whom it is done.")

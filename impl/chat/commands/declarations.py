@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from types import UnionType
-from typing import Final, NamedTuple, TypeAlias, TypeVar, get_args
+from typing import Final, Literal, NamedTuple, TypeAlias, TypeVar, get_args
 
 import msgspec
 
@@ -31,6 +31,13 @@ other messages, version 3 batch entries, and version 4 closed registration."""
 
 UNKNOWN: Final = SCHEMA_VERSION + 1
 """The version of anything that no release knows."""
+
+MessageKind: TypeAlias = (
+    Literal["create", "direct", "join", "leave", "private", "text", "name", "topic"]
+    | Literal["invite", "remove", "uninvite", "moderator", "member", "owner"]
+    | Literal["reply", "edit", "delete", "react"]
+)
+"""The kinds of messages that commands append: about the chat, about a user, or about another message."""
 
 
 class Values(NamedTuple):

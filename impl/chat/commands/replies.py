@@ -18,7 +18,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     seq: int
     message_id: int
-    kind: str  # "create", "direct", "join", "leave", "private", "invite", "text", or one of ABOUT, MANAGE and DESCRIBE
+    kind: str  # a ``MessageKind``
     author: int
     txn_id: str
     text: str
