@@ -57,22 +57,8 @@ MODULES = (
 
 PACKAGES = {"harness", "impl", "linearizability", "model_checks", "spec", "telegraft"}
 
-REEXPORTED = {"impl.chat.commands": (".declarations", ".replies")}
-"""Submodules whose names a package without ``__all__`` exports."""
-
-INTERNAL = {
-    "Declaration",
-    "Route",
-    "Values",
-    "is_write",
-    "hides_first_answer",
-    "encode_command",
-    "decode_command",
-    "encode_reply",
-    "decode_reply",
-    "pytest_runtest_call",
-}
-"""Names in these modules that only the project itself uses."""
+INTERNAL = {"encode_command", "decode_command", "encode_reply", "decode_reply", "pytest_runtest_call"}
+"""Functions in these modules that only the project itself calls."""
 
 
 def surface() -> dict[str, list[str]]:
@@ -83,10 +69,9 @@ def surface() -> dict[str, list[str]]:
 def python() -> Iterator[tuple[str, list[str]]]:
     for module_name in map(released_name, MODULES):
         module = import_module(module_name)
-        defining = [module.__name__ + suffix for suffix in ("", *REEXPORTED.get(module_name, ()))]
         for name in getattr(module, "__all__", vars(module)):
             value = getattr(module, name)
-            listed = hasattr(module, "__all__") or getattr(value, "__module__", "") in defining
+            listed = hasattr(module, "__all__") or getattr(value, "__module__", "") == module.__name__
             if name.startswith("_") or name in INTERNAL or not listed or not callable(value):
                 continue
             # Nobody makes the results of the model checker but itself: they may get new fields.

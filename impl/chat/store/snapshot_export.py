@@ -153,7 +153,7 @@ class StateSnapshot:
             self.close()
 
     def write_to(self, write: Callable[[bytes], object]) -> int:
-        """Pass all blocks to ``write``, close the snapshot, and return the number of bytes. Raises as ``blocks`` does."""
+        """Pass all blocks to ``write``, close the snapshot, and return their size. Raises as ``blocks`` does."""
         total = 0
         for block in self.blocks():
             write(block)
