@@ -1,15 +1,4 @@
-"""The report of a fault-injection run: one HTML file that explains the run to people who did not watch it.
-
-``write_report(run_dir)`` reads ``history.jsonl``, ``verdict.json``, ``params.json`` and the nodes' logs of a run folder
-and writes ``report.html`` beside them; ``contradiction_text(run_dir)`` is the same contradiction for a terminal. The
-page loads nothing, works from disk, and the same inputs give the same bytes. Neither function judges: the verdict is
-the checker's.
-
-How it is made: ``data`` reads the folder, ``words`` puts operations into sentences, ``contradiction`` has the few
-operations that cannot all be true, ``violation`` the headline, ``node_logs`` what the nodes wrote meanwhile,
-``next_steps`` says where to look for the cause, ``tables`` and ``page`` write the rest of the document, ``payload``
-packs what the scripts draw. All else is that of ``linearizability.report``.
-"""
+"""Writes the report of a fault-injection run: one self-contained HTML file, the same bytes for the same run."""
 
 from __future__ import annotations
 

@@ -1,33 +1,70 @@
-"""Reads one run folder: the history in the words of the chat, the verdict, the parameters.
+"""Reads a run folder for the report: ``history.jsonl``, ``verdict.json`` and ``params.json``.
 
-Theory of operation
--------------------
-A run folder holds ``history.jsonl`` (all requests and answers of clients, and all faults), ``verdict.json`` (the
-verdict on it) and ``params.json`` (the parameters of the run). The history is read by ``linearizability.formats`` and
-shown as ``linearizability.report.history_view`` shows any history. A ``RecordedRun`` adds the parts that only the chat
-has: names for ids, rejections, the node that answered, the time of day.
-
-Unreadable data raises ``ReportError`` with the file, the line and advice: a page built from half a history would be
-believed.
+Unreadable data raises ``ReportError`` with the file, the line and advice, because readers would trust a report that was
+built from half a history.
 """
 
 from __future__ import annotations
 
+import json
+from bisect import bisect_right
 from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import Any, Literal
 
 import msgspec
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from harness.chat.oracle.commands import BY_NAME
-from harness.report import operation_text
-from harness.report.wall_clock import WallClock
 from linearizability.formats import jsonl
 from linearizability.formats.lines import lines_of, opened
-from linearizability.history import History, HistoryError, Operation, Outcome, Record, by_call
+from linearizability.history import History, HistoryError, Operation, Outcome, Record
+from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import Recording
+from linearizability.report.log_length_plot import Stairs
 from linearizability.report.outcome_symbols import Ending
+
+RECORDINGS = {"chat": "harness.chat.report:ChatRecording"}
+"""The subclass of ``RecordedRun`` for each model that has its own presentation, imported on demand."""
+
+TEXT_COLUMNS = 200
+"""The part of a text that is shown and searched: enough to recognise it, and a page of 100,000 texts stays loadable."""
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+JITTER_US = 1000
+"""Two clocks are not read at the same instant: a smaller difference is none."""
+
+
+class WallClock:
+    """Converts the monotonic times of a history to the time of day, which the nodes' logs use.
+
+    ``steps`` has an entry wherever the offset between the two changed: the history time in ns, and the start of the run
+    in µs since 1970. Histories of earlier releases have no time of day, and no steps."""
+
+    def __init__(self) -> None:
+        self.steps: list[tuple[int, int]] = []
+
+    def note(self, time_ns: int, utc: object) -> None:
+        """Take the two times of a record, in the order of the records. A ``utc`` without a zone is ignored."""
+        try:
+            at = datetime.fromisoformat(utc) if isinstance(utc, str) else None
+            if at is None or at.tzinfo is None:
+                return
+        except ValueError:
+            return
+        start_us = (at - EPOCH) // timedelta(microseconds=1) - time_ns // 1000
+        if not self.steps or abs(start_us - self.steps[-1][1]) > JITTER_US:
+            self.steps.append((time_ns, start_us))
+
+    def at(self, time_ns: int) -> str:
+        """``2026-08-01T12:00:13.221456Z``; "" if it is not known."""
+        if not self.steps:
+            return ""
+        step = max(bisect_right(self.steps, time_ns, key=lambda step: step[0]) - 1, 0)
+        at = EPOCH + timedelta(microseconds=self.steps[step][1] + time_ns // 1000)
+        return at.isoformat(timespec="microseconds").replace("+00:00", "Z")
 
 
 class ReportError(Exception):
@@ -110,16 +147,13 @@ class Verdict(BaseModel):
 
 
 class RecordedRun(Recording):
-    """Everything that the page of a run is made from.
+    """The data of a run's report. A workload can subclass it to present its operations (``RECORDINGS``).
 
     ``ends``  the record that ended each operation, by the operation's index; none while it is open.
     ``core``  the operations that an invalid verdict names, in the order of their calls.
     """
 
-    group = "chat"
-    searched = "message text, transaction id, #record"
     endings = tuple(Ending)
-    first_kinds = tuple(BY_NAME)
     where = 'In history.jsonl: the record with "index":'
 
     def __init__(
@@ -136,16 +170,10 @@ class RecordedRun(Recording):
         self.verdict = verdict
         self.params = params
         self.wall_clock = wall_clock
-        self.names = operation_text.Names(history.operations)
-        chats: dict[str, int] = {}
-        group_of: dict[int, int] = {}
-        for op in sorted([*history.operations, *history.failed], key=by_call):
-            chat = operation_text.request(op).get("chat")
-            if chat is not None:
-                group_of[op.index] = chats.setdefault(str(chat), len(chats))
+        self.history = history
         clients = params.get("clients")
         known = clients if type(clients) is int and clients > 0 else None
-        super().__init__(history, [self.names.chat(chat) for chat in chats], group_of, known)
+        super().__init__(history, *self.grouped(history), known)
         named = set(verdict.core) if verdict.verdict == "invalid" else set()  # nothing else is a contradiction
         self.core = [op for op in self.operations if op.index in named]
 
@@ -153,14 +181,45 @@ class RecordedRun(Recording):
     def name(self) -> str:
         return Path(self.verdict.run_dir).name if self.verdict.run_dir else self.folder.resolve().name
 
+    def grouped(self, history: History) -> tuple[list[str], dict[int, int]]:
+        """Return the names of the groups of operations, and the group of each operation by its index."""
+        return [], {}
+
+    def with_names(self, text: str) -> str:
+        """Replace the ids in a text with readable names."""
+        return text
+
+    def core_notes(self) -> dict[int, str]:
+        """Return remarks on the operations of the contradiction, by index."""
+        return {}
+
+    def log_lengths(self) -> list[Stairs]:
+        """Return the length over time of each log that the report plots."""
+        return []
+
+    def columns(self) -> dict[str, list[Any]]:
+        """Return further columns of the operations, for the page's scripts."""
+        return {key: [self.noted(op, key) or 0 for op in self.operations] for key in ("node", "attempts")}
+
+    def script_data(self) -> dict[str, Any]:
+        """Return further data for the page's scripts. ``utc`` has ``WallClock.steps``, with the start in ms."""
+        return {"utc": [[at_ns, start_us / 1000] for at_ns, start_us in self.wall_clock.steps]}
+
     def asked(self, op: Operation) -> str:
-        return operation_text.asked(op, self.names)
+        return short_text(f"{op.input[0]} {_json(op.input[1])}")
 
     def answered(self, op: Operation) -> str:
-        return operation_text.answered(op, self.ends.get(op.index), self.names)
+        if op.outcome is Outcome.OK:
+            return short_text(_json(op.output))
+        if (end := self.ends.get(op.index)) is None:
+            return "outcome unknown: no answer before the history ends"
+        value = end.value if isinstance(end.value, dict) else {}
+        why = ", ".join(str(value[key]) for key in ("error", "detail") if value.get(key)) or "no reason recorded"
+        return f"{'not done' if op.outcome is Outcome.FAIL else 'outcome unknown'}: {short_text(why)}"
 
     def ending(self, op: Operation) -> Ending:
-        return Ending.REJECTED if operation_text.reply(op).get("type") == "rejected" else super().ending(op)
+        is_rejected = op.outcome is Outcome.OK and isinstance(op.output, dict) and op.output.get("type") == "rejected"
+        return Ending.REJECTED if is_rejected else super().ending(op)
 
     def until(self, op: Operation) -> int | None:
         end = self.ends.get(op.index)
@@ -171,6 +230,15 @@ class RecordedRun(Recording):
         end = self.ends.get(op.index)
         number = end.value.get(key) if end is not None and isinstance(end.value, dict) else None
         return number if isinstance(number, int) else None
+
+
+def short_text(value: object) -> str:
+    """Return a string as it is and any other value as JSON, shortened and with control characters made visible."""
+    return visible(shortened(value if isinstance(value, str) else _json(value), TEXT_COLUMNS))
+
+
+def _json(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False, separators=(", ", ": "), default=str)
 
 
 def read_run(run_dir: Path) -> RecordedRun:
@@ -194,7 +262,9 @@ def read_run(run_dir: Path) -> RecordedRun:
         raise ReportError(f"{error}. If the file cannot be restored, run again with the seed of the run.") from error
     except OSError as error:
         raise ReportError(f"{reader.source} cannot be read: {error.strerror}. Name the folder of a run.") from error
-    run = RecordedRun(run_dir, reader.history(), ends, verdict, params, wall_clock)
+    name = None if verdict.system else RECORDINGS.get(str(params.get("model", "chat")))
+    recording: type[RecordedRun] = resolve_name(name) if name else RecordedRun
+    run = recording(run_dir, reader.history(), ends, verdict, params, wall_clock)
     missing = set(verdict.core) - {op.index for op in run.operations} if verdict.verdict == "invalid" else set()
     if missing:
         raise ReportError(

@@ -5,16 +5,17 @@ Theory of operation
 The history says what clients were told, not why. The nodes' own steps do: a run with ``--trace`` records them, and
 ``telegraft model trace`` finds the first one that the specification does not allow. The commands have the seed and the
 options of this run. The nodes' logs are there already; each operation of the contradiction is shown with the time of
-day, and the command that finds their lines has been tried on the logs (``log_search``).
+day, and the command that finds their lines has been tried on the logs (``search_text``).
 """
 
 from __future__ import annotations
 
+import mmap
 import shlex
-from pathlib import PurePosixPath
+from collections.abc import Iterable, Iterator
+from pathlib import Path, PurePosixPath
 
 from harness.report.data import RecordedRun
-from harness.report.log_search import DATE, TO_THE_SECOND, text_of
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import section
@@ -22,6 +23,11 @@ from linearizability.report.sections import copyable
 
 CAN_TRACE = ("telegraft demo ", "telegraft harness run ")
 """Commands that take ``--trace``, unless they test another system."""
+
+
+TO_THE_SECOND = len("2026-08-01T12:00:13")
+TO_THE_MINUTE = len("2026-08-01T12:00:")
+DATE = len("2026-08-01T")
 
 
 def next_steps(run: RecordedRun) -> str:
@@ -56,7 +62,7 @@ def _logs(run: RecordedRun) -> str:
     if not run.core or not run.wall_clock.steps:
         return f"<li><p>{words}</p></li>"
     times = [run.wall_clock.at(at) for op in run.core for at in (op.call, run.until(op)) if at is not None]
-    found = text_of(times, (run.folder / "nodes").glob("*.log"))
+    found = search_text(times, (run.folder / "nodes").glob("*.log"))
     if not found:
         return _without_times(run, words, min(times))
     items = "".join(_in_log(run, op) for op in run.core)
@@ -91,3 +97,35 @@ def _in_files(run: RecordedRun, op: Operation) -> str:
     if node is not None and (run.folder / "nodes" / str(node)).is_dir():
         where += f", and its own files in <code>{node}/</code>"
     return f"<li><b>#{op.index}</b> {escaped(run.asked(op))}{where}</li>"
+
+
+def search_text(times: Iterable[str], logs: Iterable[Path]) -> str:
+    """Return a text that finds the log lines of these times, or "". Systems format times in many ways, so each format
+    is tried on the logs, first to the second and then to the minute.
+
+    ``times`` are as ``2026-08-01T12:00:13.221456Z``. Without logs, in a folder that was copied without them, their own
+    form is taken."""
+    known = sorted(times)
+    first, last = known[0][:TO_THE_SECOND], known[-1]
+    shared = first[: next((n for n, one in enumerate(first) if one != last[n]), TO_THE_SECOND)]
+    there = [log for log in logs if log.is_file()]
+    if not there:
+        return shared
+    return next((text for text in _forms(shared) if any(_has(log, text.encode()) for log in there)), "")
+
+
+def _forms(shared: str) -> Iterator[str]:
+    """The ways to write it, the most exact ones first."""
+    for time in dict.fromkeys((shared, shared[:TO_THE_MINUTE])):
+        yield time
+        yield time.replace("T", " ")
+        if len(time) >= TO_THE_MINUTE:  # less is in many a line by chance
+            yield time[DATE:]
+
+
+def _has(log: Path, text: bytes) -> bool:
+    with log.open("rb") as file:
+        if not log.stat().st_size:  # nothing to map
+            return False
+        with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+            return content.find(text) >= 0

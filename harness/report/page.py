@@ -13,22 +13,20 @@ import json
 from collections import Counter
 from typing import Any
 
-from harness.chat.oracle import chat_model
-from harness.report import contradiction, payload, tables, violation
+from harness.report import contradiction, tables, violation
 from harness.report.data import RecordedRun
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
-from linearizability.history import CheckError, validated
 from linearizability.report import sections
 from linearizability.report.formatting import count, duration, plural
 from linearizability.report.headline import faults_at
 from linearizability.report.html_document import section
-from linearizability.report.log_length_plot import Stairs, chosen
+from linearizability.report.payload import pack
 
 
 def render(run: RecordedRun) -> str:
     """The page as one HTML document."""
-    logs, has_core = lengths(run), bool(run.core)
+    logs, has_core = run.log_lengths(), bool(run.core)
     main = [
         banner(run),
         contradictions(run),
@@ -46,17 +44,8 @@ def render(run: RecordedRun) -> str:
         name=run.name,
         main="\n".join(main),
         made_from="Made from history.jsonl, verdict.json, params.json and the nodes’ logs of this run.",
-        data=payload.build(run, logs),
+        data=pack(run, [op.index for op in run.core], logs, run.columns()) | run.script_data(),
     )
-
-
-def lengths(run: RecordedRun) -> list[Stairs]:
-    """The length of each chat over time, under its name; none for a history that is not the chat's."""
-    try:
-        logs = chat_model().logs(validated(run.history.operations))
-    except CheckError:
-        return []
-    return chosen({run.names.put_into(log): claims for log, claims in logs.items()}, [op.index for op in run.core])
 
 
 def headline(run: RecordedRun) -> str:
@@ -107,7 +96,7 @@ def banner(run: RecordedRun) -> str:
     if verdict.adapter.go_on:
         go_on = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
         replay = f"{sections.statement('The next run, with all faults')}{go_on}{replay}"
-    told = [run.names.put_into(words) for words in statements(run)]
+    told = [run.with_names(words) for words in statements(run)]
     return sections.banner(verdict.verdict, headline(run), told, facts, replay)
 
 
@@ -136,4 +125,4 @@ def contradictions(run: RecordedRun) -> str:
     if not run.core:
         return ""
     details = violation.details(_record(run))
-    return sections.contradiction(run, contradiction.rows(run), run.names.put_into(details))
+    return sections.contradiction(run, contradiction.rows(run), run.with_names(details))

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from harness.report import contradiction_text, write_report
-from harness.report.log_search import text_of
+from harness.report.data import WallClock
+from harness.report.next_steps import search_text
 from harness.report.tests.fixtures import ALICE, GENERAL, History
-from harness.report.wall_clock import WallClock
 from harness.run.params import RunParams
 from linearizability.report.tests.fixtures import data_of
 
@@ -89,7 +89,7 @@ def test_the_logs_are_searched_for_times_as_they_write_them(line: str, text: str
 )
 def test_the_search_is_as_exact_as_the_logs_allow(line: str, text: str, tmp_path: Path) -> None:
     (tmp_path / "1.log").write_text(line)
-    assert text_of(["2026-01-01T12:00:13.900000Z", "2026-01-01T12:00:13.100000Z"], [tmp_path / "1.log"]) == text
+    assert search_text(["2026-01-01T12:00:13.900000Z", "2026-01-01T12:00:13.100000Z"], [tmp_path / "1.log"]) == text
 
 
 @pytest.mark.parametrize("log", ["", "node 1 follows node 2 at port 12001\n", "2026-01-01T14:00:13+02:00 ready\n"])

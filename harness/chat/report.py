@@ -1,0 +1,266 @@
+"""Presents a chat history in the run report: operations as sentences, and the messages that reads returned.
+
+Ids have eighteen digits and mean nothing to a reader, so users and chats appear under the names they were created with.
+If two chats share a name, or the reply with an id was lost, the last digits of the id are shown.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cached_property
+from typing import Any
+
+from harness.chat.oracle import chat_model
+from harness.chat.oracle.commands import BY_NAME
+from harness.report.data import TEXT_COLUMNS, RecordedRun, short_text
+from linearizability.history import CheckError, History, Operation, Outcome, by_call, validated
+from linearizability.report.formatting import plural, shortened, visible
+from linearizability.report.log_length_plot import Stairs, chosen
+
+TAIL_DIGITS = 6
+"""The number of last digits that distinguish an id from others: ids of one run share their leading digits."""
+
+
+_Message = tuple[int, int, str, str, str, str, str]  # chat, seq, message_id, kind, author, txn_id, text
+
+_MENTIONED = re.compile(r"\b(chat|user) (\d+)\b")
+
+
+class Names:
+    """Readable names for the ids of users and chats in one run."""
+
+    def __init__(self, operations: Iterable[Operation]) -> None:
+        self.users: dict[str, str] = {}
+        self.chats: dict[str, str] = {}
+        self.direct: dict[str, tuple[object, object]] = {}  # direct chats have no name: their two users
+        for op in operations:
+            told = reply(op)
+            if told.get("type") == "user_created":
+                self.users.setdefault(str(told.get("user_id")), short_text(request(op).get("username")))
+            elif op.input[0] == "open_direct" and "chat_id" in told:
+                self.direct.setdefault(str(told["chat_id"]), (request(op).get("actor"), request(op).get("user_id")))
+            elif told.get("type") == "chat_created":
+                self.chats.setdefault(str(told.get("chat_id")), short_text(request(op).get("name") or ""))
+            elif told.get("type") == "chats":
+                for item in _items(told):
+                    self.chats.setdefault(str(item.get("chat_id")), short_text(item.get("name") or ""))
+        self._shared = {name for name, times in Counter(self.chats.values()).items() if times > 1}
+
+    def user(self, user_id: object) -> str:
+        return self.users.get(str(user_id)) or f"user {_tail(user_id)}"
+
+    def chat(self, chat_id: object) -> str:
+        if users := self.direct.get(str(chat_id)):
+            return f"the direct chat of {' and '.join(map(self.user, users))}"
+        name = self.chats.get(str(chat_id))
+        if not name:
+            return f"chat {_tail(chat_id)}"
+        return f"#{name} ({_tail(chat_id)})" if name in self._shared else f"#{name}"
+
+    def put_into(self, text: str) -> str:
+        """``text`` with ``chat <id>`` and ``user <id>`` under their names, where those are known."""
+
+        def named(match: re.Match[str]) -> str:
+            if match[1] == "user":
+                return self.users.get(match[2]) or match[0]
+            return self.chat(match[2]) if match[2] in self.direct or self.chats.get(match[2]) else match[0]
+
+        return _MENTIONED.sub(named, text)
+
+
+class ChatRecording(RecordedRun):
+    """A run of the chat workload."""
+
+    group = "chat"
+    searched = "message text, transaction id, #record"
+    first_kinds = tuple(BY_NAME)
+
+    @cached_property
+    def names(self) -> Names:
+        return Names(self.history.operations)
+
+    def grouped(self, history: History) -> tuple[list[str], dict[int, int]]:
+        chats: dict[str, int] = {}
+        group_of: dict[int, int] = {}
+        for op in sorted([*history.operations, *history.failed], key=by_call):
+            if (chat := request(op).get("chat")) is not None:
+                group_of[op.index] = chats.setdefault(str(chat), len(chats))
+        return [self.names.chat(chat) for chat in chats], group_of
+
+    def with_names(self, text: str) -> str:
+        return self.names.put_into(text)
+
+    def asked(self, op: Operation) -> str:
+        return describe_request(op, self.names) or super().asked(op)
+
+    def answered(self, op: Operation) -> str:
+        describe = _REPLIES.get(str(reply(op).get("type")))
+        return describe(reply(op), self.names) if describe else super().answered(op)
+
+    def core_notes(self) -> dict[int, str]:
+        return _transactions(self.core)
+
+    def log_lengths(self) -> list[Stairs]:
+        try:
+            logs = chat_model().logs(validated(self.history.operations))
+        except CheckError:
+            return []
+        return chosen({self.with_names(log): claims for log, claims in logs.items()}, [op.index for op in self.core])
+
+    def columns(self) -> dict[str, list[Any]]:
+        return {"txn": [visible(str(request(op).get("txn_id") or "")) for op in self.operations]} | super().columns()
+
+    def script_data(self) -> dict[str, Any]:
+        """Add the messages that reads returned, each stored once.
+
+        ``messages`` has ``[chat, seq, message_id, kind, author, txn_id, text]``, sorted by chat and position. ``saw``
+        maps each read to runs ``[first, count]`` in that list: a single run, unless replicas disagreed."""
+        seen = {
+            str(position): [_message(item, self.group_of.get(op.index, -1)) for item in messages_of(op)]
+            for position, op in enumerate(self.operations)
+        }
+        distinct = sorted({message for messages in seen.values() for message in messages})
+        number = {message: position for position, message in enumerate(distinct)}
+        return super().script_data() | {
+            "saw": {position: _runs([number[m] for m in messages]) for position, messages in seen.items() if messages},
+            "messages": [_shown(message, self.names) for message in distinct],
+        }
+
+
+def request(op: Operation) -> Mapping[str, Any]:
+    """The request, as recorded; empty if it is no object."""
+    value = op.input[1]
+    return value if isinstance(value, dict) else {}
+
+
+def reply(op: Operation) -> Mapping[str, Any]:
+    """The answer, as recorded; empty if there was none."""
+    return op.output if op.outcome is Outcome.OK and isinstance(op.output, dict) else {}
+
+
+def describe_request(op: Operation, names: Names) -> str | None:
+    """Return a sentence such as ``alice sends “hello” to #general``, or None for an unknown kind of operation."""
+    kind, asked = op.input[0], request(op)
+    actor = names.user(asked.get("actor"))
+    chat = names.chat(asked.get("chat"))
+    match kind:
+        case "create_user":
+            return f"create user “{short_text(asked.get('username'))}”"
+        case "create_chat":
+            return f"{actor} creates chat “{short_text(asked.get('name'))}”"
+        case "open_direct":
+            return f"{actor} opens a direct chat with {names.user(asked.get('user_id'))}"
+        case "join":
+            return f"{actor} joins {chat}"
+        case "leave":
+            return f"{actor} leaves {chat}"
+        case "send":
+            return f"{actor} sends “{short_text(asked.get('text'))}” to {chat}"
+        case "read" if "chat" in asked:
+            return f"{actor} reads {chat} after {asked.get('after')}, at most {asked.get('limit')}"
+        case "list_members":
+            return f"{actor} lists the members of {chat}"
+        case "list_chats":
+            return f"{actor} lists their chats"
+        case "look_up_users":
+            return f"{actor} looks up {', '.join(map(names.user, _list(asked, 'user_ids')))}"
+        case "find_user":
+            return f"find user “{short_text(asked.get('username'))}”"
+        case _:
+            return None
+
+
+def messages_of(op: Operation) -> list[Mapping[str, Any]]:
+    """The messages that a read returned, as recorded; empty for any other operation."""
+    return _items(reply(op)) if reply(op).get("type") == "messages" else []
+
+
+def _messages(reply: Mapping[str, Any], names: Names) -> str:
+    seqs = [item.get("seq") for item in _items(reply)]
+    if not seqs:
+        return f"nothing (log at {reply.get('as_of')})"
+    span = f"message {seqs[0]}" if len(seqs) == 1 else f"messages {seqs[0]}–{seqs[-1]}"
+    return f"{span} (log at {reply.get('as_of')})"
+
+
+_REPLIES: Mapping[str, Callable[[Mapping[str, Any], Names], str]] = {
+    "user_created": lambda reply, names: f"created as user {reply.get('user_id')}",
+    "chat_created": lambda reply, names: f"created as chat {reply.get('chat_id')}",
+    "chat_found": lambda reply, names: f"exists as chat {reply.get('chat_id')}",
+    "posted": lambda reply, names: f"message {reply.get('seq')}",
+    "unchanged": lambda reply, names: f"already so (log at {reply.get('as_of')})",
+    "messages": _messages,
+    "members": lambda reply, names: f"{plural(len(_list(reply, 'user_ids')), 'member')} (log at {reply.get('as_of')})",
+    "chats": lambda reply, names: f"{plural(len(_list(reply, 'items')), 'chat')} (directory at {reply.get('as_of')})",
+    "users": lambda reply, names: (
+        f"{', '.join(short_text(item.get('username')) for item in _items(reply)) or 'nobody'} "
+        f"(directory at {reply.get('as_of')})"
+    ),
+    "rejected": lambda reply, names: f"rejected: {short_text(reply.get('reason'))} (log at {reply.get('as_of')})",
+}
+
+
+def _tail(value: object) -> str:
+    digits = short_text(value)
+    return visible(digits if len(digits) <= TAIL_DIGITS else "…" + digits[-TAIL_DIGITS:])
+
+
+def _list(reply: Mapping[str, Any], key: str) -> list[Any]:
+    value = reply.get(key)
+    return value if isinstance(value, list) else []
+
+
+def _items(reply: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    return [item for item in _list(reply, "items") if isinstance(item, dict)]
+
+
+def _transactions(core: Sequence[Operation]) -> dict[int, str]:
+    """Return a note per operation that names its transaction. For a read, the note gives the positions of the
+    transactions that other operations sent, or that appear more than once."""
+    own = {op.index: str(request(op)["txn_id"]) for op in core if request(op).get("txn_id")}
+    asked = {(str(request(op).get("actor")), own[op.index]) for op in core if op.index in own}
+    at: dict[int, dict[tuple[str, str], list[int]]] = {}
+    for op in core:
+        for item in messages_of(op):
+            transaction = str(item.get("author")), str(item.get("txn_id"))
+            at.setdefault(op.index, {}).setdefault(transaction, []).append(item.get("seq", 0))
+    everywhere: dict[tuple[str, str], set[int]] = {}
+    for positions in at.values():
+        for transaction, seqs in positions.items():
+            everywhere.setdefault(transaction, set()).update(seqs)
+    told = {index: f"transaction {txn_id}" for index, txn_id in own.items()}
+    for index, positions in at.items():
+        told[index] = "; ".join(
+            f"transaction {transaction[1]} at {' and '.join(map(str, seqs))}"
+            for transaction, seqs in positions.items()
+            if transaction in asked or len(everywhere[transaction]) > 1
+        )
+    return told
+
+
+def _message(item: Any, chat: int) -> _Message:
+    """A message as recorded: the same one is in many reads, and is made presentable once."""
+    seq = item["seq"] if isinstance(item.get("seq"), int) else 0
+    message_id, kind, author, txn_id, text = (
+        str(item.get(key, "")) for key in ("message_id", "kind", "author", "txn_id", "text")
+    )
+    return chat, seq, message_id, kind, author, txn_id, text
+
+
+def _shown(message: _Message, names: Names) -> list[int | str]:
+    chat, seq, message_id, kind, author, txn_id, text = message
+    words = shortened(text, TEXT_COLUMNS)
+    return [chat, seq, visible(message_id), visible(kind), names.user(author), visible(txn_id), visible(words)]
+
+
+def _runs(numbers: list[int]) -> list[list[int]]:
+    """``[4, 5, 6, 9]`` -> ``[[4, 3], [9, 1]]``."""
+    runs: list[list[int]] = []
+    for value in numbers:
+        if runs and value == runs[-1][0] + runs[-1][1]:
+            runs[-1][1] += 1
+        else:
+            runs.append([value, 1])
+    return runs

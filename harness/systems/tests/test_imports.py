@@ -1,0 +1,32 @@
+"""Testing another system loads nothing of the chat."""
+
+import subprocess
+import sys
+
+from harness.report.tests.fixtures import History
+
+CHAT = ("harness.chat", "impl.chat", "impl.api", "impl.client", "spec.chat")
+
+PROGRAM = """
+import sys
+from pathlib import Path
+from harness import cli
+from harness.report import write_report
+from harness.run import checker_process, runner, summary
+from harness.run.params import SystemParams
+
+folder = Path(sys.argv[1])
+cli.kind_of(SystemParams(seed=1, adapter="etcd", model="register", operations=("read", "write")))
+assert checker_process.check_history(folder / "history.jsonl", 60, "register", "key").verdict == "valid"
+write_report(folder)
+print(*sys.modules)
+"""
+
+
+def test_a_run_with_etcd_loads_no_chat_module(tmp_path):
+    history = History()
+    history.call(1, 2, 0, "write", {"key": "a", "value": 1}, None)
+    history.write(tmp_path, system={"name": "etcd"})
+    loaded = subprocess.check_output([sys.executable, "-P", "-c", PROGRAM, str(tmp_path)], text=True).split()
+    assert "harness.systems.adapters.etcd" in loaded
+    assert [module for module in loaded if module.startswith(CHAT)] == []
