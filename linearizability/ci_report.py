@@ -100,7 +100,7 @@ def write_ci_reports(
         if path is None:
             continue
         try:
-            with suppress(FileExistsError):  # the parent is not a folder, as the write will say
+            with suppress(FileExistsError):  # the parent is a file; the write reports that
                 path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, encoding="utf-8")
         except OSError as error:

@@ -137,7 +137,7 @@ def _guarded(arguments: Arguments, work: Callable[[], _Outcome]) -> _Outcome:
     except MemoryError:
         why = "out of memory: no verdict. Allow the process more memory, or check a shorter history"
     except BaseException as error:  # also a model that calls sys.exit
-        traceback.clear_frames(error.__traceback__)  # the cause may be a lack of memory under another name
+        traceback.clear_frames(error.__traceback__)  # free memory, in case running out of it was the cause
         why = f"the checker crashed, no verdict: {type(error).__name__}: {error}"
     gc.collect()  # the traceback has kept the history alive until here
     if arguments.as_json:
@@ -221,7 +221,7 @@ def _parse_initial(model: Model[Any], arguments: Arguments) -> Any:
     try:
         initial = json.loads(arguments.initial) if arguments.initial else None
     except ValueError:
-        raise CheckError(f"--initial {arguments.initial} is not JSON. Write text as '\"text\"'") from None
+        raise CheckError(f"--initial {arguments.initial} is not valid JSON. Write a string as '\"text\"'") from None
     if initial is not None:
         model.beginning(initial, ())  # reports an unusable value before the file is read
     return initial
@@ -235,7 +235,7 @@ def _with_initial_operations(model: Model[Any], recorded: History, initial: Any)
 
 def _follow(model: Model[Any], arguments: Arguments, initial: Any) -> tuple[History, Result, End]:
     def began() -> None:
-        _print_stderr(f"following {arguments.history}; Ctrl-C ends it with a last check of what is there by then")
+        _print_stderr(f"following {arguments.history}; press Ctrl-C to stop and check what has been read")
 
     file, format, deadline_s = arguments.history, arguments.format or None, arguments.deadline_s
     return follow(model, file, format, deadline_s=deadline_s, began=began, initial=initial, waiting=_print_stderr)
@@ -251,11 +251,11 @@ def _write_report(model: Model[Any], recorded: History, result: Result, argument
         write_report(out, model, recorded, result, command)
     except OSError as error:
         why = error.strerror or str(error)
-        return f"the report cannot be written to {out}: {why}. Name a file in a folder that exists and has room"
+        return f"the report cannot be written to {out}: {why}. Choose a file in an existing folder with free space"
     except MemoryError:
-        return "the report cannot be made: out of memory"
+        return "the report cannot be generated: out of memory"
     except Exception as error:  # for example, the model cannot describe an operation; the verdict stands
-        return f"the report cannot be made: {type(error).__name__}: {error}"
+        return f"the report cannot be generated: {type(error).__name__}: {error}"
     return ""
 
 
@@ -300,7 +300,7 @@ def _require_distinct_files(arguments: Arguments) -> None:
         if path is not None:
             for what, other in files.items():
                 if _is_same_file(path, other):
-                    raise CheckError(f"{option} {path} is {what}. Name another file for the report")
+                    raise CheckError(f"{option} {path} is {what}. Choose another file for the report")
             files[f"also the file of {option}"] = path
 
 
@@ -314,7 +314,7 @@ def _is_same_file(one: Path, other: Path) -> bool:
 def _find_model(arguments: Arguments) -> Model[Any]:
     if not arguments.model:
         known = ", ".join(models.names())
-        raise CheckError(f"no model was named. Name one with --model; known models: {known}")
+        raise CheckError(f"no model was given. Select one with --model; known models: {known}")
     model = models.find(arguments.model, replies=arguments.replies)
     return Keyed(model, arguments.partition) if arguments.partition else model
 
@@ -344,8 +344,8 @@ def _text_report(model: Model[Any], recorded: History, result: Result, explain: 
         text.append(ENDINGS[end])
     text += [f"warning: {warning}" for warning in result.warnings]
     if explain and result.core:
-        heading = "what cannot all be true" + ("" if result.core_is_minimal else " (there may be less)")
-        text.append("the reply, and the calls behind the state:" if result.core_is_of_state else f"{heading}:")
+        heading = "what cannot all be true" + ("" if result.core_is_minimal else " (may not be minimal)")
+        text.append("the reply, and the calls that produced the state:" if result.core_is_of_state else f"{heading}:")
         text += ["", *contradiction_text(model, recorded, result)]
     return text
 
@@ -386,7 +386,7 @@ def _with_line(error: HistoryError, model: Model[Any], arguments: Arguments) -> 
         return False
 
     line = formats.line_of(arguments.history, arguments.format or None, is_refused)
-    # An operation that is refused only beside others: the line of its call.
+    # If the operation is rejected only together with others, use the line of its call.
     line = line or formats.line_of(arguments.history, arguments.format or None, lambda op: op.index == int(named[1]))
     return HistoryError(error.fault, source=str(arguments.history), line=line, advice=error.advice)
 

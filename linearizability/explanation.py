@@ -212,7 +212,7 @@ def _name_operation(model: Model[Any], op: Operation) -> str:
 
 def _unexplained_reply(model: Model[Any], op: Operation, where: str) -> str:
     return (
-        f"no order of the operations explains what operation {op.index} of process {op.process} was told{where}: "
+        f"no order of the operations explains the reply to operation {op.index} of process {op.process}{where}: "
         f"{shorten(model.describe_operation(op))}"
     )
 
@@ -248,7 +248,9 @@ def _describe_state_before(model: Model[Any], before: Before, bad: Violation) ->
     if under_way:
         numbers = ", ".join(str(op.index) for op in under_way[:MAX_NAMED_CONCURRENT])
         more = f" and {len(under_way) - MAX_NAMED_CONCURRENT} more" if len(under_way) > MAX_NAMED_CONCURRENT else ""
-        text.append(f"Under way by then, and no help: operation{'s' * (len(under_way) > 1)} {numbers}{more}")
+        text.append(
+            f"In progress at that time, but cannot explain it: operation{'s' * (len(under_way) > 1)} {numbers}{more}"
+        )
     return ". ".join(text)
 
 
@@ -260,7 +262,7 @@ def _concurrent_updates(model: Model[Any], before: Before, operations: Sequence[
         op
         for op in operations
         if op.call <= end and op.index not in reported
-        if op.outcome is Outcome.PENDING or (op.ret is not None and op.ret > end)  # not those given up long ago
+        if op.outcome is Outcome.PENDING or (op.ret is not None and op.ret > end)  # not those of unknown outcome
         if not model.only_reads(op.input, op.output)
     ]
 

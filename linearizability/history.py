@@ -141,7 +141,7 @@ def validated(operations: Iterable[Operation]) -> list[Operation]:
     """
     kept: list[Operation] = []
     is_sorted, latest = True, -math.inf
-    indices: list[int] = []  # compared at the end, in a third of the time that it takes one by one
+    indices: list[int] = []  # checked for duplicates at the end, which is three times faster
     for op in operations:
         index, call, ret = op.index, op.call, op.ret
         indices.append(index)
@@ -170,7 +170,7 @@ def _reject_inconsistent(op: Operation) -> None:
     name = f"operation {op.index} of process {op.process}"
     if op.outcome is PENDING:
         raise HistoryError(
-            f"{name} is pending but has a return", advice="Give what ended the outcome ok, fail or unknown"
+            f"{name} is pending but has a return", advice="Give a completed operation the outcome ok, fail or unknown"
         )
     if op.ret is None:
         raise HistoryError(

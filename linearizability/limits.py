@@ -122,7 +122,7 @@ class Limits:
     def tick(self) -> None:
         """Read the clock, and periodically the memory. Raise ``Exhausted`` at a limit."""
         if self.deadline_s is not None and self.elapsed_s() >= self.deadline_s:
-            raise Exhausted(f"the deadline of {self.deadline_s:g} s had come")
+            raise Exhausted(f"the deadline of {self.deadline_s:g} s was reached")
         self._until_reading -= 1
         if self._until_reading <= 0:
             self._read_memory()

@@ -157,7 +157,7 @@ def _reject_empty_markers(model: Collection[Any], operations: Sequence[Operation
     found = next((op for op in operations if op.input[0] in (model.takes, "peek") and is_mark(op.output)), None)
     if found is not None and not any(op.input[0] == model.puts and is_mark(op.input[1]) for op in operations):
         raise HistoryError(
-            f"operation {found.index}: {found.input[0]} was answered {literal(found.output)}, which nobody put in",
+            f"operation {found.index}: {found.input[0]} was answered {literal(found.output)}, which was never inserted",
             advice=f"Record null if the {model.name} was empty",
         )
 

@@ -51,7 +51,7 @@ class Linearizable:
             try:
                 failure = recording.failure(deadline_s)
             except CheckError as error:
-                failure = f"what was recorded cannot be checked: {error}"
+                failure = f"the recording cannot be checked: {error}"
             if failure is not None:
                 failures.append(failure)
         if failures:

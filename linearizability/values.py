@@ -37,7 +37,7 @@ def shorten(text: str) -> str:
         return text
     half = MAX_DESCRIPTION_CHARACTERS // 2
     first, last = text[:half], text[-half:]
-    if ", " in first[half // 2 :] and ", " in last[: half // 2]:  # a list: part of a number would pass for another one
+    if ", " in first[half // 2 :] and ", " in last[: half // 2]:  # a list: cut between elements, never in a number
         first, last = first[: first.rindex(", ") + 1], last[last.index(", ") + 2 :]
     return f"{first} ... {last}"
 

@@ -18,7 +18,7 @@ import msgspec
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from linearizability.formats import jsonl
-from linearizability.formats.lines import lines_of, opened
+from linearizability.formats.reader import numbered_lines, open_history
 from linearizability.history import History, HistoryError, Operation, Outcome, Record
 from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import Recording
@@ -250,8 +250,8 @@ def read_run(run_dir: Path) -> RecordedRun:
     params = _read_params(run_dir / "params.json")
     reader, ends, wall_clock = jsonl.Reader(str(run_dir / "history.jsonl")), dict[int, Record](), WallClock()
     try:
-        with opened(run_dir / "history.jsonl") as file:
-            for line, text in lines_of(file, reader.source):
+        with open_history(run_dir / "history.jsonl") as file:
+            for line, text in numbered_lines(file, reader.source):
                 for op in reader.take(line, text):
                     if reader.record is not None and op.outcome is not Outcome.PENDING:
                         ends[op.index] = reader.record

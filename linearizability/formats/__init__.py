@@ -55,7 +55,7 @@ def _opened_as(path: Path, format: str | None) -> Iterator[tuple[IO[bytes], str]
         head = file.read(HEAD_BYTES).decode("utf-8", errors="replace")
         if not head.strip():
             raise HistoryError(
-                "the file is empty", source=str(path), advice="Nothing was recorded: look at what the recorder says"
+                "the file is empty", source=str(path), advice="Nothing was recorded: check the recorder's output"
             )
         name = format or recognised(head)
         if name is None:
@@ -73,7 +73,7 @@ def unknown_format(name: str | None, source: str = "") -> HistoryError:
     """Return the error for an unknown format name or, if ``name`` is None, for a file of unknown format."""
     known = ", ".join(FORMATS)
     if name is not None:
-        return HistoryError(f"no format is called {name!r}", advice=f"Known formats: {known}")
+        return HistoryError(f"unknown format {name!r}", advice=f"Known formats: {known}")
     return HistoryError(
         f"not recognised as any of the formats {known}",
         source=source,

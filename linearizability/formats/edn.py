@@ -178,18 +178,20 @@ class Scanner:
         """Raise ``HistoryError`` if the text ends inside a value."""
         opened = self._rest_line or (self._stack[0].line if self._stack else 0)
         if self._rest or self._stack:
-            raise self.error(opened, "the record that begins here has no end", "The file was cut off: record again")
+            raise self.error(
+                opened, "the record that begins here is incomplete", "The file was truncated: record again"
+            )
         if self._outer is not None and not self.is_closed:
-            raise self.error(0, "the vector of records has no end", "The file was cut off: record again")
+            raise self.error(0, "the vector of records is not closed", "The file was truncated: record again")
 
-    def error(self, line: int, fault: str, advice: str = "Mend the line, or record again") -> HistoryError:
+    def error(self, line: int, fault: str, advice: str = "Fix the line, or record again") -> HistoryError:
         return HistoryError(fault, source=self.source, line=line, advice=advice)
 
     def _token(self, kind: str, token: str, line: int, forms: list[Form]) -> None:
         if kind == "nothing":
             return
         if self.is_closed:
-            raise self.error(line, "something stands behind the vector of records", "Two files may have been joined")
+            raise self.error(line, "unexpected text after the vector of records", "Two files may have been joined")
         if kind == "open":
             if not self._stack and self._outer is None and not self._emitted and token in "[(":
                 self._outer = token
@@ -227,7 +229,7 @@ class Scanner:
         frame = self._stack.pop()
         expected = CLOSED_BY.get(frame.opened)
         if expected != token:
-            raise self.error(line, f"{token!r} stands where {frame.opened!r} of line {frame.line} is still open")
+            raise self.error(line, f"{token!r} does not match the {frame.opened!r} of line {frame.line}")
         value = None
         try:
             value = self._collection(frame)
@@ -279,7 +281,7 @@ class Scanner:
     def _atom(self, kind: str, token: str, line: int) -> Any:
         if kind == "text":
             text = ESCAPE.sub(lambda match: self._escaped(match[1], line), token[1:-1])
-            if SURROGATE.search(text):  # two escapes that are one character
+            if SURROGATE.search(text):  # join a surrogate pair
                 text = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
             return text
         if kind == "pattern":
@@ -296,7 +298,7 @@ class Scanner:
                 return chr(int(name[1:], 16))
             if re.fullmatch(r"o[0-3]?[0-7]{1,2}", name):
                 return chr(int(name[1:], 8))
-            raise self.error(line, f"no character is called {token!r}")
+            raise self.error(line, f"unknown character {token!r}")
         if token in CONSTANTS:
             return CONSTANTS[token]
         if not token.startswith(":"):
@@ -427,7 +429,7 @@ def _split_tokens(text: str) -> list[str]:
     if '"' in text or "#" in text:
         return SIMPLE_TOKEN.findall(text)
     spaced = text.replace(",", " ").replace("[", " [ ").replace("]", " ] ").replace("{", " { ").replace("}", " } ")
-    return spaced.split()  # the same words, sooner
+    return spaced.split()  # the same tokens as the regular expression, faster
 
 
 def _build_collection(opened: str, items: list[Any]) -> frozenset[Any] | dict[Any, Any]:

@@ -93,16 +93,18 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
             file.seek(start)
             head = file.read(HEAD_BYTES)
             file.seek(start)
-            if b"\r" in head and b"\n" not in head:  # lines as old spreadsheets end them
+            if b"\r" in head and b"\n" not in head:  # CR line endings
                 file = BytesIO(file.read().replace(b"\r", b"\n"))
             yield file
     except (EOFError, zlib.error, gzip.BadGzipFile) as error:
         raise HistoryError(
-            f"the compressed file is damaged: {error}", source=str(path), advice="Was it copied or closed too early?"
+            f"the compressed file is corrupt: {error}", source=str(path), advice="Was it copied or closed too early?"
         ) from None
     except UnicodeError as error:
         raise HistoryError(
-            f"the file begins as UTF-16 and is none: {error}", source=str(path), advice="Write it as UTF-8"
+            f"the file has a UTF-16 byte-order mark but is not valid UTF-16: {error}",
+            source=str(path),
+            advice="Write it as UTF-8",
         ) from None
 
 

@@ -253,7 +253,7 @@ class Pairing:
                 f"the reply is to another request than process {process} made (record {call.operation.index})",
                 source=self.source,
                 line=line,
-                advice="The recorder mixed up two calls: mend it and record again",
+                advice="The recorder mixed up two calls: fix it and record again",
             )
         if time < call.operation.call:
             raise HistoryError(

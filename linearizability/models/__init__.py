@@ -69,13 +69,13 @@ def find(name: str, *, replies: str = "") -> Model[Any]:
         return BUILT_IN[name]()
     external = _external().get(name)
     if external is None:
-        raise ModelError(f"no model is called {name!r}. Known models: {', '.join(names())}")
+        raise ModelError(f"unknown model {name!r}. Known models: {', '.join(names())}")
     try:
         model = external.load()()
     except Exception as error:
         raise ModelError(
-            f"model {name!r} could not be made by {external.value}: {type(error).__name__}: {error}. "
-            "Mend or reinstall the package that brings it"
+            f"model {name!r} could not be loaded from {external.value}: {type(error).__name__}: {error}. "
+            "Fix or reinstall the package that provides it"
         ) from error
     if not isinstance(model, Model):
         raise ModelError(f"model {name!r}: {external.value} returned {type(model).__name__}, which is not a Model")

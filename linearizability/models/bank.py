@@ -134,7 +134,7 @@ def _normalize(op: Operation) -> Operation:
             raise HistoryError(f"operation {op.index}: {f} has the value {literal(value)}", advice=f"Give {{{wanted}}}")
         if output is not False or f == "deposit":
             if output is False or not is_acknowledgment(output, value):
-                reject_reply(op, f"{ACKNOWLEDGMENTS}, which all say that it was done, and false: there was too little")
+                reject_reply(op, f"{ACKNOWLEDGMENTS} for success, or false for insufficient funds")
             output = None if op.outcome is Outcome.OK and output is not UNKNOWN else UNKNOWN
         source, target = (None if name is None else field_name(name) for name in names)
         value = (source, target, int(given["amount"]))

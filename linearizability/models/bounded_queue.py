@@ -134,7 +134,7 @@ class BoundedQueue(Collection[BoundedState]):
         return f"{literal(state.values)} with room for {room} in all"
 
 
-LENGTH = "the number of values inside"
+LENGTH = "the queue length"
 
 
 class BoundedQueueMonitor:

@@ -261,8 +261,8 @@ def _validate(op: Operation) -> None:
                 is_valid &= type(reported) is (bool if f == "is_member" else int)
     if not is_valid:
         raise HistoryError(
-            f"operation {op.index}: {literal(input)} with the reply {literal(output)} means nothing to this model",
-            advice=f"It knows {', '.join(NAMES)}; users and ids are strings. The first three have the value "
+            f"operation {op.index}: {literal(input)} with the reply {literal(output)} is not supported by this model",
+            advice=f"Expected {', '.join(NAMES)}; users and ids are strings. The first three have the value "
             '[user, id], and are answered with a position or {"refused": length}',
         )
 

@@ -88,9 +88,7 @@ def _normalize_mutex(op: Operation) -> Operation:
         f, output = "refused" if f == "acquire" else "not released", None
     else:
         if not is_acknowledgment(output, value):
-            reject_reply(
-                op, f"{ACKNOWLEDGMENTS}, which all say that it was done, and false, which says that it was refused"
-            )
+            reject_reply(op, f"{ACKNOWLEDGMENTS} for success, or false for a refusal")
         if output is not UNKNOWN or f == "release":
             output = None
     return Operation(op.index, op.process, op.call, op.ret, (f, None), output, op.outcome)
@@ -172,7 +170,7 @@ class FencedLock(Model[LeaseState]):
 
     def describe_state(self, state: LeaseState) -> str:
         bound = "" if state.latest == -math.inf else f" of at least {state.latest}"
-        token = f"token {state.latest}" if state.is_seen else f"a token{bound} that nobody saw"
+        token = f"token {state.latest}" if state.is_seen else f"a token{bound} that no client saw"
         if state.excluded:
             token += f", none of {sorted(state.excluded)}"
         if state.in_force:
@@ -193,14 +191,14 @@ def _normalize_lease(op: Operation) -> Operation:
     if f == "acquire":
         token = None
         if output is not UNKNOWN and output is not False and type(output) is not int:
-            reject_reply(op, "the token, a whole number, and false, which says that another client has it")
+            reject_reply(op, "the token, an integer, or false if another client holds the lock")
             output = UNKNOWN
     elif type(token) is not int:
         raise HistoryError(
-            f"operation {op.index}: {f} has the value {literal(token)}", advice="Give the token, a whole number"
+            f"operation {op.index}: {f} has the value {literal(token)}", advice="Give the token, an integer"
         )
     elif output is not UNKNOWN and type(output) is not bool:
         if output is not None and output != token:
-            reject_reply(op, "true, null and the token, which say that it was done, and false")
+            reject_reply(op, "true, null or the token for success, or false")
         output = True
     return Operation(op.index, op.process, op.call, op.ret, (f, token), output, op.outcome)

@@ -229,7 +229,7 @@ def describe(operation: Operation) -> str:
         if isinstance(output, dict):
             refused = output["refused"]
             return request + (": refused" if refused is None else f": refused at length {refused}")
-        return request + (", outcome not told" if output is UNKNOWN else f": at {value[0] + 1}") + suffix
+        return request + (", outcome unknown" if output is UNKNOWN else f": at {value[0] + 1}") + suffix
     if output is UNKNOWN:
         return f"{f}, reply unknown"
     if f == "size":

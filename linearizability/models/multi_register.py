@@ -90,7 +90,7 @@ class MultiRegister(Model[Values]):
     def prepares(self, unknown: Operation, other: Operation) -> bool:
         written, rewritten, seen = _written(unknown), _written(other), _observed(other)
         if any(written.get(key, value) != value for key, value in seen.items()):
-            return False  # the one never takes effect just before the other
+            return False  # ``other`` would have read what ``unknown`` wrote
         if written.keys() & seen.keys():
             return True
         is_overwritten = written.keys() <= rewritten.keys()
@@ -113,7 +113,7 @@ class MultiRegister(Model[Values]):
         )
 
     def describe_partition(self, label: Hashable) -> str:
-        return f"the registers around {literal(label)}"
+        return f"the registers connected to {literal(label)}"
 
 
 def _accesses(op: Operation) -> dict[Hashable, Access]:

@@ -22,7 +22,7 @@ from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outc
 from linearizability.values import Keyword, as_key, equal, literal
 from linearizability.values import as_value as as_value
 
-ACKNOWLEDGMENTS = 'null, true, "ok", the value that was sent, a positive number, and a version or token such as "v17"'
+ACKNOWLEDGMENTS = 'null, true, "ok", the value that was sent, a positive number, or a version or token such as "v17"'
 
 SUCCESS_WORDS = frozenset(
     ("ok", "yes", "true", "done", "success", "saved", "stored", "written", "created", "updated", "deleted", "released")
@@ -72,16 +72,16 @@ def reject_reply(op: Operation, expected: str) -> None:
     if op.outcome is not Outcome.OK:
         return
     raise HistoryError(
-        f"operation {op.index}: {op.input[0]} was answered {literal(op.output)}, which means nothing to this model",
-        advice=f"It knows {expected}. Record null if the reply says that it was done, the type fail if it certainly "
-        "was not, and info if that is unknown. For the old or the new value, or whether it changed, see --replies",
+        f"operation {op.index}: {op.input[0]} was answered {literal(op.output)}, which this model does not recognize",
+        advice=f"Expected {expected}. Record null for a success, the type fail if the update certainly had "
+        "no effect, and info if that is unknown. For the old or the new value, or whether it changed, see --replies",
     )
 
 
 def require_acknowledgment(op: Operation, sent: Any) -> None:
     """Raise ``HistoryError`` unless the reply acknowledges the update."""
     if not is_acknowledgment(op.output, sent):
-        reject_reply(op, f"{ACKNOWLEDGMENTS}, which all say that it was done")
+        reject_reply(op, f"{ACKNOWLEDGMENTS} for success")
 
 
 def parse_request(input: Any, known: tuple[str, ...], index: int | None = None) -> tuple[str, Any]:
@@ -90,8 +90,8 @@ def parse_request(input: Any, known: tuple[str, ...], index: int | None = None) 
         shown = input[0] if isinstance(input, tuple) and input else input
         where = "" if index is None else f"operation {index}: "
         raise HistoryError(
-            f"{where}{literal(shown)} means nothing to this model",
-            advice=f"It knows {', '.join(known)}. If the history was recorded for another model, name that one",
+            f"{where}{literal(shown)} is not supported by this model",
+            advice=f"Expected {', '.join(known)}. If the history is for another model, select it with --model",
         )
     return input
 

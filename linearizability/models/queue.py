@@ -120,7 +120,7 @@ Contents: TypeAlias = tuple[Hashable, ...]
 class _Sequence(Collection[Contents]):
     """The base class of queue and stack. New values go to the end of the state."""
 
-    next_index: int  # of the value that is taken next
+    next_index: int  # the index of the value that is removed next
 
     def init(self) -> Contents:
         return ()
@@ -220,7 +220,7 @@ class PriorityQueue(UnorderedQueue):
                     if not kinds <= {str} and not kinds <= {float}:
                         raise HistoryError(
                             f"operation {op.index} enqueues {literal(op.input[1])}, whose priority cannot be compared",
-                            advice="Give values, or lists that begin with the priority: all numbers, or all texts",
+                            advice="Give values, or lists that begin with the priority: all numbers, or all strings",
                         )
         return parts
 

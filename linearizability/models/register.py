@@ -75,7 +75,7 @@ class Register(Model[Hashable]):
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
         if other.input[0] == "write":
-            return False  # nothing is left of what was there
+            return False  # it overwrites whatever ``unknown`` did
         needed = self._needed(other)
         if needed is UNKNOWN or unknown.input[0] not in ("write", "cas"):
             return needed is not UNKNOWN

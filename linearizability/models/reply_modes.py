@@ -78,7 +78,7 @@ class WithReplies(ModelWrapper):
     def __init__(self, model: Model[Any], meaning: str) -> None:
         super().__init__(model)
         if self.name not in UPDATES:
-            raise ModelError(f"--replies does not apply to the model {self.name}. Leave it out")
+            raise ModelError(f"--replies does not apply to the model {self.name}. Omit it")
         self.meaning, self._updates = meaning, UPDATES[self.name]
         if meaning not in (known := (*self._updates.meanings, ACK)):
             raise ModelError(f"--replies {meaning} does not apply to the model {self.name}. Use {' or '.join(known)}")

@@ -113,7 +113,7 @@ class SparseLog(Model[State]):
         return f"a log up to position {state[0]}: {state[1]!r}"
 
     def is_read_only(self, input: Any) -> bool:
-        return False  # a read may tell that the index has grown
+        return False  # a read may reveal that the index has grown
 
 
 def _extents(op: Operation) -> Mapping[Hashable, Extent]:
@@ -221,7 +221,7 @@ def _validate(op: Operation) -> None:
     """Raise ``HistoryError`` for an invalid operation."""
     input, output = op.input, op.output
     if not isinstance(input, tuple) or len(input) != 2 or input[0] not in ("append", "read"):
-        raise HistoryError(f"operation {op.index} means nothing to a sparse log", advice="It knows append and read")
+        raise HistoryError(f"operation {op.index} is not supported by a sparse log", advice="Expected append and read")
     f, value = input
     is_valid = output is UNKNOWN
     if f == "append":

@@ -48,7 +48,7 @@ class UniqueIds(Model[Given]):
 
     def step(self, state: Given, input: Any, output: Any) -> Iterable[Given]:
         if output is UNKNOWN:
-            return (state,)  # one that nobody saw is in nobody's way
+            return (state,)  # an unseen identifier conflicts with none
         return () if output in state else (state | {output},)
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:

@@ -43,10 +43,10 @@ Latest: TypeAlias = tuple[tuple[Operation, Hashable], ...]
 class _Value:
     """What is known of the writes of one value to one register."""
 
-    last: Operation | None = None  # by whose return one of them had taken effect
+    last: Operation | None = None  # the latest operation by whose return a write had taken effect
     is_initial: bool = False
     open: int = 0
-    lost: int = 0  # and not yet needed
+    lost: int = 0  # writes with lost replies that no read has used yet
     waiting: list[tuple[Operation, Operation | None]] = field(default_factory=list)  # reads, and what came before each
 
 
@@ -154,9 +154,9 @@ LastByKind: TypeAlias = dict[str, tuple[Operation, str]]
 @dataclass(slots=True)
 class _Key:
     last: LastByKind = field(default_factory=dict)
-    open: Counter[str] = field(default_factory=Counter)  # the texts of puts under way
+    open: Counter[str] = field(default_factory=Counter)  # the strings of pending puts
     until: dict[str, float] = field(default_factory=dict)  # the last instant at which a put of a text can take effect
-    lengths: set[int] = field(default_factory=set)  # of the texts of both
+    lengths: set[int] = field(default_factory=set)  # of the strings in ``open`` and ``until``
 
 
 class StringAppends:

@@ -30,7 +30,7 @@ class LogLengths:
         self, extents: Callable[[Operation], Mapping[Hashable, Extent]], describe: Callable[[Operation], str]
     ) -> None:
         self._extents, self._describe = extents, describe
-        self._reached: dict[Hashable, list[tuple[int, int, Operation]]] = {}  # each new last position, by its return
+        self._reached: dict[Hashable, list[tuple[int, int, Operation]]] = {}  # (return, length, operation)
         self._found: Contradiction | None = None
 
     def called(self, operation: Operation) -> None:

@@ -35,7 +35,7 @@ class ValueWindow:
         self._model = model
         self.keeps_all = keeps_all
         self._operations: dict[Hashable, dict[int, Operation]] = {}  # by value and index
-        self._present: dict[Hashable, int] = {}  # the values that are inside, and how often
+        self._present: dict[Hashable, int] = {}  # value -> number of copies
         self._open: dict[int, tuple[Hashable, int]] = {}  # what the open operations are about
         self._recent: list[Hashable] = []
 
@@ -81,10 +81,10 @@ class RecentValues:
         self._model = model
         self._window = ValueWindow(model)
         self._ended = 0
-        self._due = 1  # the number of ends at which to look again
+        self._due = 1  # the completion count at which to check again
 
     def called(self, operation: Operation) -> None:
-        if not self._model.is_read_only(operation.input):  # it tells nothing before its reply, and changes nothing
+        if not self._model.is_read_only(operation.input):  # a pending read neither reveals nor changes anything
             self._window.add(replace(operation, ret=None, output=UNKNOWN, outcome=Outcome.PENDING))
 
     def ended(self, operation: Operation) -> None:

@@ -41,8 +41,8 @@ class Floor(NamedTuple):
 
 @dataclass(slots=True)
 class _Flow:
-    requested: int = 0  # by all calls that may have had an effect
-    done: int = 0  # by those that certainly had
+    requested: int = 0  # the sum over all calls that may have taken effect
+    done: int = 0  # the sum over those that certainly did
     open: int = 0
     used: float = 0  # at least this much of the rest has taken effect
     reached: float = 0
@@ -76,7 +76,7 @@ class Totals:
         self._looks_at = looks_at
         self._describe = describe
         self._name = name
-        self._flows: dict[Hashable, tuple[_Flow, _Flow]] = {}  # added, and taken
+        self._flows: dict[Hashable, tuple[_Flow, _Flow]] = {}  # (added, subtracted)
         self._open: dict[int, tuple[Effect, dict[Hashable, tuple[Floor, Floor]]]] = {}
         self._found: Contradiction | None = None
 

@@ -72,7 +72,7 @@ def follow(
         if end is not End.VIOLATION:
             operations = recorded.operations or recorded.failed
             return recorded, check(model, operations, deadline_s=deadline_s, initial=initial), end
-    # How the history writes an initial key or value shows only as it grows: the violation may be due to that alone.
+    # The recorded form of an initial key or value may appear late, and the violation may be due to that alone.
     matched = None if initial is None else model.match_initial(initial, recorded.operations)
     if not equal(matched, initial):
         return follow(

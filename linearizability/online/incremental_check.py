@@ -104,17 +104,17 @@ class IncrementalCheck:
         self, model: Model[Any], initial: Sequence[Operation] = (), on_work: Callable[[], object] = lambda: None
     ) -> None:
         self._on_work = on_work
-        self.count = 0  # operations that were called
+        self.count = 0  # calls so far
         self._model = model
         self._initial = initial
         self._limits = NO_BUDGET  # while there is no checkpoint but the first
         self._checkpoints: list[tuple[int, Frontier | None]] = [(0, None)]  # with the number of events before it
-        self._events: list[tuple[int, bool]] = []  # the index of an operation, and whether it returns
+        self._events: list[tuple[int, bool]] = []  # (operation index, is a return)
         self._credit = MAX_CHECKPOINT_CREDIT  # units of work for checkpoints
-        self._first = 0  # the number of events that were forgotten
-        self._operations: dict[int, Operation] = {}  # those of the events, as known by now
-        self._open: dict[int, int] = {}  # the events that called them, in their order
-        self._processed = 0  # the events before the first one that has to be taken, or taken again
+        self._first = 0  # the number of dropped events
+        self._operations: dict[int, Operation] = {}  # by index, in their latest form
+        self._open: dict[int, int] = {}  # pending operations: index -> position of the call event
+        self._processed = 0  # events before this position need no reprocessing
 
     def add(self, operation: Operation) -> None:
         """Record the call or the completion of an operation."""
@@ -126,11 +126,11 @@ class IncrementalCheck:
         elif index in self._open:
             called = self._open.pop(index)
             if operation.ret is not None or operation.output is not UNKNOWN or operation.outcome is Outcome.FAIL:
-                self._processed = min(self._processed, called)  # otherwise it went on as it was taken
+                self._processed = min(self._processed, called)  # otherwise it was already treated as unknown
             if _returns(operation):
                 self._events.append((index, True))
         else:
-            return  # it was given up
+            return  # it was pending for too long
         self._operations[index] = operation
 
     def is_violated(self) -> bool:
@@ -143,7 +143,7 @@ class IncrementalCheck:
         end = self._first + len(self._events)
         settled = max(next(iter(self._open.values()), end), end - MAX_CHECKPOINT_DELAY)
         is_valid = self._finds_order_quickly(self._checkpoints[-1], end)
-        if not is_valid and len(self._checkpoints) > 1:  # another beginning, another order
+        if not is_valid and len(self._checkpoints) > 1:  # an earlier start may find another order
             is_valid = self._finds_order_quickly(self._checkpoints[0], end)
         if not is_valid and not self._finds_any_order(settled, end):
             return True

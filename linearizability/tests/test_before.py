@@ -127,7 +127,7 @@ def test_a_lock_with_two_holders_is_told_by_two_calls(count: int) -> None:
     assert [op.index for op in result.core] == [1_000_000, 1_000_001]
     assert result.states == (True,)
     assert result.reason == (
-        "no order of the operations explains what operation 1000001 of process 21 was told: acquire. Every order that "
+        "no order of the operations explains the reply to operation 1000001 of process 21: acquire. Every order that "
         "explains the replies before it leads to this state: held. It comes from operation 1000000 of process 20: "
         "acquire"
     )
@@ -254,7 +254,7 @@ def test_a_long_list_is_cut_between_its_values() -> None:
         ("fenced-lock", [], "free"),
         ("fenced-lock", [("acquire", None, 7)], "held with token 7"),
         ("fenced-lock", [("acquire", None, 7), ("release", 7, True)], "free, after token 7"),
-        ("lease", [("acquire", None, UNKNOWN)], "held with a token that nobody saw"),
+        ("lease", [("acquire", None, UNKNOWN)], "held with a token that no client saw"),
         ("bounded-queue", [("enqueue", 1, None), ("enqueue", 2, None)], "[1, 2] with room for at least 2 in all"),
         ("bounded-queue", [("enqueue", 1, None), ("enqueue", 2, False)], "[1] with room for 1 in all"),
     ],

@@ -157,7 +157,7 @@ def test_nothing_to_check_is_unknown_and_the_reason_is_said_once(run: Run, tmp_p
         (None, ["--model", "register"], "cannot be read: No such file"),
         ("{}\n", ["--model", "register"], "history.jsonl, line 1: the record has no 'process'"),
         ("?\n", ["--model", "register"], "not recognised as any of the formats"),
-        ("?\n", ["--model", "register", "--format", "xml"], "no format is called 'xml'"),
+        ("?\n", ["--model", "register", "--format", "xml"], "unknown format 'xml'"),
         ("{}\n", ["--model", "nonesuch"], "Known models: "),
         ("{}\n", [], "no model was named"),
     ],
@@ -182,7 +182,7 @@ def test_history_of_another_model_names_the_file(run: Run, tmp_path: Path) -> No
     outcome = run(history(tmp_path, 2), "--model", "kv", "--json")
     assert outcome.exit_code == 2
     assert only_object(outcome)["error"].startswith(
-        f"{tmp_path / 'history.jsonl'}, line 1: operation 0: 'write' means nothing"
+        f"{tmp_path / 'history.jsonl'}, line 1: operation 0: 'write' is not supported"
     )
 
 

@@ -42,7 +42,7 @@ def test_a_valid_answer_is_replayed_unless_it_was() -> None:
     assert good.partitions[0].witness == (WRITE, READ)
     bad = check(WithFastCheck(FastResult(Verdict.VALID, "mine", [READ, WRITE])), [WRITE, READ])
     assert bad.verdict is Verdict.UNKNOWN
-    assert "did not stand up to its replay" in bad.reason
+    assert "failed its replay" in bad.reason
     replayed = FastResult(Verdict.VALID, "mine", [READ, WRITE], is_replayed=True)
     assert check(WithFastCheck(replayed), [WRITE, READ]).verdict is Verdict.VALID
 
@@ -117,7 +117,7 @@ def test_one_that_is_not_is_split() -> None:
 def test_an_order_of_a_whole_history_is_replayed_unless_it_was() -> None:
     bad = check(WithWholeCheck(FastResult(Verdict.VALID, "mine", [READ, WRITE])), [WRITE, READ])
     assert bad.verdict is Verdict.UNKNOWN
-    assert "did not stand up to its replay" in bad.reason
+    assert "failed its replay" in bad.reason
     replayed = FastResult(Verdict.VALID, "mine", [READ, WRITE], is_replayed=True)
     assert check(WithWholeCheck(replayed), [WRITE, READ]).verdict is Verdict.VALID
 

@@ -126,5 +126,5 @@ def test_a_run_with_the_fixture(tmp_path: Path) -> None:
     assert "my own" in sections["test_that_fails_by_itself"]
     assert "not linearizable" not in sections["test_that_fails_by_itself"]
     assert "not known to be linearizable" in sections["test_shows_nothing"]
-    assert "cannot be checked: operation 0: 'add' means nothing to this model" in sections["test_of_another_model"]
+    assert "cannot be checked: operation 0: 'add' is not supported by this model" in sections["test_of_another_model"]
     assert "read 0" in sections["test_tasks"]

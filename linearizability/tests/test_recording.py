@@ -328,7 +328,7 @@ def test_what_shows_nothing_is_a_failure() -> None:
     unknown = Recording("register")
     with pytest.raises(ConnectionRefusedError):
         unknown.of(Register()).fail()
-    with pytest.raises(HistoryError, match="'fail' means nothing to this model"):
+    with pytest.raises(HistoryError, match="'fail' is not supported by this model"):
         unknown.failure()
 
 

@@ -59,4 +59,4 @@ class Moody(Model[int]):
 def test_no_valid_verdict_without_a_replay_that_succeeds() -> None:
     result = check(Moody(), [WRITE])
     assert result.verdict is Verdict.UNKNOWN
-    assert "did not stand up to its replay" in result.progress
+    assert "failed its replay" in result.progress

@@ -99,7 +99,9 @@ def test_a_damaged_history_is_refused_with_its_line(tmp_path: Path) -> None:
     folder = history.write(tmp_path)
     with (folder / "history.jsonl").open("a") as file:
         file.write('{"index":1,"ti')
-    with pytest.raises(ReportError, match=r"history.jsonl, line 2: the last line has no end.* run again with the seed"):
+    with pytest.raises(
+        ReportError, match=r"history.jsonl, line 2: the last line is incomplete.* run again with the seed"
+    ):
         read_run(folder)
 
 

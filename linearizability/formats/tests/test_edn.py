@@ -156,9 +156,9 @@ def test_what_was_written_is_read(value: Any) -> None:
         ("0\n}", 2, "'}' closes nothing"),
         ("0\n{:a 1]", 2, "']' stands where '{' of line 2 is still open"),
         ('0\n"on\ntwo lines" }', 3, "'}' closes nothing"),
-        ("0\n{:a\n1", 2, "the record that begins here has no end"),
-        ('0\n{:a "1', 2, "the record that begins here has no end"),
-        ("[0\n1", 0, "the vector of records has no end"),
+        ("0\n{:a\n1", 2, "the record that begins here is incomplete"),
+        ('0\n{:a "1', 2, "the record that begins here is incomplete"),
+        ("[0\n1", 0, "the vector of records is not closed"),
         ("[0]\n1", 2, "something stands behind the vector"),
         ("0\n{:a}", 2, "a key without a value"),
         ("0\n{:a 1 :a 2}", 2, "a map holds a key twice"),
@@ -175,7 +175,7 @@ def test_what_was_written_is_read(value: Any) -> None:
         ("0\n^{:a 1} b", 2, "not EDN: '^{:a 1} b'"),
         ("0\n@a", 2, "not EDN: '@a'"),
         ('0\n"\\q"', 2, "a string has the escape"),
-        ("0\n\\nonesuch", 2, "no character is called"),
+        ("0\n\\nonesuch", 2, "unknown character"),
         ("0\n::a", 2, "not a keyword"),
     ],
 )
@@ -267,7 +267,7 @@ def test_what_is_no_record_is_refused(record: str, said: str, tmp_path: Path) ->
 def test_a_file_that_was_cut_off_is_refused(text: str, tmp_path: Path) -> None:
     path = tmp_path / "history.edn"
     path.write_text(text)
-    with pytest.raises(HistoryError, match=r"has no end\. The file was cut off"):
+    with pytest.raises(HistoryError, match=r"is incomplete\. The file was truncated"):
         formats.read(path)
 
 
@@ -366,7 +366,7 @@ def test_the_quick_way_reads_what_the_scanner_reads():
             place = rng.randrange(len(text) + 1)
             text = text[:place] + rng.choice(PIECES) + text[place:]
         one, other = Scanner("file", ("value",)), Scanner("file", ("value",))
-        quick += one._plain.of(text[text.index("{") :]) is not None
+        quick += one._simple.parse(text[text.index("{") :]) is not None
         line = text + "\n"
-        assert outcome(partial(one.take, 3, line)) == outcome(partial(other._taken, 3, line, len(line))), text
+        assert outcome(partial(one.take, 3, line)) == outcome(partial(other._scan, 3, line, len(line))), text
     assert 1_000 < quick < 3_000

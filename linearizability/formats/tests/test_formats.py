@@ -82,8 +82,8 @@ GOOD = record(0, 1, "invoke")
         (record(1, 1, "ok") | {"f": ""}, "'f' is \"\""),
         (record(1, "1", "info"), "'process' is \"1\""),
         (record(1, 1, "ok", "read"), "the call it has open since line 1 is 'write'"),
-        (json.dumps(record(1, 1, "ok"))[:30], "the last line has no end"),
-        (json.dumps(record(1, 1, "ok"))[:-1], "the last line has no end"),
+        (json.dumps(record(1, 1, "ok"))[:30], "the last line is incomplete"),
+        (json.dumps(record(1, 1, "ok"))[:-1], "the last line is incomplete"),
     ],
 )
 def test_damaged_line_is_named(tmp_path: Path, line: dict[str, Any] | str, fault: str) -> None:
@@ -133,9 +133,9 @@ def test_a_pipe_is_read_once(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("damaged", "said"),
     [
-        (gzip.compress(TWO.encode())[:-12], "the compressed file is damaged"),
-        (b"\x1f\x8b" + bytes(20), "the compressed file is damaged"),
-        (TWO.encode("utf-16")[:-1], "the file begins as UTF-16 and is none"),
+        (gzip.compress(TWO.encode())[:-12], "the compressed file is corrupt"),
+        (b"\x1f\x8b" + bytes(20), "the compressed file is corrupt"),
+        (TWO.encode("utf-16")[:-1], "the file has a UTF-16 byte-order mark but is not valid UTF-16"),
     ],
     ids=["cut", "empty", "odd"],  # gzip writes the time into the bytes: they cannot name a test
 )
@@ -283,8 +283,8 @@ def test_records_need_not_stand_one_in_each_line(tmp_path, text):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        (json.dumps(RECORDS)[:-1], "the list of records has no end"),
-        (json.dumps(RECORDS, indent=1)[:-9], "line 23: the record that begins here has no end"),
+        (json.dumps(RECORDS)[:-1], "the list of records is not closed"),
+        (json.dumps(RECORDS, indent=1)[:-9], "line 23: the record that begins here is incomplete"),
         (json.dumps(RECORDS) + "\n" + json.dumps(RECORDS), r"line 2: this stands behind the list of records"),
         (json.dumps([*RECORDS, 7]), r"line 1: this stands where a record should begin: '7'"),
         (json.dumps(RECORDS, indent=1).replace('"skew"', "skew"), "line 20: not JSON at column 8: .*'\"f\": skew,'"),
@@ -331,7 +331,7 @@ def test_what_is_no_history(tmp_path: Path) -> None:
     path.write_text("hello\n")
     with pytest.raises(HistoryError, match=r"not recognised.*--format"):
         formats.read(path)
-    with pytest.raises(HistoryError, match=r"no format is called 'xml'. Known formats: jsonl"):
+    with pytest.raises(HistoryError, match=r"unknown format 'xml'. Known formats: jsonl"):
         formats.read(path, "xml")
     with pytest.raises(HistoryError, match="line 1: not JSON"):
         formats.read(path, "jsonl")

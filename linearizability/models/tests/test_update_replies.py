@@ -145,7 +145,7 @@ MAYBE_NOT = ["not owner", "PreconditionFailedException", "error 17", {"error": 1
 @pytest.mark.parametrize("output", MAYBE_NOT, ids=repr)
 @pytest.mark.parametrize("model", UPDATES)
 def test_what_may_say_no_is_refused(model, output):
-    with pytest.raises(HistoryError, match="which means nothing to this model"):
+    with pytest.raises(HistoryError, match="which this model does not recognize"):
         check(find(model), sequence((UPDATES[model], output)))
 
 

@@ -339,7 +339,7 @@ def test_what_cannot_be_followed_is_refused(tmp_path: Path) -> None:
         Recording(path, ["?" * 70_000 + "\n"]).followed(register)
     with pytest.raises(HistoryError, match="the file is empty"):
         Recording(path, []).followed(register)
-    with pytest.raises(HistoryError, match="no format is called 'xml'"):
+    with pytest.raises(HistoryError, match="unknown format 'xml'"):
         Recording(path, []).followed(register, "xml")
     shrinking = Recording(path, register_lines(2))
     sleep = shrinking.sleep

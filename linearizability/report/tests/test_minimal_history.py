@@ -260,7 +260,7 @@ def test_the_calls_behind_a_state_are_not_said_to_contradict_the_reply() -> None
     result = check(model, recorded.operations)
     assert result.core_is_of_state
     text = render(model, recorded, result)
-    assert "No order of the operations explains what operation 602 of process" in text
+    assert "No order of the operations explains the reply to operation 602 of process" in text
     assert "cannot both be true" not in text
 
 
