@@ -1,22 +1,13 @@
-"""The recorder: one history for everything that clients, the nemesis and the observer did and saw.
+"""Records the operations of clients, the faults and the leader changes of a run in one history.
 
-Theory of operation
--------------------
-A history is a file of JSON lines in the order of ``index``, each ``{"index", "time", "process", "type", "f",
-"value", "utc"}``, shaped like Jepsen's operations. ``time`` is in nanoseconds since the start of the run, from the
-monotonic clock; ``utc`` is the same instant by the wall clock, written as in the lines of the nodes' logs. An
-``invoke`` is recorded before the call goes out, and ``ok``, ``fail`` or ``info`` after the outcome is known: the
-interval in the history contains the real one, so a checker that finds no explanation for the recorded intervals has
-found none for the real ones.
+A history is a file of JSON lines like Jepsen's: ``{"index", "time", "process", "type", "f", "value", "utc"}``. ``time``
+is in monotonic nanoseconds since the start of the run; ``utc`` is the same instant in the format of the nodes' logs.
+``invoke`` is recorded before the call and ``ok``, ``fail`` or ``info`` after it, so the recorded interval contains the
+real one. Each line is flushed: after a crash of the harness, open operations are simply pending. A complete run ends
+with an end-of-run record (process ``cluster``).
 
-Lines are flushed one by one: a history cut short by a crash of the harness is still a history, with the operations
-that were under way left pending, which means unknown.
-
-The last record of a run that ended by itself is the end-of-run mark (process ``cluster``).
-
-The recorder refuses what would make a history meaningless: two operations of one process at the same time, a
-completion without an invocation, and a process that continues after an unknown outcome. After ``info`` a process takes
-a new number, ``lanes`` higher, so that ``process % lanes`` still names the client.
+The recorder rejects overlapping operations of one process, a completion without an invocation, and a process that
+continues after ``info``. Such a process takes a new number, ``lanes`` higher, so ``process % lanes`` names the client.
 """
 
 from __future__ import annotations

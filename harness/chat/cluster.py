@@ -50,7 +50,7 @@ class Node(SupervisedNode):
         self.data_dir = data_dir
         self.command = command
         self.segment_bytes = segment_bytes
-        self.is_apart = False  # whether the state machine runs in a child process
+        self.is_out_of_process = False  # whether the state machine runs in a child process
         self.joins = False  # whether a new data directory joins an existing cluster
 
     @property
@@ -59,7 +59,7 @@ class Node(SupervisedNode):
         return next(iter(self.processes), None)
 
     def state_machines(self) -> list[int]:
-        return self.killable_children() if self.is_apart else []
+        return self.killable_children() if self.is_out_of_process else []
 
     def killable_children(self) -> list[int]:
         """Return the ids of the child processes that may be killed while the node runs.

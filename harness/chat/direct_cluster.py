@@ -1,8 +1,4 @@
-"""A cluster without proxies: nodes and clients reach each other directly, so that nothing but the nodes takes time.
-
-For benchmarks, and for the scripted day, whose faults are not those of links. The nodes are started as all others of
-the harness (``harness.chat.cluster``).
-"""
+"""A Telegraft cluster without proxies, for benchmarks and for the scripted day, which injects no network faults."""
 
 from __future__ import annotations
 

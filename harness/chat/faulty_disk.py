@@ -1,20 +1,11 @@
-"""A real disk that is full, slow or hung on command, for nodes that the harness starts.
+"""A real disk that becomes full, slow or hung as its control file says (``harness.cluster.disk_control``).
 
-Theory of operation
--------------------
-The harness writes the faults of a node's disk into a small file beside the node's log, the *control file*, which the
-node's disk reads (``harness.cluster.disk_control``). ``FaultyDisk`` is a ``RealDisk`` in everything but these:
+- full: creating a file or directory, or growing a file, fails with ENOSPC. Overwriting, removing and truncating work.
+- slow: each sync takes ``slow_ms`` longer.
+- hung: a sync blocks until the fault heals, for at most ``HANG_MAX_S``.
 
-*full*: whatever needs room fails with ENOSPC, before anything is changed: new files and directories, and writes that
-make a file grow. Writing where a file is already long enough, removing and truncating work, as they do on a real disk.
-
-*slow*: each sync takes ``slow_ms`` longer.
-
-*hung*: a sync does not return until the fault heals; at most ``HANG_MAX_S``, so that no process is stuck for ever.
-
-The control file costs one ``stat`` per ``LOOK_EVERY_S``; it is replaced atomically, and read again only after that.
-*Slow* and *hung* affect the files written through ``Disk``: the log and the snapshots. SQLite writes the state
-machine's database by itself: only *full* affects it (``harness.chat.node_main``). It is derived from the others.
+This covers the log and the snapshots. SQLite writes the state machine's database itself, so only *full* affects it
+(``harness.chat.node_main``).
 """
 
 from __future__ import annotations

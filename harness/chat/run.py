@@ -1,13 +1,9 @@
-"""A run with Telegraft's chat: clients that chat, listen and move their read markers, in sessions if asked for.
+"""Runs the chat workload against Telegraft: clients send, read, subscribe and move read markers, optionally in
+sessions.
 
-Theory of operation
--------------------
-The phases are those of every run (``harness.run.runner``). Beside the history, which is checked against the model of
-the chat, there are four logs with rules of their own: ended sessions must not be used, what was deleted must not be
-shown, read markers never go back, and listeners are told each message once and in order.
-
-A *secured* run has a group as one puts it on a network: TLS between nodes and for clients, and nobody is served without
-a token.
+The oracle checks the history. Four side checks cover the rest: ended sessions are unusable, deleted data is never
+shown, read markers never move back, and subscribers receive each message once and in order. A *secured* run uses TLS
+everywhere and requires a token for every request.
 """
 
 from __future__ import annotations
@@ -25,8 +21,8 @@ from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.system import prepare
 from harness.chat.workloads.accounts import Accounts, ask_for_sessions
 from harness.chat.workloads.chat import KINDS, SET_UP_TIMEOUT_S, ChatWorkload, Person
-from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
-from harness.chat.workloads.deletions import REFUSED, DeletionLog, Deletions
+from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, REFUSED, Service
+from harness.chat.workloads.deletions import DeletionLog, Deletions
 from harness.chat.workloads.read_markers import MarkerLog, Readers
 from harness.chat.workloads.revoked_subscribers import listeners_of
 from harness.chat.workloads.sessions import InSessions, SessionLog
@@ -141,12 +137,12 @@ class ChatRun(Run[Cluster]):
             bug=params.bug,
             options=self.node_options,
             secured=params.secured,
-            apart=params.nodes if self._has_one_apart else 0,
+            out_of_process_node=params.nodes if self._has_out_of_process_node else 0,
             **self.instruments,
         )
 
     @property
-    def _has_one_apart(self) -> bool:
+    def _has_out_of_process_node(self) -> bool:
         """Whether the state machine of the last node has a process of its own, to be killed.
 
         Planted bugs change the nodes' own processes, so runs with one have none. Nor does the state of that node meet a

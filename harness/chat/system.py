@@ -52,7 +52,9 @@ class NodeSettings:
     bug: str = ""  # an injected bug
     options: Mapping[str, Any] = field(default_factory=dict)  # further keys of every config file
     secured: bool = False  # TLS for peers and clients
-    apart: int = 0  # the node whose state machine runs in a child process, if its socket path is short enough
+    out_of_process_node: int = (
+        0  # the node whose state machine runs in a child process, if its socket path is short enough
+    )
 
 
 class Chat(System):
@@ -104,12 +106,12 @@ class Chat(System):
         if site.trace is not None:
             config["trace_file"] = str(site.trace)
         socket_path = os.fsencode(address_of(site.directory / STATE_FILE))
-        is_apart = site.node == settings.apart and len(socket_path) <= SOCKET_PATH_BYTES
-        if is_apart:
+        is_out_of_process = site.node == settings.out_of_process_node and len(socket_path) <= SOCKET_PATH_BYTES
+        if is_out_of_process:
             config["chat_process"] = "child"
         http, peer = (HOST, site.bind["http"]), (HOST, site.bind["peer"])
         node = prepare_node(home, site.node, http, peer, config, settings.bug, SEGMENT_BYTES)
-        node.command, node.is_apart = list(self.commands(site)[0]), is_apart
+        node.command, node.is_out_of_process = list(self.commands(site)[0]), is_out_of_process
         return node
 
     def _certify(self, node_id: int, folder: Path) -> dict[str, str]:
@@ -212,13 +214,13 @@ async def prepare(
     bug: str = "",
     options: Mapping[str, Any] | None = None,
     secured: bool = False,
-    apart: int = 0,
+    out_of_process_node: int = 0,
     **instruments: Any,
 ) -> Cluster:
     """Create a Telegraft cluster with dedicated proxies, without starting it.
 
     See ``NodeSettings`` for the arguments; ``instruments`` are passed to ``harness.systems.cluster.prepare``."""
     system = Chat()
-    system.settings = NodeSettings(name, bug, options or {}, secured, apart)
+    system.settings = NodeSettings(name, bug, options or {}, secured, out_of_process_node)
     made = await prepare_system(system, directory, nodes, dedicated_proxies=True, **instruments)
     return Cluster(cast("dict[int, Node]", made.nodes), made.links, system.tls)

@@ -1,1 +1,1 @@
-"""Real node processes on this machine, with a proxy on every link and a disk that can be broken."""
+"""Supervised node processes on this machine, with a proxy on every link and breakable disks and clocks."""

@@ -1,12 +1,7 @@
-"""When each part of the nodes' logs was written, whatever their lines look like.
+"""Timestamps the nodes' logs, whatever their format, by recording when each log grows.
 
-Theory of operation
--------------------
-Systems write the time of day in many forms and time zones, and some write none. So the harness looks at the length of
-each log while a run lasts, and notes by the clock of the history when it has grown. A line was written by the time of
-the first note whose length is beyond the line's start.
-
-``nodes/log-times.jsonl`` has a line for each time at which a log had grown: ``[nanoseconds, {node: bytes, ...}]``.
+Each line of ``nodes/log-times.jsonl`` is ``[nanoseconds, {node: bytes, ...}]``, on the history's clock. A log line was
+written no later than the first entry whose length is beyond the line's start.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
-"""Ports for the nodes: free on loopback now, and outside the range from which the kernel hands out ports.
+"""Finds free loopback ports below the kernel's ephemeral range.
 
-A node that was killed must find its port free when it comes back. Ports that the kernel hands out by itself (bind to
-0, and the source port of every outgoing connection) come from the ephemeral range, and during the seconds in which a
-node is down one of hundreds of loopback connections could take its port from there. So nodes get ports below that
-range; each is bound once to see that it is free. Another program may still take it before the node binds it: the caller
-then tries again with other ports.
+While a killed node is down, an outgoing connection could take an ephemeral port from it. Another program may still take
+a port before the node binds it; the caller then retries with other ports.
 """
 
 from __future__ import annotations

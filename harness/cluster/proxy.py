@@ -1,25 +1,14 @@
-"""A TCP proxy for one link, with a valve in each direction: the network that the nemesis can break.
+"""A TCP proxy for one link, with a valve in each direction that faults can close.
 
-Theory of operation
--------------------
-A *link* listens on loopback and carries each connection it accepts to one target. Two pumps per connection copy bytes,
-*forward* from the dialling side to the target and *backward* from the target. Each direction of the link has a valve.
-While a valve is closed its pumps hold their bytes, neither lost nor delivered, as on a network that drops packets while
-TCP keeps sending them again. A pump holds one chunk; behind it the kernel's socket buffers fill, and then the sender's
-writes block. This bounds what a cut can hold.
+Two pumps per connection copy bytes, *forward* to the target and *backward* from it. A closed valve holds bytes back,
+like a network that drops packets while TCP retransmits. A pump holds one chunk; then the socket buffers fill and the
+sender blocks. New connections are accepted, but the target is dialed only when both valves are open.
 
-No connection can be opened across a cut: a link with a closed valve accepts (the kernel does it anyway) but dials its
-target only when both directions are open again.
+A valve opens when the last fault releases it. Held connections then either resume, delivering old bytes late, or are
+reset, as after a TCP timeout. A half-close is passed on, and a broken connection becomes a reset on the other side.
 
-When a cut heals, connections that it held either *resume*, which delivers old bytes late, or are *reset*, as when a TCP
-connection gave up meanwhile. Both happen on real networks and both find bugs; the fault chooses when it starts.
-
-Several faults may close the same valve; it opens when the last one releases it. When one side has sent everything, only
-its direction is closed (half-close); a broken connection on one side becomes a reset on the other.
-
-A link can answer some requests in place of its target (``answer_to``), even while the target is down or cut off. The
-callback sees each chunk that a client sends. Clients wait for a response before their next request on a connection, so
-every request begins a chunk.
+A link can answer some requests in place of its target (``answer_to``), even while the target is unreachable. The
+callback sees each chunk; clients wait for a response before their next request, so every request begins a chunk.
 """
 
 from __future__ import annotations

@@ -1,14 +1,8 @@
-"""Kills that lose what was not synced, as a power failure does: for programs that take a preloaded library.
+"""Discards a killed node's unsynced writes, as a power failure would; SIGKILL alone leaves the page cache intact.
 
-Theory of operation
--------------------
-SIGKILL leaves the page cache intact, and so hides a missing fsync. ``unsynced.c``, compiled when a run needs it, stands
-before the C library in the processes of a node. It keeps a journal of what they overwrite and sync. After a kill
-``Journal.undo`` takes back every write that was not synced, the last one first. A disk may lose any of these writes;
-here it loses all.
-
-Some writes leave nothing in the journal: those through a shared mapping, stdio or io_uring, and those of programs that
-make system calls themselves (Go, static linking). ``Journal.gap`` detects them, and the run is then ``unknown``.
+The preloaded library ``unsynced.c`` keeps a journal of what the node's processes overwrite and sync. After a kill,
+``Journal.undo`` rolls back every unsynced write, the last one first. Writes through a shared mapping, stdio, io_uring
+or direct system calls (Go, static linking) leave no record; ``Journal.gap`` detects them, and the run is ``unknown``.
 """
 
 from __future__ import annotations

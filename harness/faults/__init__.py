@@ -1,1 +1,1 @@
-"""Faults: one module per family, a schedule drawn before the run, and the nemesis that carries it out."""
+"""Fault families, the schedule that is drawn before a run, and the nemesis that executes it."""

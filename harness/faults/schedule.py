@@ -1,18 +1,12 @@
-"""The schedule of faults: drawn from the seed before the run, so that the same seed breaks things at the same instants.
+"""Draws the fault schedule from the seed, so that the same seed injects the same faults at the same times.
 
-Theory of operation
--------------------
-Faults that take nodes out of the quorum (kills, pauses, partitions) share one track. It has slots of a few seconds with
-gaps between them, so that the cluster can recover and finish elections. Every other family names its own ``Track``,
-which has one fault per window and its own random stream. All tracks run at the same time.
+Faults that take nodes out of the quorum share one track, with slots of a few seconds and gaps in which the cluster can
+recover. A kill, a partition and a pause each hit the leader, then every other such family gets a slot, and the rest is
+random. Some slots have a second fault nested in the first, so at most two overlap. Every other family names its own
+``Track``, which runs at the same time.
 
-Stratified drawing ensures that a kill, a partition and a pause hit the leader, in slots drawn by lot, before chance
-fills the rest. With 30 seconds there are always enough slots, so every family fires and leadership has to move. In some
-of the other slots a second fault of another family starts inside the first; a slot ends before the next begins, so
-never more than two of the first track overlap.
-
-In a short run, slots and disk windows shrink until each requested family has one, but no fault becomes shorter than its
-minimum. The verdict names the families for which there was no room.
+In a short run, slots and windows shrink until each requested family has one, but no fault becomes shorter than its
+minimum. The verdict names the families that did not fit.
 """
 
 from __future__ import annotations

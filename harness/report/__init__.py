@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from harness.report.contradiction import as_text
 from harness.report.data import ReportError, read_run
-from harness.report.page import render
+from harness.report.page import contradiction_as_text, render
 from linearizability.report.html_document import write_whole
 
 __all__ = ["ReportError", "contradiction_text", "write_report"]
@@ -29,4 +28,4 @@ def write_report(run_dir: Path) -> Path:
 
 def contradiction_text(run_dir: Path) -> str:
     """The contradiction of a run as plain text; empty when the verdict names no operations. Raises ``ReportError``."""
-    return as_text(read_run(run_dir))
+    return contradiction_as_text(read_run(run_dir))

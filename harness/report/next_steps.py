@@ -1,11 +1,7 @@
-"""The next steps after a violation: the commands to copy, and the places in the nodes' logs.
+"""Writes the report section with the next steps after a violation: commands to copy, and where to look in the logs.
 
-Theory of operation
--------------------
-The history says what clients were told, not why. The nodes' own steps do: a run with ``--trace`` records them, and
-``telegraft model trace`` finds the first one that the specification does not allow. The commands have the seed and the
-options of this run. The nodes' logs are there already; each operation of the contradiction is shown with the time of
-day, and the command that finds their lines has been tried on the logs (``search_text``).
+The history shows what clients saw, not why. A run with ``--trace`` records the nodes' steps, and ``telegraft model
+trace`` finds the first one that the specification does not allow.
 """
 
 from __future__ import annotations

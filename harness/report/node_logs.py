@@ -1,16 +1,7 @@
-"""The lines that the nodes wrote to their logs around a contradiction, side by side.
+"""Writes the report section that shows the nodes' logs around a contradiction, one column per node.
 
-Theory of operation
--------------------
-Shown is the time from just before the operations of the contradiction until just after them, together with the faults
-during which they ran: a write is often lost only when the fault heals. ``harness.cluster.log_timestamps`` says when a
-line was written, so lines of any system can be shown.
-
-The lines stand in one column for each node, cut by rows that say what happened elsewhere: operations of the
-contradiction, faults, changes of leader. Within a column, and from one such row to the next, time runs downwards.
-
-Logs are long, and most lines say that nothing special happens. Lines that differ only in numbers are therefore shown
-once, with the number of the others. Of what is left, the rarest are kept: an election is rarer than a slow request.
+It covers the contradicting operations and the faults during them, since a write is often lost only when a fault heals.
+Lines that differ only in numbers are shown once, and of the rest the rarest are kept.
 """
 
 from __future__ import annotations

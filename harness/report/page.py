@@ -1,11 +1,4 @@
-"""Assembles the page of a run: its sections, in the frame that all reports share.
-
-Theory of operation
--------------------
-``linearizability.report.html_document`` has the frame and the rules for every page. A section is a function from
-``RecordedRun`` to HTML: a new one needs a place in ``render`` and nothing else. The bytes depend only on the files of
-the run and on this package.
-"""
+"""Assembles the report of a run from its sections. Each section is a function from ``RecordedRun`` to HTML."""
 
 from __future__ import annotations
 
@@ -13,14 +6,18 @@ import json
 from collections import Counter
 from typing import Any
 
-from harness.report import contradiction, tables, violation
+from harness.report import tables, violation
 from harness.report.data import RecordedRun
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
+from linearizability.history import Operation
+from linearizability.report import contradiction as text_format
 from linearizability.report import sections
+from linearizability.report.contradiction import Row
 from linearizability.report.formatting import count, duration, plural
 from linearizability.report.headline import faults_at
 from linearizability.report.html_document import section
+from linearizability.report.outcome_symbols import Ending
 from linearizability.report.payload import pack
 
 
@@ -125,4 +122,37 @@ def contradictions(run: RecordedRun) -> str:
     if not run.core:
         return ""
     details = violation.details(_record(run))
-    return sections.contradiction(run, contradiction.rows(run), run.with_names(details))
+    return sections.contradiction(run, contradiction_rows(run), run.with_names(details))
+
+
+def contradiction_rows(run: RecordedRun) -> list[Row]:
+    """The operations that verdict.json names."""
+    notes = run.core_notes()
+    return [_row(run, op, notes.get(op.index, "")) for op in run.core]
+
+
+def _row(run: RecordedRun, op: Operation, note: str) -> Row:
+    lane, node = run.lanes[run.lane_of[op.process]], run.noted(op, "node")
+    is_open = run.ending(op) is Ending.UNKNOWN  # it may happen at any later time, whenever its client gave up
+    return Row(
+        index=op.index,
+        name=lane,
+        who=f"#{op.index} · {lane} · {op.input[0]}" + (f" · node {node}" if node is not None else ""),
+        asked=run.asked(op),
+        answered=run.answered(op),
+        call=run.ticks(op.call),
+        end=None if is_open or op.ret is None else run.ticks(op.ret),
+        ending=run.ending(op),
+        gave_up=run.until(op) if is_open else None,
+        note=note,
+    )
+
+
+def contradiction_as_text(run: RecordedRun) -> str:
+    """The contradiction for a terminal or a log; empty when the verdict names no operations."""
+    if not run.core:
+        return ""
+    lines = text_format.as_text(contradiction_rows(run))
+    if run.verdict.reason:
+        lines += ["", run.with_names(run.verdict.reason)]
+    return "\n".join(lines) + "\n"

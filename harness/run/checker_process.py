@@ -1,9 +1,6 @@
-"""The judge: checks a recorded history against a model, in a process of its own.
+"""Checks a recorded history in a separate process, so that a checker that crashes or hangs yields ``unknown``.
 
-``python -m harness.run.checker_process HISTORY DEADLINE_S MODEL FIELD`` prints one JSON object. A process, because a
-checker that runs out of memory, loops in compiled code or crashes must not take the run's verdict with it: whatever
-happens to the judge, the answer to "is it valid?" is then ``unknown``. The same check as ``telegraft check HISTORY
---model MODEL``.
+``python -m harness.run.checker_process HISTORY DEADLINE_S MODEL FIELD`` prints the result as one JSON object.
 """
 
 from __future__ import annotations

@@ -1,10 +1,6 @@
-"""The display of a run in progress: a live picture on a terminal, plain lines elsewhere, or nothing.
+"""Displays the progress of a run on standard error: a live view on a terminal, plain lines elsewhere, or nothing.
 
-Theory of operation
--------------------
-``run`` keeps a ``View`` of its state. It calls a ``Display`` for each new phase, for each event worth a line, and
-several times a second for a refresh. A display only reads. Everything goes to standard error; standard output belongs
-to the verdict.
+The run keeps its state in a ``View`` and calls a ``Display`` for each phase, each event and each periodic refresh.
 """
 
 from __future__ import annotations

@@ -1,18 +1,11 @@
-"""The workload for small objects with keys: registers, key-value stores, sets and queues, of whatever system.
+"""The generic workload for keyed objects: registers, key-value stores, sets and queues.
 
-Theory of operation
--------------------
-All clients work on the same few keys, and change to new ones together after a while: the check then has short
-histories, one for each key. If each changed by itself, those that only read would soon be ahead of the others, whose
-writes wait for faults to end, and would look where nobody writes. Every value is written once, so that a read says
-which operation it has seen. Elements of a set stay where they are, so sets keep their keys, and so do queues, which
-nobody empties before the end.
+All clients use the same few keys and move on to new ones together, which keeps each key's history short and keeps
+readers on the keys that are being written. Sets and queues keep their keys. Every value is written once, so a read
+identifies the write that it saw.
 
-Some clients only read, each through one node. The others leave a node that is cut off, because their writes fail there;
-these stay, and see whether it answers from an old state.
-
-At the end everything is read once more through each node, which shows lost writes. What a queue still has is taken out
-until it says that it is empty: a value that was put in and never came out is then lost.
+Some clients only read, each through one node. Writers leave a partitioned node, but these stay and detect stale reads.
+At the end every key is read through each node and every queue is drained, which reveals lost writes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""What a run knows of its nodes while it lasts: which of them answer, and who has led which term.
+"""Tracks which nodes respond during a run, and which node led each term.
 
-The first time that a node is seen to lead a term, the history gets a record of it. Faults against the leader aim at the
-node that led the highest term seen. Two nodes that led one term have violated election safety, whatever clients saw.
+Faults aimed at the leader hit the leader of the highest term seen. Two leaders of one term violate election safety.
 """
 
 from __future__ import annotations

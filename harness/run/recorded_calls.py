@@ -1,8 +1,7 @@
-"""One operation of a client: called once, with retries inside, and ended as ok, fail or info.
+"""Defines how workloads execute operations (``Caller``) and records each call in the history.
 
-A workload describes an operation as the history does: ``f`` and a request of plain values with ids as decimal strings.
-A ``Caller`` carries one such operation to the service and says how it ended. ``harness.chat.workloads.client_calls``
-calls the service under test; tests use a caller that asks the specification itself.
+An operation is a name ``f`` and a request of plain values. It is called once, may retry internally, and ends as ok,
+fail or info.
 """
 
 from __future__ import annotations

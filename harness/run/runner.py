@@ -1,28 +1,21 @@
-"""One run, from nothing to a verdict: nodes up, clients at work, faults, healing, progress, final reads, judgement.
+"""Executes one fault-injection run, from starting the nodes to the verdict. Every phase has a time limit:
 
-Theory of operation
--------------------
-The phases follow each other and each has a bound, so that a run always ends:
-
-    start       the nodes, each within a time limit; once more on other ports if one was taken
-    set up      what the workload needs, on an undisturbed cluster
-    work        ``duration_s`` of workload and nemesis; longer if the machine is busy
-    heal        all faults are healed; nodes that were ended are started again
-    progress    a write and a read through each node: the liveness half of the verdict
+    start       the nodes; once more on other ports if one was taken
+    set up      what the workload needs, without faults
+    work        ``duration_s`` of workload and faults; longer if the machine is busy
+    heal        all faults end, and nodes that are down restart
+    progress    a write and a read through each node (liveness)
     final reads everything that was written
-    stop        the nodes, in order where the system has one
-    judge       the history against the model, in a process of its own with a deadline
+    stop        the nodes
+    check       the history against the model, in a separate process
     report      verdict.json and report.html
 
-If every node exits during the work, the faults stop at once and the nodes are restarted, since they may show what was
-lost. If they all exit in any other phase, nothing would restart them, and the run ends.
+If every node exits during the work, the faults stop and the nodes restart, since they may reveal lost data. In any
+other phase that ends the run. After a failure, SIGINT or SIGTERM, the nodes are stopped and the verdict names the
+cause; a second signal kills them at once. A signal while the report is written loses only the report.
 
-If anything goes wrong, the nodes are ended, the folder is kept, and the verdict names the problem. A Ctrl-C or a
-SIGTERM ends the run the same way, with the history so far; a second one kills the nodes at once. While the report is
-written the verdict is already there: a Ctrl-C then costs the report alone.
-
-Subclasses supply the workload and any checks beyond the history. ``harness.systems.run`` has the generic ones, and a
-system may bring its own (``Capabilities.runs``).
+Subclasses supply the workload and any further checks. ``harness.systems.run`` has the generic ones, and a system may
+bring its own (``Capabilities.runs``).
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
-"""The clients of a system under test: connections that come and go, and what an exception says about an operation.
+"""Executes operations through an adapter, manages its connections, and maps its exceptions to outcomes.
 
-Theory of operation
--------------------
-A client has one connection at a time. It tries one node after the other until it has one. If its time is up by then,
-nothing was sent: the operation is *not done*. After an error or a timeout the connection is closed, because its late
-answers would be taken for those of the next operation, and the next operation goes to another node.
+A client has one connection at a time and tries the nodes in turn. A timeout before it connects means *not done*. After
+an error or a timeout it closes the connection, whose late responses could be misattributed, and moves to another node.
 """
 
 from __future__ import annotations

@@ -1,13 +1,7 @@
-"""A run with somebody else's system: the usual faults, clients for its model, and the verdict on its history.
+"""Runs a generic workload against any ``System``, and checks that its traffic went through the proxies.
 
-Theory of operation
--------------------
-The phases are those of every run (``harness.run.runner``). A system has to be whole before clients begin, and again
-after the last fault has healed; then clients read everything through each node. If it does not recover, they read what
-they can, because a lost write is a violation whether or not the system makes progress.
-
-Beside the doubts that every run may leave there is one more: connections that did not go through the harness. No fault
-has cut them, so the run has not shown what its faults say.
+The system must be healthy before clients begin, and again after the last fault. If it does not recover, clients still
+read what they can, because a lost write is a violation with or without progress.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
-"""Who listens, and who is connected with whom, as Linux tells it. No root is needed for processes of one's own.
+"""Lists this machine's sockets and the processes that own them (Linux; no root needed for one's own processes).
 
-Theory of operation
--------------------
-The kernel is asked through netlink (sock_diag(7)). It finds one connection by its addresses at once, and lists those in
-one state. /proc/net/tcp has all of them, and reading it takes 50 ms on a machine that has closed a thousand connections
-in the last minute; it is read where the kernel has no sock_diag. /proc/net/udp is short, and is always read.
+TCP sockets are queried through sock_diag(7). The fallback, /proc/net/tcp, takes 50 ms after a thousand connections have
+closed. /proc/net/udp is short, and is always read.
 """
 
 from __future__ import annotations

@@ -26,14 +26,14 @@ def short():
 
 @pytest.mark.parametrize(("below", "expected"), [(".", {3}), ("long" * 20, set())])
 async def test_one_node_has_it_if_the_path_of_its_socket_is_short_enough(below, expected, short):
-    cluster = await prepare(short / below, nodes=3, name="demo", apart=3)
+    cluster = await prepare(short / below, nodes=3, name="demo", out_of_process_node=3)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cluster.links.serve)
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
     configs = {i: tomllib.loads(node.config_path.read_text()) for i, node in cluster.nodes.items()}
     assert {i for i, config in configs.items() if config.get("chat_process") == "child"} == expected
-    assert {i for i, node in cluster.nodes.items() if node.is_apart} == expected
+    assert {i for i, node in cluster.nodes.items() if node.is_out_of_process} == expected
 
 
 @pytest.mark.long
@@ -44,7 +44,7 @@ async def test_a_kill_hits_the_process_as_well_as_its_node(short, monkeypatch):
         killed.append(pid)
         kill(pid, number)
 
-    cluster = await prepare(short, nodes=1, name="demo", apart=1)
+    cluster = await prepare(short, nodes=1, name="demo", out_of_process_node=1)
     node = cluster.nodes[1]
     plan = FaultPlan(0, 0, 0, "kill", "one", "leader", 1, (1,), reset=False)
     fault = FAMILIES["kill"].prepare(plan, Target(cluster, lambda: 1))

@@ -43,6 +43,9 @@ def command_of(f: str, request: Value) -> ChatCommand:
 ATTEMPT_TIMEOUT_S = 1.0
 """For one request: an operation of 2.5 s then tries at least two nodes."""
 
+REFUSED = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
+"""Every exception with which the client reports a request that did not succeed."""
+
 
 class Service:
     """The clients of a run. ``urls`` maps node ids to the URLs for clients. An async context manager."""

@@ -23,19 +23,16 @@ from typing import NamedTuple, Protocol
 import trio
 
 from harness.chat.workloads.accounts import PASSWORD
-from harness.chat.workloads.client_calls import ServiceCaller
+from harness.chat.workloads.client_calls import REFUSED, ServiceCaller
 from impl.chat.commands import CatchUp, Missed
 from impl.chat.secrets import digest_of
 from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 
 LOOKS = 4
 """Looks for something that was deleted."""
 
 LOOK_S = 0.5
 """The longest time for one look: a node that is down must not hold the client up."""
-
-REFUSED = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
 
 
 class Pausable(Protocol):

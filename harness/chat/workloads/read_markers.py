@@ -17,11 +17,10 @@ from dataclasses import dataclass, field
 
 import trio
 
-from harness.chat.workloads.client_calls import ServiceCaller
+from harness.chat.workloads.client_calls import REFUSED, ServiceCaller
 from harness.recorder import Value
 from harness.run.recorded_calls import Caller, Completion
 from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 
 MOVED_ONE_IN = 4
 """The marker moves after one in this many reads that showed messages."""
@@ -30,8 +29,6 @@ MOVE_TIMEOUT_S = 0.5
 """The operation of the history ends only after the move: one that takes long would say less about the order."""
 
 PAGE = 250
-
-REFUSED = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
 
 
 @dataclass

@@ -23,8 +23,7 @@ import trio
 
 from harness.chat.workloads.accounts import PASSWORD
 from harness.chat.workloads.chat import Person
-from harness.chat.workloads.client_calls import Service
-from harness.chat.workloads.sessions import REFUSED
+from harness.chat.workloads.client_calls import REFUSED, Service
 from harness.chat.workloads.subscribers import LOST, POLL_PAUSE_S, Listener, connecting, words_of
 from harness.randomness import substream
 from impl.client.accounts import session_of

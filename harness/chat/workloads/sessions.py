@@ -30,13 +30,13 @@ import msgspec
 import trio
 
 from harness.chat.workloads.accounts import PASSWORD, Accounts
-from harness.chat.workloads.client_calls import ServiceCaller, failed
+from harness.chat.workloads.client_calls import REFUSED, ServiceCaller, failed
 from harness.chat.workloads.deletions import DeletionLog, Deletions
 from harness.recorder import Value
 from harness.run.recorded_calls import Completion
 from impl.client.accounts import session_of
 from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.errors import RequestInvalid
 
 LOGGED_IN_ONE_IN = 120
 """Before one in this many operations a client logs in again. Each log-in costs its node as much as 50 messages, and a
@@ -50,8 +50,6 @@ PROBES = 4
 
 PROBE_S = 0.5
 """The longest time for an attempt to do what must be refused: a node that is down must not hold the client up."""
-
-REFUSED = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
 
 
 class Event(msgspec.Struct, frozen=True):
