@@ -159,7 +159,7 @@ def test_nothing_to_check_is_unknown_and_the_reason_is_said_once(run: Run, tmp_p
         ("?\n", ["--model", "register"], "not recognised as any of the formats"),
         ("?\n", ["--model", "register", "--format", "xml"], "unknown format 'xml'"),
         ("{}\n", ["--model", "nonesuch"], "Known models: "),
-        ("{}\n", [], "no model was named"),
+        ("{}\n", [], "no model was given"),
     ],
 )
 def test_unusable_input(

@@ -102,7 +102,7 @@ def test_unknown_name_lists_the_known_ones() -> None:
 
 @pytest.mark.parametrize(
     ("value", "said"),
-    [("linearizability.nowhere:model", "could not be made"), ("builtins:dict", "which is not a Model")],
+    [("linearizability.nowhere:model", "could not be loaded"), ("builtins:dict", "which is not a Model")],
 )
 def test_package_that_brings_no_model(monkeypatch: pytest.MonkeyPatch, value: str, said: str) -> None:
     points = [EntryPoint("mine", value, models.GROUP)]

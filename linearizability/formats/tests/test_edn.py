@@ -154,12 +154,12 @@ def test_what_was_written_is_read(value: Any) -> None:
     ("text", "line", "said"),
     [
         ("0\n}", 2, "'}' closes nothing"),
-        ("0\n{:a 1]", 2, "']' stands where '{' of line 2 is still open"),
+        ("0\n{:a 1]", 2, "']' does not match the '{' of line 2"),
         ('0\n"on\ntwo lines" }', 3, "'}' closes nothing"),
         ("0\n{:a\n1", 2, "the record that begins here is incomplete"),
         ('0\n{:a "1', 2, "the record that begins here is incomplete"),
         ("[0\n1", 0, "the vector of records is not closed"),
-        ("[0]\n1", 2, "something stands behind the vector"),
+        ("[0]\n1", 2, "unexpected text after the vector"),
         ("0\n{:a}", 2, "a key without a value"),
         ("0\n{:a 1 :a 2}", 2, "a map holds a key twice"),
         ("0\n{[1] 1 (1) 2}", 2, "a map holds a key twice"),
@@ -267,7 +267,7 @@ def test_what_is_no_record_is_refused(record: str, said: str, tmp_path: Path) ->
 def test_a_file_that_was_cut_off_is_refused(text: str, tmp_path: Path) -> None:
     path = tmp_path / "history.edn"
     path.write_text(text)
-    with pytest.raises(HistoryError, match=r"is incomplete\. The file was truncated"):
+    with pytest.raises(HistoryError, match=r"is (incomplete|not closed)\. The file was truncated"):
         formats.read(path)
 
 

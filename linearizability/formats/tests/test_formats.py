@@ -285,10 +285,10 @@ def test_records_need_not_stand_one_in_each_line(tmp_path, text):
     [
         (json.dumps(RECORDS)[:-1], "the list of records is not closed"),
         (json.dumps(RECORDS, indent=1)[:-9], "line 23: the record that begins here is incomplete"),
-        (json.dumps(RECORDS) + "\n" + json.dumps(RECORDS), r"line 2: this stands behind the list of records"),
-        (json.dumps([*RECORDS, 7]), r"line 1: this stands where a record should begin: '7'"),
+        (json.dumps(RECORDS) + "\n" + json.dumps(RECORDS), r"line 2: unexpected text after the list of records"),
+        (json.dumps([*RECORDS, 7]), r"line 1: unexpected text where a record should begin: '7'"),
         (json.dumps(RECORDS, indent=1).replace('"skew"', "skew"), "line 20: not JSON at column 8: .*'\"f\": skew,'"),
-        (json.dumps([RECORDS]), r"line 1: this stands where a record should begin"),
+        (json.dumps([RECORDS]), r"line 1: unexpected text where a record should begin"),
         ("[\n" + json.dumps(RECORDS[0]) + ",\n" + '{"index": 1}]', "line 3: the record has no 'process'"),
     ],
 )

@@ -364,7 +364,7 @@ def test_ctrl_c_in_the_real_command(values: tuple[int, ...], tmp_path: Path) -> 
     ):
         end.callback(process.kill)  # it follows for ever, should anything here fail
         assert process.stderr is not None
-        assert process.stderr.readline().startswith(f"following {path}; Ctrl-C ends it")
+        assert process.stderr.readline().startswith(f"following {path}; press Ctrl-C to stop")
         process.send_signal(signal.SIGINT)
         told, said = process.communicate(timeout=60)
     found = json.loads(told)
