@@ -238,7 +238,7 @@ def test_a_database_without_its_applied_index_is_refused(tmp_path: Path) -> None
     connection = sqlite3.connect(path, isolation_level=None)
     connection.execute("DELETE FROM progress")
     connection.close()
-    with pytest.raises(StateUnusable, match=r"how far the log is applied is missing.*from its newest snapshot"):
+    with pytest.raises(StateUnusable, match=r"the applied index is missing.*from its newest snapshot"):
         ChatStateMachine.open(path)
 
 

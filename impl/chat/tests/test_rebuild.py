@@ -119,7 +119,7 @@ def test_a_snapshot_behind_the_log_is_no_way_out(tmp_path: Path):
     path = tmp_path / "chat.db"
     applied(path, the_log()[:5]).close()
     for newest in (snapshot_of(the_log()[: MIDDLE - 1]), None):
-        with pytest.raises(StateUnusable, match="Replace this node by a new one"):
+        with pytest.raises(StateUnusable, match="Replace this node with a new one"):
             rebuild(path, Origin(), newest, FITS)
     assert not (tmp_path / "chat.db.new").exists()
     machine = ChatStateMachine.open(path)

@@ -176,7 +176,7 @@ def test_a_snapshot_is_read_once(tmp_path: Path):
     snapshot = machine.open_snapshot()
     list(snapshot.blocks())
     assert not snapshot.is_open
-    with pytest.raises(ValueError, match="read once"):
+    with pytest.raises(ValueError, match="read only once"):
         list(snapshot.blocks())
     machine.close()
 

@@ -307,7 +307,7 @@ def test_an_entry_that_is_not_understood_stops_the_node(machine: AnyMachine, pay
 
 
 def test_a_stamp_beyond_the_last_id_stops_the_node(machine: AnyMachine) -> None:
-    with pytest.raises(UnusableEntry, match="broken clock"):
+    with pytest.raises(UnusableEntry, match="wrong clock"):
         told(machine, Send(ANN, CHAT, "s", "", ID_MAX + 1))
     assert told(machine, Send(ANN, CHAT, "s", "", ID_MAX)) == [Posted(2, ID_MAX, 2)]
     with pytest.raises(UnusableEntry, match="ids end at"):
