@@ -21,8 +21,7 @@ import trio
 
 from impl.api import schemas
 from impl.chat.commands import Message
-from impl.chat.subscriptions.presence import InChat
-from impl.chat.subscriptions.subscriber import Ended, Gap, Listener, Live
+from impl.chat.subscriptions.subscriber import Ended, Gap, InChat, Listener, Live
 from impl.http.stream import ClientStream
 from impl.node.service import NotDone
 

@@ -8,11 +8,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 import trio
 
 from impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
-from impl.node.service import Consistency as Consistency
-from impl.node.service import Leadership as Leadership
-from impl.node.service import NodeStatus as NodeStatus
-from impl.node.service import NotDone as NotDone
-from impl.node.service import OutcomeUnknown as OutcomeUnknown
+from impl.node.service import Consistency, Leadership, NodeStatus, NotDone, OutcomeUnknown
 
 if TYPE_CHECKING:
     from impl.chat.search_index import Question  # clients have no use for a database

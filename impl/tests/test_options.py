@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from harness.simulation.memory_cluster import MemoryCluster
-from impl.chat.out_of_process import connection
+from impl.chat.out_of_process import proxy
 from impl.chat.out_of_process.tests.in_thread import InThread
 from impl.chat.tests.custom import KV
 from impl.node.tests.chatting import chatting
@@ -53,7 +53,7 @@ SHORTEST_ELECTION_TIMEOUT_S = 0.3
 @pytest.mark.long
 async def test_every_option_changes_node_by_node_without_downtime(tmp_path, autojump_clock, monkeypatch):
     """There and back: every call is answered, none waits for an election timeout, and what was written is read."""
-    monkeypatch.setattr(connection, "Process", InThread)
+    monkeypatch.setattr(proxy, "Process", InThread)
     assert set(OPTIONS) == set(NodeConfig.model_fields) - NO_OPTIONS
     before, after = ({name: values[side] for name, values in OPTIONS.items()} for side in (0, 1))
     async with chatting(tmp_path, **before) as chat:

@@ -27,7 +27,7 @@ import msgspec
 import trio
 
 from harness.recorder import RESERVED_INDICES
-from impl.chat.subscriptions.presence import InChat
+from impl.chat.subscriptions.subscriber import InChat
 from impl.client.client import Client
 from impl.client.errors import NotDone
 

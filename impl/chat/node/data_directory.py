@@ -62,8 +62,7 @@ def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> Ope
     """Open the data directory with the state machine in the process that ``config.chat_process`` selects."""
     if config.chat_process == "none":
         return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database))
-    from impl.chat.out_of_process.connection import Process
-    from impl.chat.out_of_process.proxy import MachineApart  # deferred: rarely used
+    from impl.chat.out_of_process.proxy import MachineApart, Process  # deferred: rarely used
 
     path = Path(database)
     machine = MachineApart(path, Process(path, is_child=config.chat_process == "child"), config.state_machine)

@@ -14,7 +14,11 @@ log and rebuild it if necessary, and replaces it by the state of a received snap
 
 from __future__ import annotations
 
+import os
+import socket
 import sqlite3
+import subprocess
+import sys
 import threading
 import time
 from collections import deque
@@ -22,7 +26,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 import structlog
 
@@ -50,6 +54,7 @@ from impl.chat.out_of_process.protocol import (
     answers,
     raised,
 )
+from impl.chat.out_of_process.server import address_of
 from impl.chat.search_index import Question
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, Replied, StateMachineStatistics
 from impl.chat.store.database import Origin, StateUnusable
@@ -70,22 +75,67 @@ POLL_S: Final = 0.05
 END_S: Final = 5.0
 """How long an orderly end waits for the process: as for a write of the log."""
 
+COMMAND: Final = [sys.executable, "-P", "-m", "impl", "statemachine", "--data-dir"]
+
+STANDARD_ERROR: Final = 2
+
 T = TypeVar("T")
 log = structlog.get_logger()
 
 
-class Reached(Protocol):
-    """The process, as ``impl.chat.out_of_process.connection.Process`` reaches it."""
+class Process:
+    """A child of this process, or one that somebody else starts."""
 
-    def dial(self) -> Any: ...
+    def __init__(self, database: Path, *, is_child: bool) -> None:
+        self._database = database
+        self._is_child = is_child
+        self._child: subprocess.Popen[bytes] | None = None
+        self._is_missed = False  # the log says so once
 
-    def end(self) -> None: ...
+    def dial(self) -> socket.socket:
+        """Connect to the process. Raises ``OSError`` while there is none, and ``StateUnusable`` if a child cannot do
+        its work."""
+        connection = socket.socket(socket.AF_UNIX)
+        try:
+            connection.connect(address_of(self._database))
+        except OSError:
+            connection.close()
+            if self._is_child:
+                self._start()
+            elif not self._is_missed:
+                self._is_missed = True
+                do = f"telegraft statemachine --data-dir {self._database.parent}"
+                log.warning("waiting for the process of the state machine", do=do)
+            raise
+        self._is_missed = False
+        return connection
+
+    def _start(self) -> None:
+        """Start the child, unless it runs. It ends with the calling thread."""
+        status = None if self._child is None else self._child.poll()
+        if status is not None and status > 0:
+            raise StateUnusable(f"the process of the state machine has ended with status {status}: the log says why")
+        if self._child is None or status is not None:
+            # A session of its own: Ctrl-C is for the node, which ends the process.
+            self._child = subprocess.Popen(
+                [*COMMAND, str(self._database.parent), "--parent-id", str(os.getpid())],
+                stdin=subprocess.DEVNULL,
+                stdout=STANDARD_ERROR,
+                start_new_session=True,
+            )
+
+    def end(self) -> None:
+        """End the child, if there is one."""
+        if self._child is not None:
+            self._child.kill()
+            self._child.wait()
+            Path(address_of(self._database)).unlink(missing_ok=True)
 
 
 class MachineApart:
     """The state machine of one node. Made in two steps, ``take`` and ``open``."""
 
-    def __init__(self, path: Path, process: Reached, program: Path | None = None) -> None:
+    def __init__(self, path: Path, process: Process, program: Path | None = None) -> None:
         self.path: Final = path
         self.origin = Origin()
         self.news = News()

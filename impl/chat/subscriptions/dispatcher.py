@@ -24,7 +24,7 @@ them: a listener that has an older one next in its queue falls behind. Thousands
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
@@ -32,10 +32,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import trio
 
-from impl.chat.commands import CatchUp, Event, ListMembers, Missed, Reply
+from impl.chat.commands import Event, Missed
 from impl.chat.subscriptions.change_log import Change
 from impl.chat.subscriptions.presence import Presence
-from impl.chat.subscriptions.subscriber import QUIET_S, Listener, Live
+from impl.chat.subscriptions.subscriber import QUIET_S, Ask, Listener, Live
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
@@ -63,9 +63,6 @@ LEADERLESS_S: Final = 3.0
 
 ASK_AGAIN_S: Final = 3600.0
 """Time after which a listener has the state machine check its session again, which may have expired."""
-
-Ask = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
-"""Answers a query in a session (0: in none), from the state as it is or, for True, by a linearizable read."""
 
 
 class FeedStatistics(msgspec.Struct, frozen=True):

@@ -17,18 +17,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from itertools import islice
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 import trio
 
 from impl.chat.commands import ListMembers, Members, Page
+from impl.chat.subscriptions.change_log import Change
+from impl.chat.subscriptions.subscriber import InChat, Listener, Subscriptions
 from impl.node.service import NotDone
-
-if TYPE_CHECKING:
-    from impl.chat.subscriptions.change_log import Change
-    from impl.chat.subscriptions.dispatcher import Feed
-    from impl.chat.subscriptions.subscriber import Listener
 
 ROUND_S: Final = 1.0
 """Time between two rounds: no listener gets news of a chat more often."""
@@ -55,15 +52,6 @@ CHATS_AT_ONCE: Final = 100
 """Chats whose members are looked up in one round, for some 20 ms. The others have their turn in the next rounds."""
 
 
-class InChat(msgspec.Struct, frozen=True):
-    """The members of a chat who are there, and those who are typing, as user ids in ascending order. The listener's own
-    user is there, too: if nobody is, the chat was deleted, or the user is no member any more."""
-
-    chat_id: int
-    here: tuple[int, ...]
-    typing: tuple[int, ...]
-
-
 class Present(msgspec.Struct, frozen=True, array_like=True):
     """The report of one node to the others."""
 
@@ -80,7 +68,7 @@ class _Heard(NamedTuple):
 class Presence:
     """The presence of users, as one node knows it."""
 
-    def __init__(self, feed: Feed) -> None:
+    def __init__(self, feed: Subscriptions) -> None:
         self.tell: Callable[[bytes], None] = _to_nobody
         """Sends ``Present`` to all other nodes, as far as they can be reached."""
         self._feed = feed

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Final, NamedTuple, Protocol
 
+import msgspec
 import trio
 
-from impl.chat.commands import CatchUp, Message, Missed, Rejected
-from impl.chat.subscriptions.presence import InChat
-
-if TYPE_CHECKING:
-    from impl.chat.subscriptions.dispatcher import Feed
+from impl.chat.commands import CatchUp, ListMembers, Message, Missed, Rejected, Reply
 
 QUEUE_EVENTS: Final = 1024
 """Messages in the queue of a live listener: more than clients send in one request. Each takes a few bytes here."""
@@ -26,6 +23,9 @@ know soon that a node is gone."""
 
 SKIP_EVENTS: Final = 1000
 """Messages that a listener with ``skips`` reads from the state before it is told of a gap: what a person may scroll."""
+
+Ask = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
+"""Answers a query in a session (0: in none), from the state as it is or, for True, by a linearizable read."""
 
 
 class Live:
@@ -53,6 +53,15 @@ class Live:
         self._texts = {}
 
 
+class InChat(msgspec.Struct, frozen=True):
+    """The members of a chat who are there, and those who are typing, as user ids in ascending order. The listener's own
+    user is there, too: if nobody is, the chat was deleted, or the user is no member any more."""
+
+    chat_id: int
+    here: tuple[int, ...]
+    typing: tuple[int, ...]
+
+
 class Gap(NamedTuple):
     """The listener has not been told of the messages after one position, up to another."""
 
@@ -68,11 +77,26 @@ class Ended(Exception):
         self.reason = reason
 
 
+class Subscriptions(Protocol):
+    """The part of ``dispatcher.Feed`` that subscribers and presence use."""
+
+    ask: Ask
+
+    @property
+    def last_id(self) -> int: ...
+    def follow(self, listener: Listener, missed: Missed) -> bool: ...
+    def fall_behind(self, listener: Listener) -> None: ...
+    def remove(self, listener: Listener) -> None: ...
+    def wake(self, listeners: Iterable[Listener]) -> None: ...
+    def users(self) -> set[int]: ...
+    def live_in(self, chat_id: int) -> Iterable[Listener]: ...
+
+
 class Listener:
     """One listener, made by ``Feed.listen``. Close it after use."""
 
     def __init__(
-        self, feed: Feed, user_id: int, session_id: int, position: int, only_chat: int, *, skips: bool
+        self, feed: Subscriptions, user_id: int, session_id: int, position: int, only_chat: int, *, skips: bool
     ) -> None:
         self.user_id = user_id
         self.session_id = session_id

@@ -8,7 +8,7 @@ from typing import ParamSpec, TypeVar
 import trio
 
 from impl.chat.commands import Message, OwnChat
-from impl.chat.subscriptions.presence import InChat
+from impl.chat.subscriptions.subscriber import InChat
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
 from impl.client.message_view import TEXTS, ChatLog, Shown

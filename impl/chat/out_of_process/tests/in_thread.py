@@ -10,7 +10,7 @@ from impl.chat.state_machine import ChatStateMachine
 
 
 class InThread:
-    """Stands for ``impl.chat.out_of_process.connection.Process``."""
+    """Stands for ``impl.chat.out_of_process.proxy.Process``."""
 
     def __init__(self, database, *, is_child=True, machine_class=ChatStateMachine):
         self.serving = Serving(database, machine_class)

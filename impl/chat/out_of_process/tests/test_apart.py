@@ -14,9 +14,8 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.out_of_process.connection import Process
 from impl.chat.out_of_process.protocol import Applied, Ended, Standing
-from impl.chat.out_of_process.proxy import MachineApart
+from impl.chat.out_of_process.proxy import MachineApart, Process
 from impl.chat.out_of_process.server import Serving, address_of, listen
 from impl.chat.out_of_process.tests.in_thread import InThread, opened
 from impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
@@ -162,7 +161,7 @@ def test_entries_are_sent_ahead_as_far_as_the_credit_allows(credit_bytes, most, 
 NODE = """
 import os, sys
 from pathlib import Path
-from impl.chat.out_of_process.connection import Process
+from impl.chat.out_of_process.proxy import Process
 from impl.chat.out_of_process.tests.in_thread import opened
 from impl.chat.tests.logs import the_log
 path = Path(sys.argv[1])

@@ -7,7 +7,8 @@ import trio
 from harness.simulation.memory_cluster import ask
 from impl.chat.commands import CreateUser, Join, Leave, Send
 from impl.chat.subscriptions import presence
-from impl.chat.subscriptions.presence import InChat, Present
+from impl.chat.subscriptions.presence import Present
+from impl.chat.subscriptions.subscriber import InChat
 from impl.http.wire import ID_MAX
 from impl.node.tests.chatting import chatting
 
