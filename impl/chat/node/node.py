@@ -65,6 +65,7 @@ from impl.node.node import Network, Node, NodeStatistics, monotonic_ms
 from impl.node.request_routing import RequestKind
 from impl.node.service import EARLIER_RELEASE, Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application
+from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import current_time
 from impl.storage.disk import Disk
@@ -182,7 +183,7 @@ class ChatNode:
         tasks = (
             self.feed.run,
             self.feed.presence.run,
-            partial(self.feed.keep_alive, raft.driver.leader_known.is_set),
+            partial(self.feed.keep_alive, lambda: raft.driver.core.leader_id != NOBODY),
             self._auth.run,
             self._erasure.run,
             partial(advance_log_time, raft, self._clock_ms),

@@ -1,0 +1,21 @@
+"""Subscribers of a whole node."""
+
+import pytest
+import trio
+
+from impl.chat.subscriptions.dispatcher import LEADERLESS_S
+from impl.chat.subscriptions.subscriber import Ended
+from impl.node.tests.chatting import chatting
+
+
+async def test_a_node_that_loses_its_leader_ends_its_subscriptions(tmp_path, autojump_clock):
+    async with chatting(tmp_path) as chat:
+        connected, isolated = chat.followers
+        staying, leaving = (chat.cluster.nodes[one].feed.listen(chat.user, position=0) for one in (connected, isolated))
+        await staying.read()
+        await leaving.read()
+        chat.cluster.isolate(isolated)
+        await trio.sleep(2 * LEADERLESS_S)
+        assert await staying.read() == []
+        with pytest.raises(Ended, match="no-leader"):
+            await leaving.read()
