@@ -21,7 +21,7 @@ import msgspec
 import trio
 
 from impl.chat.commands import Event, Missed, Rejected
-from impl.chat.subscriptions.presence import InChat
+from impl.chat.subscriptions.subscriber import InChat
 from impl.client import outcomes
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from impl.client.outcomes import AttemptOutcome

@@ -24,7 +24,8 @@ import trio
 
 from impl.chat.commands import ListMembers, Members, Page
 from impl.chat.subscriptions.change_log import Change
-from impl.chat.subscriptions.subscriber import InChat, Listener, Subscriptions
+from impl.chat.subscriptions.subscriber import InChat as InChat
+from impl.chat.subscriptions.subscriber import Listener, Subscriptions
 from impl.node.service import NotDone
 
 ROUND_S: Final = 1.0
