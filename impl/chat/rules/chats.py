@@ -25,7 +25,6 @@ from impl.chat.rules.context import (
 )
 from impl.chat.secrets import digest_of
 from impl.chat.store.applied_progress import Progress, bounds_of, storable
-from impl.chat.store.applied_progress import UnusableEntry as UnusableEntry
 from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.database import mark_format_2
 from impl.chat.subscriptions.change_log import missed

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.store import snapshot_export as snapshots
+from impl.chat.store import snapshots
 from impl.chat.tests.logs import LENGTH, applied, the_log
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry

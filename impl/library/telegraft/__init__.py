@@ -14,13 +14,12 @@ TYPE_CHECKING = False  # importing typing would slow down every start of the int
 if TYPE_CHECKING:
     from typing import Any
 
-    from impl.client.client import Client
+    from impl.client.client import Client, SyncClient
     from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-    from impl.client.sync import SyncClient
 
 __all__ = ["Client", "NotDone", "OutcomeUnknown", "RequestInvalid", "RequestRejected", "SyncClient"]
 
-_MODULES = {"Client": "impl.client.client", "SyncClient": "impl.client.sync"}
+_MODULES = {"Client": "impl.client.client", "SyncClient": "impl.client.client"}
 
 
 def __getattr__(name: str) -> "Any":

@@ -23,6 +23,7 @@ MOVED = {
     "harness.systems.adapters.chat": "harness.chat.system",
     "harness.tests.public_surface": "harness.tools.public_surface",
     "impl.chat.snapshot": "impl.chat.store.snapshot_export",
+    "impl.client.sync": "impl.client.client",
     "impl.http.tests.judged": "harness.tools.api_fuzzing",
     "impl.http.tests.reference": "harness.tools.api_reference",
     "impl.network.security": "impl.transport.peer_tls",

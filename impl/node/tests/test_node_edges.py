@@ -97,7 +97,7 @@ async def test_a_clock_beyond_the_last_id_is_named_by_every_node(tmp_path, autoj
         await cluster.leader()
         started = trio.current_time()
         for node in cluster.nodes.values():
-            with pytest.raises(NotDone, match=r"the clock is past 2094.*set it right") as caught:
+            with pytest.raises(NotDone, match=r"the clock is past 2094.*correct it") as caught:
                 await ask(node, CreateUser("t", "ann"))
             assert caught.value.reason == "wrong-clock"
         assert trio.current_time() - started < 0.1, "to wait would not help"
