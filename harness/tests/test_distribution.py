@@ -224,10 +224,10 @@ for check in one_run, checks.model("election", "ci"):
 @pytest.mark.long
 def test_saved_names_of_specifications_do_not_depend_on_the_layout(installed: Environment):
     program = """
-from telegraft.model_checks.counterexamples.subject import Subject
+from telegraft.model_checks.counterexamples.behavior import ModelInstance
 from telegraft.model_checks.profiles import two_phase
 from telegraft.spec import raft
-print(*(Subject("", module, None).specification_name() for module in (raft, two_phase)))
+print(*(ModelInstance("", module, None).specification_name() for module in (raft, two_phase)))
 """
     assert installed.run("python", "-c", program) == "spec.raft model_checks.models.two_phase"
 

@@ -1,4 +1,4 @@
-"""``telegraft model``: the specification and its checker. One module of ``commands`` for each sub-command."""
+"""The ``telegraft model`` command: model checking, counterexamples and conformance checks."""
 
 from __future__ import annotations
 
@@ -8,33 +8,30 @@ import typer
 
 from impl.cli.plain_help import PlainGroup
 from model_checks.cli.check import check_command
-from model_checks.cli.contracts import contracts_command
-from model_checks.cli.cover import cover_command
-from model_checks.cli.exit_codes import judging
-from model_checks.cli.explore import explore
+from model_checks.cli.common import with_exit_codes
+from model_checks.cli.conformance import contracts_command, cover_command, trace_command
+from model_checks.cli.explore import explore_command
 from model_checks.cli.mutants import mutants_command
-from model_checks.cli.replay import replay
-from model_checks.cli.trace import trace
-from model_checks.cli.why import why_command
+from model_checks.cli.saved_paths import replay_command, why_command
 
 model_app = typer.Typer(
     cls=PlainGroup,
-    help="Explore the specification: every interleaving, up to a bound.",
+    help="Model-check the specification, and check the implementation against it.",
     no_args_is_help=True,
     add_completion=False,
 )
 COMMANDS: dict[str, Callable[..., None]] = {
     "check": check_command,
     "mutants": mutants_command,
-    "replay": replay,
+    "replay": replay_command,
     "why": why_command,
-    "explore": explore,
-    "trace": trace,
+    "explore": explore_command,
+    "trace": trace_command,
     "contracts": contracts_command,
     "cover": cover_command,
 }
 for name, command in COMMANDS.items():
-    model_app.command(name)(judging(command))
+    model_app.command(name)(with_exit_codes(command))
 
 
 def register(app: typer.Typer) -> None:

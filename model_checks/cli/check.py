@@ -1,11 +1,6 @@
-"""``telegraft model check``: explore a profile, and report the result.
+"""``telegraft model check``: model-checks a profile and reports the result.
 
-Theory of operation
--------------------
-The exit code is the verdict: 0 valid, 1 violated, 2 the command cannot be understood, 3 unknown. With ``--json`` one
-object goes to standard output and all words go to standard error. While the search runs, one line is kept up to date on
-a terminal; elsewhere a line is printed every ``LINE_EVERY_S`` seconds. Ctrl-C ends the search like a deadline: the
-result so far is reported. A second Ctrl-C ends the command.
+The first Ctrl-C ends the search like a deadline and reports the partial result; a second one aborts the command.
 """
 
 from __future__ import annotations
@@ -24,8 +19,12 @@ import typer
 
 from impl.cli.options import JsonOption
 from linearizability.verdict import EXIT_CODES, ExitCode
-from model_checks.cli.exit_codes import NoAnswer
-from model_checks.cli.options import print_list
+from model_checks import profiles
+from model_checks.cli.common import CommandError, print_list
+from model_checks.cli.saved_paths import report_counterexample
+from model_checks.counterexamples.notation import action_text
+from model_checks.counterexamples.text import constants_text
+from model_checks.explorer.explore import Search, explore
 from model_checks.explorer.limits import Limits, Progress
 from model_checks.explorer.result import Path, Result
 from model_checks.explorer.transition_system import ExplorerError, WorkerLost
@@ -35,8 +34,7 @@ DEFAULT_PROFILE = "election"
 
 
 OUT_OF_MEMORY = (
-    "the memory of this machine did not suffice: end earlier with --max-states, keep fingerprints only with --memory, "
-    "or choose a smaller model"
+    "out of memory: stop earlier with --max-states, store only fingerprints with --memory, or choose a smaller model"
 )
 
 LINE_EVERY_S = 5.0
@@ -45,44 +43,41 @@ UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 
 
 def check_command(
-    profile: Annotated[str, typer.Option(help="Which model; 'list' names them all.")] = DEFAULT_PROFILE,
-    size: Annotated[str, typer.Option(help="ci: seconds. deep: as long as it takes.")] = "ci",
-    servers: Annotated[int | None, typer.Option(min=1, help="How many servers.", show_default=False)] = None,
-    values: Annotated[int | None, typer.Option(min=1, help="How many values clients ask for.")] = None,
-    max_term: Annotated[int | None, typer.Option(min=1, help="No server beyond this term.")] = None,
-    max_log: Annotated[int | None, typer.Option(min=0, help="No log longer than this.")] = None,
-    max_messages: Annotated[int | None, typer.Option(min=0, help="No more different messages under way.")] = None,
-    max_copies: Annotated[int | None, typer.Option(min=1, help="No more copies of one message.")] = None,
-    max_restarts: Annotated[int | None, typer.Option(min=0, help="No more crashes in one behaviour.")] = None,
-    max_losses: Annotated[int | None, typer.Option(min=0, help="No more messages lost or doubled.")] = None,
-    max_requests: Annotated[int | None, typer.Option(min=0, help="No more reads, changes and transfers.")] = None,
-    max_writes: Annotated[int | None, typer.Option(min=1, help="No more writes that wait for one disk.")] = None,
-    max_rounds: Annotated[int | None, typer.Option(min=1, help="No more confirmations of one leader.")] = None,
-    symmetry: Annotated[bool, typer.Option("--symmetry", help="One state of each orbit.")] = False,
-    workers: Annotated[int, typer.Option(min=0, help="Processes; 0: one for each core that is free.")] = 0,
-    simulate: Annotated[int, typer.Option(min=0, help="This number of random runs instead of a search.")] = 0,
-    seed: Annotated[int, typer.Option(help="Of the random runs.")] = 0,
+    profile: Annotated[str, typer.Option(help="The model to check; 'list' shows all.")] = DEFAULT_PROFILE,
+    size: Annotated[str, typer.Option(help="ci (takes seconds) or deep (larger bounds).")] = "ci",
+    servers: Annotated[int | None, typer.Option(min=1, help="Number of servers.", show_default=False)] = None,
+    values: Annotated[int | None, typer.Option(min=1, help="Number of distinct client values.")] = None,
+    max_term: Annotated[int | None, typer.Option(min=1, help="Maximum term.")] = None,
+    max_log: Annotated[int | None, typer.Option(min=0, help="Maximum log length.")] = None,
+    max_messages: Annotated[int | None, typer.Option(min=0, help="Maximum distinct messages in flight.")] = None,
+    max_copies: Annotated[int | None, typer.Option(min=1, help="Maximum copies of one message.")] = None,
+    max_restarts: Annotated[int | None, typer.Option(min=0, help="Maximum crashes in one behavior.")] = None,
+    max_losses: Annotated[int | None, typer.Option(min=0, help="Maximum lost or duplicated messages.")] = None,
+    max_requests: Annotated[int | None, typer.Option(min=0, help="Maximum reads, changes and transfers.")] = None,
+    max_writes: Annotated[int | None, typer.Option(min=1, help="Maximum unsynced writes per disk.")] = None,
+    max_rounds: Annotated[int | None, typer.Option(min=1, help="Maximum heartbeat rounds per leader.")] = None,
+    symmetry: Annotated[bool, typer.Option("--symmetry", help="Use symmetry reduction.")] = False,
+    workers: Annotated[int, typer.Option(min=0, help="Worker processes; 0 uses one per idle core.")] = 0,
+    simulate: Annotated[int, typer.Option(min=0, help="Do this many random runs instead of a search.")] = 0,
+    seed: Annotated[int, typer.Option(help="Seed for --simulate.")] = 0,
     weight: Annotated[
-        list[str] | None, typer.Option(help="NAME=NUMBER: how likely an action is drawn; 1 if not said.")
+        list[str] | None, typer.Option(help="NAME=NUMBER: weight of an action in --simulate; default 1.")
     ] = None,
-    depth_first: Annotated[bool, typer.Option("--depth-first", help="Down one path first.")] = False,
-    max_states: Annotated[int | None, typer.Option(min=1, help="End after this number of states.")] = None,
-    max_depth: Annotated[int | None, typer.Option(min=1, help="No path of more states.")] = None,
-    deadline: Annotated[float | None, typer.Option(min=0, help="End after this time, in seconds.")] = None,
-    memory: Annotated[str, typer.Option(help="Keep fingerprints only, in this much memory, like 512M.")] = "",
-    direct: Annotated[bool, typer.Option("--direct", help="Without the grouped compilation: slow, plain.")] = False,
+    depth_first: Annotated[bool, typer.Option("--depth-first", help="Search depth-first.")] = False,
+    max_states: Annotated[int | None, typer.Option(min=1, help="Stop after this many states.")] = None,
+    max_depth: Annotated[int | None, typer.Option(min=1, help="Maximum states on a path.")] = None,
+    deadline: Annotated[float | None, typer.Option(min=0, help="Stop after this many seconds.")] = None,
+    memory: Annotated[str, typer.Option(help="Store only fingerprints, in this much memory (e.g. 512M).")] = "",
+    direct: Annotated[bool, typer.Option("--direct", help="Disable step caching (slow).")] = False,
     save: Annotated[
-        File | None, typer.Option("--save", help="Keep the path that violates a property.", show_default=False)
+        File | None, typer.Option("--save", help="Save the counterexample to this file.", show_default=False)
     ] = None,
     page: Annotated[
-        File | None, typer.Option("--page", help="Write its story as an HTML page.", show_default=False)
+        File | None, typer.Option("--page", help="Write the counterexample as HTML.", show_default=False)
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Explore a model and judge its properties. Exit code: 0 valid, 1 violated, 2 unusable input, 3 unknown."""
-    from model_checks import profiles
-    from model_checks.explorer.explore import Search, explore
-
+    """Model-check a profile. Exit code: 0 valid, 1 violated, 2 usage error, 3 unknown."""
     if profile == "list":
         about = {each.name: each.about for each in profiles.PROFILES.values()}
         about["two-phase-N"] = f"two-phase commit among N resource managers, N up to {profiles.MAX_MANAGERS}"
@@ -94,19 +89,19 @@ def check_command(
     given |= {"max_writes": max_writes, "max_rounds": max_rounds}
     try:
         if size not in ("ci", "deep"):
-            raise ExplorerError(f"--size is ci or deep, not {size!r}")
+            raise ExplorerError(f"invalid --size {size!r}; expected ci or deep")
         if depth_first and simulate:
-            raise ExplorerError("--depth-first is a search and --simulate is none: choose one")
+            raise ExplorerError("--depth-first and --simulate are incompatible; choose one")
         if weight and not simulate:
-            raise ExplorerError("--weight is for random runs: say how many with --simulate, or leave it out")
+            raise ExplorerError("--weight requires --simulate")
         chosen = profiles.find(profile)
         constants = chosen.constants(
             "ci" if size == "ci" else "deep", {name: value for name, value in given.items() if value is not None}
         )
         search: Search = "simulation" if simulate else "depth-first" if depth_first else "breadth-first"
         interruption = Interruption()
-        limits = Limits(max_states, max_depth, deadline, bytes_of(memory) if memory else None, interruption.has_come)
-        with interruption, Telling() as telling:
+        limits = Limits(max_states, max_depth, deadline, parse_bytes(memory) if memory else None, interruption.is_set)
+        with interruption, ProgressPrinter() as progress:
             result = explore(
                 chosen.specification,
                 constants,
@@ -117,25 +112,23 @@ def check_command(
                 limits=limits,
                 runs=simulate or 1,
                 seed=seed,
-                weights=weights_of(weight or []),
-                on_progress=telling,
+                weights=parse_weights(weight or []),
+                on_progress=progress,
             )
     except WorkerLost as error:
-        raise NoAnswer(str(error), ExitCode.UNKNOWN) from None
+        raise CommandError(str(error), ExitCode.UNKNOWN) from None
     except ExplorerError as error:
-        raise NoAnswer(str(error)) from None
+        raise CommandError(str(error)) from None
     except MemoryError:
-        raise NoAnswer(OUT_OF_MEMORY, ExitCode.UNKNOWN) from None
+        raise CommandError(OUT_OF_MEMORY, ExitCode.UNKNOWN) from None
     if as_json:
-        typer.echo(json.dumps({"profile": chosen.name, "constants": named(constants), **record(result)}))
-    lines, problems = words(chosen.name, constants, result), list[str]()
+        typer.echo(json.dumps({"profile": chosen.name, "constants": constants_json(constants), **to_json(result)}))
+    lines, problems = report_lines(chosen.name, constants, result), list[str]()
     if result.path is not None:
-        from model_checks.cli.counterexample import counterexample
-
-        story, problems = counterexample(
+        trace, problems = report_counterexample(
             chosen.name, chosen.specification, constants, result.path, save=save, page=page
         )
-        lines += story
+        lines += trace
     typer.echo("\n".join(lines), err=as_json)
     for problem in problems:
         typer.echo(f"telegraft: {problem}", err=True)
@@ -145,8 +138,10 @@ def check_command(
 
 
 def free_cores() -> int:
-    """The number of idle cores, estimated from the load average of the last minute; at least one. Workers synchronise
-    at every level: one that has to wait for a core delays all others, and then fewer workers are faster."""
+    """Estimate the number of idle cores from the load average; at least one.
+
+    Workers synchronize at every level, so one that waits for a core delays all others.
+    """
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     try:
         busy = os.getloadavg()[0]
@@ -155,16 +150,16 @@ def free_cores() -> int:
     return max(1, min(cores, round(cores - busy)))
 
 
-def bytes_of(text: str) -> int:
-    """``512M`` -> 536870912. Raises ``ExplorerError``."""
+def parse_bytes(text: str) -> int:
+    """Parse a size such as ``512M`` into bytes. Raises ``ExplorerError``."""
     match = re.fullmatch(r"(\d+)([KMG]?)B?", text.upper())
     if not match:
-        raise ExplorerError(f"--memory {text!r}: a number of bytes, or with K, M or G behind it, like 512M")
+        raise ExplorerError(f"--memory {text!r}: expected a number of bytes with an optional K, M or G, like 512M")
     return int(match[1]) * UNITS[match[2]]
 
 
-def weights_of(texts: Sequence[str]) -> dict[str, float]:
-    """``["Timeout=0.1"]`` -> {"Timeout": 0.1}. Raises ``ExplorerError``."""
+def parse_weights(texts: Sequence[str]) -> dict[str, float]:
+    """Parse options such as ``Timeout=0.1`` into weights by action name. Raises ``ExplorerError``."""
     weights: dict[str, float] = {}
     for text in texts:
         name, _, number = text.partition("=")
@@ -173,7 +168,7 @@ def weights_of(texts: Sequence[str]) -> dict[str, float]:
         except ValueError:
             name = ""
         if not name:
-            raise ExplorerError(f"--weight {text!r}: the name of an action and a number, like Timeout=0.1")
+            raise ExplorerError(f"--weight {text!r}: expected an action name and a number, like Timeout=0.1")
         if name in weights:
             raise ExplorerError(f"--weight {text!r}: the weight of {name} is given twice")
         weights[name] = weight
@@ -181,32 +176,32 @@ def weights_of(texts: Sequence[str]) -> dict[str, float]:
 
 
 class Interruption:
-    """Within this block the first Ctrl-C only sets a flag; the next one interrupts the command as usual."""
+    """Context manager in which the first Ctrl-C only sets a flag; the next one interrupts as usual."""
 
     def __init__(self) -> None:
-        self._came = False
-        self._is_noted = False
+        self._is_set = False
+        self._is_installed = False
 
-    def has_come(self) -> bool:
-        return self._came
+    def is_set(self) -> bool:
+        return self._is_set
 
     def __enter__(self) -> None:
         # A background command of a shell script ignores Ctrl-C, and must continue to do so.
         if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
-            signal.signal(signal.SIGINT, self._note)
-            self._is_noted = True
+            signal.signal(signal.SIGINT, self._handle)
+            self._is_installed = True
 
     def __exit__(self, *exc: object) -> None:
-        if self._is_noted:
+        if self._is_installed:
             signal.signal(signal.SIGINT, signal.default_int_handler)
 
-    def _note(self, *signal_and_frame: object) -> None:
-        self._came = True
+    def _handle(self, *signal_and_frame: object) -> None:
+        self._is_set = True
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-class Telling:
-    """Lines of progress on standard error."""
+class ProgressPrinter:
+    """Prints progress to standard error: one updated line on a terminal, otherwise a line every ``LINE_EVERY_S``."""
 
     def __init__(self) -> None:
         self._on_terminal = sys.stderr.isatty()
@@ -214,13 +209,13 @@ class Telling:
         self._is_shown = False
 
     def __enter__(self) -> Callable[[Progress], None]:
-        return self._tell
+        return self._print
 
     def __exit__(self, *exc: object) -> None:
         if self._is_shown:
             sys.stderr.write("\r\x1b[K")
 
-    def _tell(self, progress: Progress) -> None:
+    def _print(self, progress: Progress) -> None:
         if progress.seconds < self._next_s:
             return
         if self._on_terminal:
@@ -234,20 +229,22 @@ class Telling:
 
 
 def columns() -> int:
-    """The width of the terminal behind standard error: a progress line that wraps could not be erased."""
+    """Return the terminal width of standard error; a progress line that wraps could not be erased."""
     try:
         return os.get_terminal_size(sys.stderr.fileno()).columns or shutil.get_terminal_size().columns
     except (OSError, ValueError):
         return shutil.get_terminal_size().columns
 
 
-def named(value: Any) -> Any:
-    """Constants for JSON: NamedTuples become objects, at every depth."""
-    return {name: named(each) for name, each in value._asdict().items()} if hasattr(value, "_asdict") else value
+def constants_json(value: Any) -> Any:
+    """Convert nested named tuples to dicts for JSON."""
+    return (
+        {name: constants_json(each) for name, each in value._asdict().items()} if hasattr(value, "_asdict") else value
+    )
 
 
-def record(result: Result) -> dict[str, Any]:
-    """The object of ``--json``."""
+def to_json(result: Result) -> dict[str, Any]:
+    """Return the object that ``--json`` prints."""
     return {
         "verdict": str(result.verdict),
         "reason": result.reason,
@@ -277,16 +274,12 @@ def record(result: Result) -> dict[str, Any]:
 
 
 def steps(path: Path) -> list[str]:
-    """The actions, as stories, files and `telegraft model why` write them."""
-    from model_checks.counterexamples.notation import action_text
-
+    """Return the actions of a path in the notation of traces and path files."""
     return ["stays as it is" if action is None else action_text(action) for action in path.actions]
 
 
-def words(name: str, constants: Any, result: Result) -> list[str]:
-    """The report as lines of text."""
-    from model_checks.counterexamples.text import constants_text
-
+def report_lines(name: str, constants: Any, result: Result) -> list[str]:
+    """Return the report as lines of text."""
     orbits = "orbits" if result.symmetry else "distinct states"
     lines = [
         f"{result.verdict}: {result.reason}",
@@ -296,7 +289,7 @@ def words(name: str, constants: Any, result: Result) -> list[str]:
     if result.stopped is not None:
         lines.append(f"ended early at {result.stopped}")
     if result.bytes_per_state is not None:
-        lines.append(f"{result.bytes_per_state:.0f} bytes of memory for each")
+        lines.append(f"{result.bytes_per_state:.0f} bytes of memory per state")
     if result.collision_probability:
         lines.append(f"probability that a state was missed: {result.collision_probability:.1e}")
     lines += [f"bound {each.bound} cut {each.steps:,} steps" for each in result.cut]

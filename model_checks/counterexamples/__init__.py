@@ -1,1 +1,1 @@
-"""A behaviour as a story: what happened, who did it, and only what changed; as text, as a page, as a file."""
+"""Presents behaviors of a specification, such as counterexamples, as text, HTML pages and replayable files."""

@@ -1,14 +1,8 @@
-"""Messages along a path: from the step that sends one to the step that takes it out of the network.
+"""Tracks each message along a path, from the step that sends it to the step that removes it from the network.
 
-Theory of operation
--------------------
-The messages in the network before and after a step are counted: the difference is what the step sent and took out. The
-message that the action is about is received, lost or doubled even where the network does not show it (specifications
-may leave a received message in flight, as it may come again).
-
-Equal messages cannot be told apart, so the oldest is the one that arrives. A message that stays in flight although it
-was received was *read*: this happens in specifications that receive a message in several steps, or whose network never
-removes one.
+A step's traffic is the difference between the networks before and after it. Equal messages are indistinguishable, so
+the oldest arrives first. A message that is received but stays in flight counts as *read*; this happens in
+specifications that receive in several steps or never remove messages.
 """
 
 from __future__ import annotations
@@ -17,14 +11,14 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
-from model_checks.counterexamples.behavior import Behaviour
+from model_checks.counterexamples.behavior import Behavior
 from model_checks.counterexamples.notation import text_of
 from model_checks.counterexamples.spec_introspection import Fate, Narration
 
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """The messages that one step sent, received, lost or duplicated, each as often as that happened."""
+    """The messages that one step sent, received, lost or duplicated, with repetitions."""
 
     sent: tuple[Any, ...] = ()
     received: tuple[Any, ...] = ()
@@ -35,19 +29,19 @@ class Traffic:
 
 @dataclass(slots=True)
 class Flight:
-    """One message. Steps count from 1; ``sent_at`` 0 means that it was there at the beginning."""
+    """The lifetime of one message. Steps count from 1; ``sent_at`` 0 means the initial state."""
 
     message: Any
     sent_at: int
-    copy_of: int | None = None  # the position of the flight that was doubled, in the list of flights
+    copy_of: int | None = None  # index of the flight that this one duplicates
     readings: list[int] = field(default_factory=list)  # steps that received it and left it in flight
     arrived_at: int | None = None
     lost_at: int | None = None
-    ended: bool = False  # received for good, or lost
+    ended: bool = False  # consumed or lost
 
 
 def traffic(narration: Narration, before: Any, action: Any, after: Any) -> Traffic:
-    """The traffic of one step."""
+    """Return the traffic of one step."""
     old, new = narration.in_flight(before), narration.in_flight(after)
     sent, gone = new - old, old - new
     about = narration.message_of(action, old)
@@ -72,8 +66,8 @@ def _in_order(counted: Counter[Any]) -> tuple[Any, ...]:
     return tuple(sorted(counted.elements(), key=text_of))
 
 
-def flights(narration: Narration, path: Behaviour) -> tuple[list[Traffic], list[Flight]]:
-    """The traffic of each step, and every message that was ever in flight, in the order of departure."""
+def flights(narration: Narration, path: Behavior) -> tuple[list[Traffic], list[Flight]]:
+    """Return the traffic of each step, and the lifetime of every message in the order sent."""
     found = [Flight(message, 0) for message in _in_order(narration.in_flight(path.states[0]))]
     by_step = [
         traffic(narration, before, action, after)

@@ -1,11 +1,7 @@
-"""The story of a path: numbered steps, each with who did what, what changed, and what went over the network.
+"""Builds the annotated trace of a path: for each step, who acted, what changed and which messages moved.
 
-Theory of operation
--------------------
-``tell`` computes everything that text, page and browser show, once; they only lay it out. A story is a value: the same
-path gives the same story in every process.
-
-Changes of the network are shown as arrows, so the fields that hold nothing but messages are left out of the changes.
+The text, the HTML page and the state browser only lay out this trace. The same path gives the same trace in every
+process.
 """
 
 from __future__ import annotations
@@ -14,10 +10,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from model_checks.counterexamples.behavior import Behaviour, behaviour
+from model_checks.counterexamples.behavior import Behavior, to_behavior
 from model_checks.counterexamples.message_tracking import Flight, Traffic, flights
 from model_checks.counterexamples.notation import action_text
-from model_checks.counterexamples.property_results import Standing, Status, broken, judge
+from model_checks.counterexamples.property_results import Outcome, Status, evaluate_properties, violations
 from model_checks.counterexamples.spec_introspection import Narration
 from model_checks.counterexamples.state_diff import Change, difference
 from model_checks.explorer.result import Path
@@ -26,7 +22,7 @@ from spec.language import Eventually
 
 @dataclass(frozen=True, slots=True)
 class Arrow:
-    """A message in words. ``what`` is "sends", "receives", "reads" (and it stays in flight), "lost" or "doubled"."""
+    """A message event. ``what`` is "sends", "receives", "reads" (stays in flight), "lost" or "doubled"."""
 
     what: str
     source: str
@@ -34,13 +30,13 @@ class Arrow:
     content: str
 
     def text(self) -> str:
-        """``sends     server 1 -> server 2: RequestVote(term=2)``."""
+        """Format as ``sends     server 1 -> server 2: RequestVote(term=2)``."""
         return f"{self.what:<9} {self.source} -> {self.dest}: {self.content}"
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One step. ``number`` counts from 1; ``actor`` is a name, or empty when the network acts."""
+    """One step of a trace. ``number`` counts from 1; ``actor`` is empty if the network acts."""
 
     number: int
     action: Any
@@ -54,48 +50,51 @@ class Step:
     reached: tuple[str, ...]
 
     def headline(self) -> str:
-        """``server 2: BecomeLeader(2)``."""
+        """Format as ``server 2: BecomeLeader(2)``."""
         return f"{self.actor}: {self.words}" if self.actor else self.words
 
 
 @dataclass(frozen=True, slots=True)
-class Story:
-    """The story of a path."""
+class Trace:
+    """A path annotated with its steps, message lifetimes and property statuses."""
 
     name: str  # of the profile or the specification
     constants: Any
-    path: Behaviour
+    path: Behavior
     steps: tuple[Step, ...]
     statuses: tuple[Status, ...]
-    lanes: tuple[tuple[Any, str], ...]  # id and name of everybody who acts, sends or receives
+    lanes: tuple[tuple[Any, str], ...]  # id and name of each participant
     flights: tuple[Flight, ...]
     narration: Narration
 
     @property
     def violated(self) -> list[Status]:
-        return broken(self.statuses)
+        return violations(self.statuses)
 
 
-def tell(specification: Any, constants: Any, path: Path, name: str) -> Story:
-    """The story of a path of this specification; ``name`` is shown as the name of the model."""
-    told = behaviour(path)
-    narration = Narration(specification, constants, told.states[0])
-    statuses = tuple(judge(specification, constants, told))
-    by_step, under_way = flights(narration, told)
-    steps = tuple(_step(narration, told, number, moved, statuses) for number, moved in enumerate(by_step, 1))
-    return Story(
+def build_trace(specification: Any, constants: Any, path: Path, name: str) -> Trace:
+    """Return the annotated trace of a path. ``name`` is displayed as the name of the model."""
+    unrolled = to_behavior(path)
+    narration = Narration(specification, constants, unrolled.states[0])
+    statuses = tuple(evaluate_properties(specification, constants, unrolled))
+    by_step, lifetimes = flights(narration, unrolled)
+    steps = tuple(_step(narration, unrolled, number, moved, statuses) for number, moved in enumerate(by_step, 1))
+    return Trace(
         name=name,
         constants=constants,
-        path=told,
+        path=unrolled,
         steps=steps,
         statuses=statuses,
-        lanes=tuple((id_, narration.server_name(id_)) for id_ in _lanes(narration, steps, under_way)),
-        flights=tuple(under_way),
+        lanes=tuple((id_, narration.server_name(id_)) for id_ in _lanes(narration, steps, lifetimes)),
+        flights=tuple(lifetimes),
         narration=narration,
     )
 
 
-def _step(narration: Narration, path: Behaviour, number: int, moved: Traffic, statuses: tuple[Status, ...]) -> Step:
+Story, tell = Trace, build_trace  # the names in earlier releases
+
+
+def _step(narration: Narration, path: Behavior, number: int, moved: Traffic, statuses: tuple[Status, ...]) -> Step:
     before, action, after = path.states[number - 1], path.actions[number - 1], path.states[number]
     about = narration.message_of(action, narration.in_flight(before))
     actor = narration.actor(action, about)
@@ -108,13 +107,13 @@ def _step(narration: Narration, path: Behaviour, number: int, moved: Traffic, st
         actor="" if actor is None else narration.server_name(actor),
         changes=tuple(changes(narration, before, after)),
         arrows=tuple(arrows(narration, moved)),
-        violated=_names(statuses, Standing.VIOLATED, number),
-        reached=_names(statuses, Standing.REACHED, number),
+        violated=_names(statuses, Outcome.VIOLATED, number),
+        reached=_names(statuses, Outcome.REACHED, number),
     )
 
 
-def _names(statuses: Iterable[Status], standing: Standing, since: int) -> tuple[str, ...]:
-    """The properties with this standing since this step. Without liveness: a whole loop violates that, never a step."""
+def _names(statuses: Iterable[Status], standing: Outcome, since: int) -> tuple[str, ...]:
+    """Return the properties that got this status at this step. Liveness is excluded: only a loop violates it."""
     return tuple(
         status.checked.name
         for status in statuses
@@ -123,18 +122,18 @@ def _names(statuses: Iterable[Status], standing: Standing, since: int) -> tuple[
 
 
 def changes(narration: Narration, before: Any, after: Any) -> list[Change]:
-    """The changes without those of the messages, which are shown as arrows."""
-    told_as_arrows = narration.message_fields()
-    network_speaks = narration.in_flight(before) or narration.in_flight(after)
+    """Return the state changes of a step, except those of the network, which are shown as arrows."""
+    message_fields = narration.message_fields()
+    has_messages = narration.in_flight(before) or narration.in_flight(after)
     return [
         change
         for change in difference(before, after)
-        if not (network_speaks and change.where and change.where[0] in told_as_arrows)
+        if not (has_messages and change.where and change.where[0] in message_fields)
     ]
 
 
 def arrows(narration: Narration, moved: Traffic) -> list[Arrow]:
-    """The traffic of a step, in the order in which it reads: what arrived, was lost or doubled, then what was sent."""
+    """Return the traffic of a step in display order: incoming, lost and duplicated messages, then sent ones."""
     ordered = (
         ("reads", moved.read),
         ("receives", moved.received),
@@ -151,10 +150,10 @@ def arrow(narration: Narration, what: str, message: Any) -> Arrow:
     return Arrow(what, narration.server_name(source), narration.server_name(dest), narration.content(message))
 
 
-def _lanes(narration: Narration, steps: tuple[Step, ...], under_way: list[Flight]) -> list[Any]:
-    """Servers first; then all others that act, send or receive, in the order of appearance."""
+def _lanes(narration: Narration, steps: tuple[Step, ...], lifetimes: list[Flight]) -> list[Any]:
+    """Return the participants: servers first, then all others in order of appearance."""
     seen = list(narration.servers())
-    for flight in under_way:
+    for flight in lifetimes:
         seen.extend(end for end in narration.ends(flight.message) or () if end not in seen)
     seen.extend(step.actor_id for step in steps if step.actor_id is not None and step.actor_id not in seen)
     return list(dict.fromkeys(seen))

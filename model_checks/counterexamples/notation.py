@@ -1,20 +1,14 @@
-"""The notation in which values of specifications are written, and read back.
+"""Formats the values and actions of specifications as text, and parses them back.
 
-Theory of operation
--------------------
-One text for each value, and one value for each text: ``Entry(term=2, value=a)``, ``(1, 2)``, ``{1, 3}``,
-``Role.LEADER``. It is what Python would print, with four differences: members of sets are in the order of their texts,
-so that the text is the same in every process; strings that are words stand without quotation marks, because they are
-read aloud; a field ``mtype`` that holds the name of the class, which stands in front already, is left out; and an
-action has no field names, as in ``BecomeLeader(2)``, because papers write it so. Whatever could hide or reorder text
-(controls, direction marks, line ends) stands in quotation marks, escaped.
+The notation is like Python's ``repr``, as in ``Entry(term=2, value=a)`` or ``Role.LEADER``, with these differences:
 
-``text_of`` is also the identity of a value: files name states by the digest of their texts, and actions by the texts
-themselves. ``brief_of`` is for readers: it leaves out what a record holds by default, as features that a model does not
-have, and is read back as the same value.
+- Set members are sorted, so the text is the same in every process.
+- Identifier-like strings are unquoted. Control and direction characters are always quoted and escaped.
+- An ``mtype`` field that repeats the class name is omitted.
+- Actions have no field names, as in ``BecomeLeader(2)``.
 
-Reading is parsing, never evaluation: the text is taken apart by Python's own parser, and the only names that can be
-called are the classes of values in the ``Vocabulary`` of the specification at hand.
+The text also identifies a value: path files store digests of state texts, and action texts. Parsing never evaluates
+code; only the value classes in the specification's ``Vocabulary`` can be constructed.
 """
 
 from __future__ import annotations
@@ -32,38 +26,38 @@ from types import ModuleType
 from typing import Any
 
 TEXT_MAX_CHARACTERS = 100_000
-"""The longest text that is read: longer than any action, short enough for Python's parser."""
+"""Longer than any action, and short enough for Python's parser."""
 
 ACTION_MAX_CHARACTERS = 4000
-"""The longest action that is read. Actions on messages that hold a log have some hundred characters."""
+"""Actions on messages that contain a log have a few hundred characters."""
 
 NUMBER_MAX_BITS = 1024
-"""The largest number that is read: far beyond all that specifications count, far below what Python refuses to print."""
+"""Far above any number in a specification, and far below Python's limit for printing integers."""
 
 QUOTED_MAX_CHARACTERS = 80
 """The longest text that is quoted in an error message."""
 
 DEPTH_MAX = 60
-"""The deepest nesting of brackets that is read: deeper than any value, below the parser's own bound."""
+"""Maximum bracket nesting: deeper than any value, and below the parser's own limit."""
 
 DIGEST_CHARACTERS = 16
-"""64 bits: two states of one path have the same digest by chance once in 10^15 files of 100 steps."""
+"""64 bits: two states of a path collide once in 10^15 files of 100 steps."""
 
 TAG = "mtype"
-"""The field with the name of a record's class, so that records of different classes are never equal."""
+"""The field that holds a record's class name, so that records of different classes are never equal."""
 
 ARGUMENTS = "arguments"
-"""The field of an action that holds, in a tuple, all its parameters that have no field of their own."""
+"""The action field that holds a tuple of all parameters without a field of their own."""
 
-_WORDS_OF_PYTHON = frozenset(keyword.kwlist)
+_KEYWORDS = frozenset(keyword.kwlist)
 
 
 class NotationError(Exception):
-    """A text is no value; the message says where and what to do."""
+    """A text cannot be parsed as a value or action."""
 
 
 def fields_of(value: Any) -> Mapping[str, Any] | None:
-    """The fields of a NamedTuple or a frozen dataclass, in their order; None for other values."""
+    """Return the fields of a named tuple or dataclass in order, or None for other values."""
     names = getattr(type(value), "_fields", None)
     if isinstance(value, tuple) and names is not None:
         return dict(zip(names, value, strict=True))
@@ -72,8 +66,8 @@ def fields_of(value: Any) -> Mapping[str, Any] | None:
     return None
 
 
-def told_fields_of(value: Any) -> Mapping[str, Any] | None:
-    """The fields that are not at their defaults."""
+def non_default_fields(value: Any) -> Mapping[str, Any] | None:
+    """Return the fields that differ from their defaults, or None if the value is not a record."""
     fields = fields_of(value)
     if fields is None:
         return None
@@ -82,45 +76,45 @@ def told_fields_of(value: Any) -> Mapping[str, Any] | None:
 
 
 def _defaults_of(kind: type) -> Mapping[str, Any]:
-    """The defaults of the fields of a class."""
+    """Return the default values of a record class's fields."""
     defaults: Mapping[str, Any] | None = getattr(kind, "_field_defaults", None)
     if defaults is None:
         defaults = {f.name: f.default for f in dataclasses.fields(kind) if f.default is not dataclasses.MISSING}
     return defaults
 
 
-def brief_of(value: Any) -> str:
-    """The text of a value, without the fields of records that are at their defaults."""
-    return text_of(value, told_fields_of)
+def brief_text(value: Any) -> str:
+    """Format a value without the fields that have their defaults. The text parses back to the same value."""
+    return text_of(value, non_default_fields)
 
 
-def text_of(value: Any, fields_told: Callable[[Any], Mapping[str, Any] | None] = fields_of) -> str:
-    """The text of a value."""
+def text_of(value: Any, select_fields: Callable[[Any], Mapping[str, Any] | None] = fields_of) -> str:
+    """Format a value as its canonical text."""
     if isinstance(value, Enum):
         return f"{type(value).__name__}.{value.name}"
     if isinstance(value, str):
         return str(value) if _is_word(value) else repr(str(value))
-    fields = fields_told(value)
+    fields = select_fields(value)
     if fields is not None:
         kind = type(value).__name__
-        told = (
-            f"{name}={text_of(inner, fields_told)}" for name, inner in fields.items() if (name, inner) != (TAG, kind)
+        parts = (
+            f"{name}={text_of(inner, select_fields)}" for name, inner in fields.items() if (name, inner) != (TAG, kind)
         )
-        return f"{kind}({', '.join(told)})"
+        return f"{kind}({', '.join(parts)})"
     if isinstance(value, tuple):
-        texts = [text_of(inner, fields_told) for inner in value]
+        texts = [text_of(inner, select_fields) for inner in value]
         return f"({texts[0]},)" if len(value) == 1 else f"({', '.join(texts)})"
     if isinstance(value, frozenset | set):
-        return f"{{{', '.join(sorted(text_of(inner, fields_told) for inner in value))}}}"
+        return f"{{{', '.join(sorted(text_of(inner, select_fields) for inner in value))}}}"
     return repr(value)
 
 
 def _is_word(text: str) -> bool:
-    return text.isascii() and text.isidentifier() and text not in _WORDS_OF_PYTHON
+    return text.isascii() and text.isidentifier() and text not in _KEYWORDS
 
 
 def digest_of(*texts: str) -> str:
-    """A digest of texts, in hexadecimal. It includes their lengths, so that texts do not run into each other."""
+    """Return a hexadecimal digest of the texts, each prefixed with its length."""
     hashed = hashlib.sha256()
     for text in texts:
         data = text.encode("utf-8", "surrogatepass")
@@ -133,7 +127,7 @@ def digest_of(*texts: str) -> str:
 
 
 def action_name(action: Any) -> str:
-    """The name of an action: its field or attribute ``name``, or its first element, or the name of its class."""
+    """Return an action's ``name`` attribute, or else its first element or its class name."""
     name = getattr(action, "name", None)
     if isinstance(name, str):
         return name
@@ -145,17 +139,15 @@ def action_name(action: Any) -> str:
 
 
 def action_parameters(action: Any) -> dict[str, Any]:
-    """The parameters of an action: name -> value. Parameters without names are named by their positions, which count
-    from 1.
+    """Return an action's parameters by name; unnamed ones are keyed by position, starting at 1.
 
-    If one class serves for all actions (it has a field ``name``), the parameters that an action does not have are at
-    their defaults, and are left out here.
+    If all actions share one class (it has a ``name`` field), fields with default values are not parameters.
     """
     fields = fields_of(action)
     if fields is None:
         values = action[1:] if isinstance(action, tuple) and action and isinstance(action[0], str) else ()
         return {str(position): value for position, value in enumerate(values, 1)}
-    held = _held_in(fields)
+    held = _positional_field(fields)
     found: dict[str, Any] = {}
     for name, value in fields.items():
         if name == held:
@@ -165,8 +157,8 @@ def action_parameters(action: Any) -> dict[str, Any]:
     return found
 
 
-def _held_in(fields: Mapping[str, Any]) -> str | None:
-    """The field of an action whose value, a tuple, is a row of parameters: ``arguments``, or the only one there is."""
+def _positional_field(fields: Mapping[str, Any]) -> str | None:
+    """Return the field that holds a tuple of positional parameters: ``arguments``, or the only field."""
     others = [name for name in fields if name != "name"]
     if "name" not in fields:
         return None
@@ -178,14 +170,13 @@ def _held_in(fields: Mapping[str, Any]) -> str | None:
 
 
 def _is_left_out(action: Any, field: str, value: Any) -> bool:
-    """Whether a parameter of a class for many actions is at its default: this action does not have it."""
+    """Return whether a field of a shared action class has its default, and so is not a parameter."""
     defaults = _defaults_of(type(action))
     return "name" in (fields_of(action) or {}) and field in defaults and bool(defaults[field] == value)
 
 
 def action_text(action: Any, *, elided: Any = None) -> str:
-    """``BecomeLeader(2)``; an action without parameters is its name alone. ``elided`` is a parameter to be left out, as
-    in ``HandleRequestVote(2, ...)``, where its value is shown elsewhere."""
+    """Format an action as ``BecomeLeader(2)``, or as its name alone. The ``elided`` parameter is shown as ``...``."""
     parameters = action_parameters(action).values()
     values = ["..." if elided is not None and value is elided else text_of(value) for value in parameters]
     name = action_name(action)
@@ -193,41 +184,40 @@ def action_text(action: Any, *, elided: Any = None) -> str:
     return f"{name}({', '.join(values)})" if values else name
 
 
-# --- reading ---------------------------------------------------------------------------------------------------------
+# --- parsing ---
 
 
 class Vocabulary:
-    """The classes of the values of one specification, and examples of its actions.
+    """Parses values and actions of one specification, using its value classes and example actions.
 
-    The classes are those in the specification's module, those in the modules of the same package from which these come,
-    and those of values that were met.
+    The classes come from the specification's module, the modules of its package that define them, and values seen.
     """
 
     def __init__(self, specification: Any, actions: Iterable[Any] = (), names: Iterable[str] = ()) -> None:
-        """``actions`` are examples, ``names`` those of all actions, as far as the specification tells them."""
+        """Start with example ``actions`` and the action ``names`` that the specification declares."""
         self._names = frozenset(names)
         self._classes: dict[str, type] = {}
         self._actions: dict[str, Any] = {}
         home = specification if isinstance(specification, ModuleType) else sys.modules[type(specification).__module__]
         found = _classes_in(home)
-        beside = {kind.__module__ for kind in found if _package(kind.__module__) == _package(home.__name__)}
-        for kind in [*found, *(kind for name in sorted(beside) for kind in _classes_in(sys.modules[name]))]:
+        siblings = {kind.__module__ for kind in found if _package(kind.__module__) == _package(home.__name__)}
+        for kind in [*found, *(kind for name in sorted(siblings) for kind in _classes_in(sys.modules[name]))]:
             self._classes.setdefault(kind.__name__, kind)
         for action in actions:
             self.learn(action)
 
     def learn(self, action: Any) -> None:
-        """Learn from an example how an action is built, and which classes of values it holds."""
+        """Register an example action and the classes of its values."""
         self._actions.setdefault(action_name(action), action)
-        self.meet(action)
+        self.learn_classes(action)
 
-    def meet(self, value: Any) -> None:
-        """Learn the classes of a value, and of all that it holds."""
+    def learn_classes(self, value: Any) -> None:
+        """Register the classes of a value and of everything in it."""
         fields = fields_of(value)
         if fields is not None:
             self._classes.setdefault(type(value).__name__, type(value))
         for inner in fields.values() if fields is not None else value if isinstance(value, tuple | frozenset) else ():
-            self.meet(inner)
+            self.learn_classes(inner)
 
     def action_names(self) -> list[str]:
         return sorted(self._names.union(self._actions))
@@ -236,39 +226,36 @@ class Vocabulary:
         return [self._actions[name] for name in sorted(self._actions)]
 
     def value(self, text: str) -> Any:
-        """The value of a text. Raises ``NotationError``."""
-        return self._read(_parsed(text), text)
+        """Parse a value. Raises ``NotationError``."""
+        return self._read(_parse(text), text)
 
     def action(self, text: str) -> Any:
-        """The action of a text, whether or not it is enabled anywhere. Raises ``NotationError``.
-
-        Its name must be known here, and the number of its parameters must be right.
-        """
+        """Parse an action, enabled or not. Raises ``NotationError`` for an unknown name or wrong parameters."""
         if len(text) > ACTION_MAX_CHARACTERS:
             raise NotationError(f"an action has at most {ACTION_MAX_CHARACTERS:,} characters")
         name, arguments = call_parts(text)
         example = self._actions.get(name)
         if example is None:
             if name in self._names:
-                return self._unmet(name, arguments, text)
-            raise NotationError(f"no action is named {_short(name)}: {nearest(name, self.action_names())}")
+                return self._build_without_example(name, arguments, text)
+            raise NotationError(f"no action is named {_short(name)}: {suggestion(name, self.action_names())}")
         parameters = list(action_parameters(example))
         values: dict[str, Any] = {}
         for position, (keyword_name, node) in enumerate(arguments):
             parameter = keyword_name or (parameters[position] if position < len(parameters) else None)
             if parameter is None or parameter not in parameters or parameter in values:
-                raise NotationError(_takes(example))
+                raise NotationError(_usage(example))
             values[parameter] = self._read(node, text)
         if len(values) != len(parameters):
-            raise NotationError(_takes(example))
-        built = _rebuilt(example, [values[parameter] for parameter in parameters])
+            raise NotationError(_usage(example))
+        built = _with_parameters(example, [values[parameter] for parameter in parameters])
         for parameter in parameters:
             if parameter not in action_parameters(built):
-                raise NotationError(f"{_takes(example)}; {text_of(values[parameter])} stands for none")
+                raise NotationError(f"{_usage(example)}; {text_of(values[parameter])} stands for none")
         return built
 
-    def _unmet(self, name: str, arguments: list[tuple[str | None, ast.expr]], text: str) -> Any:
-        """Build an action of which there is no example, from the class that all actions share."""
+    def _build_without_example(self, name: str, arguments: list[tuple[str | None, ast.expr]], text: str) -> Any:
+        """Build an action that has no example, using the class that all actions share."""
         shared = {type(example) for example in self._actions.values() if "name" in (fields_of(example) or {})}
         if len(shared) != 1:
             raise NotationError(f"{name} was enabled nowhere near this path, so it is not known how it is written")
@@ -277,7 +264,7 @@ class Vocabulary:
         known = [field for field in fields if field != "name"]
         given = {parameter: self._read(node, text) for parameter, node in arguments if parameter is not None}
         row = [self._read(node, text) for parameter, node in arguments if parameter is None]
-        held = _held_in(fields)
+        held = _positional_field(fields)
         if row and held is None:
             raise NotationError(
                 f"{name} was enabled nowhere near this path: write its parameters by name, {', '.join(known)}, "
@@ -293,35 +280,35 @@ class Vocabulary:
             case ast.Constant(value=None | bool() | str() | bytes() as value):
                 return value
             case ast.Constant(value=int() | float() as number):
-                return _moderate(number)
+                return _check_size(number)
             case ast.Name(id=name):
                 return name
             case ast.UnaryOp(op=ast.USub(), operand=ast.Constant(value=int() | float() as number)) if not isinstance(
                 number, bool
             ):
-                return -_moderate(number)
+                return -_check_size(number)
             case ast.Tuple(elts=elements) | ast.List(elts=elements):
                 return tuple(self._read(element, text) for element in elements)
             case ast.Set(elts=elements):
                 try:
                     return frozenset(self._read(element, text) for element in elements)
                 except TypeError as error:
-                    raise NotationError(f"{_source(node, text)} is no set of plain values") from error
+                    raise NotationError(f"{_source(node, text)} is not a set of plain values") from error
             case ast.Dict(keys=[]):
                 return frozenset()
             case ast.Attribute(value=ast.Name(id=name), attr=member):
                 found = self._classes.get(name)
                 if found is not None and issubclass(found, Enum) and member in found.__members__:
                     return found[member]
-                raise NotationError(f"{_short(f'{name}.{member}')} is no value here")
+                raise NotationError(f"{_short(f'{name}.{member}')} is not a known value")
             case ast.Call(func=ast.Name(id=name), args=positional, keywords=named) if all(k.arg for k in named):
-                return self._built(name, positional, named, text)
-        raise NotationError(f"{_source(node, text)} in {_short(text)!r} is no plain value")
+                return self._construct(name, positional, named, text)
+        raise NotationError(f"{_source(node, text)} in {_short(text)!r} is not a plain value")
 
-    def _built(self, name: str, positional: list[ast.expr], named: list[ast.keyword], text: str) -> Any:
+    def _construct(self, name: str, positional: list[ast.expr], named: list[ast.keyword], text: str) -> Any:
         found = self._classes.get(name)
         if found is None or issubclass(found, Enum):
-            raise NotationError(f"nothing is named {_short(name)} here: {nearest(name, self._classes)}")
+            raise NotationError(f"nothing is named {_short(name)} here: {suggestion(name, self._classes)}")
         given = {str(inner.arg): self._read(inner.value, text) for inner in named}
         fields = getattr(found, "_fields", ())
         if TAG in fields[len(positional) :]:
@@ -333,7 +320,7 @@ class Vocabulary:
 
 
 def _classes_in(module: ModuleType) -> list[type]:
-    """The classes of values in a module, defined there or imported."""
+    """Return the value classes that a module defines or imports."""
     return [
         value
         for value in vars(module).values()
@@ -347,8 +334,8 @@ def _package(module: str) -> str:
 
 
 def call_parts(text: str) -> tuple[str, list[tuple[str | None, ast.expr]]]:
-    """``Name(1, field=2)`` as the name and its arguments. Raises ``NotationError``."""
-    node = _parsed(text)
+    """Split ``Name(1, field=2)`` into its name and arguments. Raises ``NotationError``."""
+    node = _parse(text)
     match node:
         case ast.Name(id=name) | ast.Constant(value=str() as name):
             return name, []
@@ -356,10 +343,10 @@ def call_parts(text: str) -> tuple[str, list[tuple[str | None, ast.expr]]]:
             keyword_.arg for keyword_ in named
         ):
             return name, [*((None, arg) for arg in args), *((keyword_.arg, keyword_.value) for keyword_ in named)]
-    raise NotationError(f"{_short(text)!r} is no action: write its name and its parameters, as in BecomeLeader(2)")
+    raise NotationError(f"{_short(text)!r} is not an action: write its name and its parameters, as in BecomeLeader(2)")
 
 
-def _parsed(text: str) -> ast.expr:
+def _parse(text: str) -> ast.expr:
     depth = deepest = 0
     for character in text:
         depth += (character in "([{") - (character in ")]}")
@@ -367,16 +354,16 @@ def _parsed(text: str) -> ast.expr:
     if len(text) > TEXT_MAX_CHARACTERS or deepest > DEPTH_MAX:
         raise NotationError(
             f"the text is too long or too deep to be read: at most {TEXT_MAX_CHARACTERS:,} characters and "
-            f"{DEPTH_MAX} brackets inside each other"
+            f"{DEPTH_MAX} nested brackets"
         )
     try:
         return ast.parse(text.strip(), mode="eval").body
     except (SyntaxError, ValueError, MemoryError, RecursionError):
-        raise NotationError(f"{_short(text)!r} cannot be read: write values as stories show them") from None
+        raise NotationError(f"{_short(text)!r} cannot be read: write values as traces show them") from None
 
 
-def _moderate(number: float) -> float:
-    """The number, if it is small enough to be counted with and printed."""
+def _check_size(number: float) -> float:
+    """Return the number, or raise ``NotationError`` if it is too large."""
     if isinstance(number, int):
         if number.bit_length() > NUMBER_MAX_BITS:
             raise NotationError(f"a number of {number.bit_length():,} bits is too large: at most {NUMBER_MAX_BITS:,}")
@@ -386,7 +373,7 @@ def _moderate(number: float) -> float:
 
 
 def _source(node: ast.expr, text: str) -> str:
-    """The part of a text from which a node was read. It is cut out of the text, so its depth does not matter."""
+    """Return the source text of a node. Slicing, unlike unparsing, works at any depth."""
     return _short(ast.get_source_segment(text.strip(), node) or text)
 
 
@@ -394,14 +381,14 @@ def _short(text: str) -> str:
     return text if len(text) <= QUOTED_MAX_CHARACTERS else text[: QUOTED_MAX_CHARACTERS - 3] + "..."
 
 
-def _rebuilt(example: Any, values: list[Any]) -> Any:
-    """An action like the example, with other values of its parameters."""
+def _with_parameters(example: Any, values: list[Any]) -> Any:
+    """Return a copy of the example action with other parameter values."""
     fields = fields_of(example)
     if fields is None:
         return example if isinstance(example, str) else type(example)((example[0], *values))
     given = dict(zip(action_parameters(example), values, strict=True))
     changed = {name: value for name, value in given.items() if name in fields}
-    held = _held_in(fields)
+    held = _positional_field(fields)
     if held is not None:
         changed[held] = tuple(value for name, value in given.items() if name not in fields)
     try:
@@ -411,7 +398,7 @@ def _rebuilt(example: Any, values: list[Any]) -> Any:
 
 
 def _in_fields(kind: type, fields: list[str], held: str, row: list[Any]) -> dict[str, Any]:
-    """Values without names in the fields of an action: each in the next field that it fits, the rest in ``held``."""
+    """Assign each positional value to the next field of its type, and the rest to ``held``."""
     defaults = getattr(kind, "_field_defaults", {})
     rest = list(row)
     given: dict[str, Any] = {}
@@ -421,8 +408,8 @@ def _in_fields(kind: type, fields: list[str], held: str, row: list[Any]) -> dict
     return {**given, held: tuple(rest)}
 
 
-def nearest(word: str, known: Iterable[str]) -> str:
-    """The known words that look like this one, as the end of an error message."""
+def suggestion(word: str, known: Iterable[str]) -> str:
+    """Return the end of an error message that suggests similar known words."""
     words = sorted(known)
     close = difflib.get_close_matches(word, words, n=3, cutoff=0.5)
     lowered = [known_word for known_word in words if known_word.lower() == word.lower() and known_word not in close]
@@ -431,8 +418,8 @@ def nearest(word: str, known: Iterable[str]) -> str:
     return f"there are {', '.join(words) or 'none'}"
 
 
-def _takes(example: Any) -> str:
-    """How the action of the example is written."""
+def _usage(example: Any) -> str:
+    """Describe the parameters that the example action takes."""
     parameters = list(action_parameters(example))
     if not parameters:
         count = "no parameters"

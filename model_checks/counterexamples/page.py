@@ -1,24 +1,25 @@
-"""A story as one HTML page: the diagram, the steps one by one, each whole state on demand.
+"""Renders a trace as an HTML page. The state browser reuses its fragments for steps, states and properties.
 
-Theory of operation
--------------------
-The page is complete without a script: the diagram is SVG, the steps are a list, every row of the diagram is a link to
-its step, and states fold open by themselves. The script adds the stepping: one step at a time, by keys and buttons, the
-row of the diagram marked, the number of the step in the address.
+The page is complete without JavaScript; the script only adds stepping by keys and buttons. All text that comes from a
+specification is escaped.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from string import Template
+from typing import Any
 
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, document, sentence
-from model_checks.counterexamples.html_fragments import state_tables, status_table, step_body
-from model_checks.counterexamples.narrative import Step, Story
-from model_checks.counterexamples.notation import brief_of, told_fields_of
+from model_checks.counterexamples.narrative import Arrow, Step, Trace
+from model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
+from model_checks.counterexamples.property_results import Outcome, Status
 from model_checks.counterexamples.sequence_diagram import draw
-from model_checks.counterexamples.text import as_text, ending, headlines, opening
+from model_checks.counterexamples.spec_introspection import Narration
+from model_checks.counterexamples.state_diff import Change
+from model_checks.counterexamples.text import as_text, ending, headlines, opening, status_when
 from spec.language import Eventually
 
 HOW_TO_READ = (
@@ -35,79 +36,226 @@ def asset(name: str) -> str:
 
 def style() -> str:
     """Return the stylesheet, which the state browser also uses."""
-    return html_document.stylesheet("story.css", __package__)
+    return html_document.stylesheet("trace.css", __package__)
 
 
-def render(story: Story, path_file: str | None) -> str:
-    """The page. ``path_file`` is the replayable file of the story, which the page carries along as text; None if there
-    is nothing to replay it with."""
-    main = Template(asset("story.html")).substitute(
-        banner=banner(story),
-        constants=constants(story),
-        diagram=draw(story),
-        steps=steps(story),
-        count=len(story.steps),
-        opens_at=opens_at(story),
-        statuses=status_table(story.statuses),
-        text=block(as_text(story)),
-        file=replayable(path_file) if path_file is not None else "",
+def render(trace: Trace, path_file: str | None) -> str:
+    """Return the HTML page of a trace, embedding the replayable ``path_file`` if there is one."""
+    main = Template(asset("trace.html")).substitute(
+        banner=banner(trace),
+        constants=constants(trace),
+        diagram=draw(trace),
+        steps=steps(trace),
+        count=len(trace.steps),
+        opens_at=initial_step(trace),
+        statuses=status_table(trace.statuses),
+        text=block(as_text(trace)),
+        file=path_file_section(path_file) if path_file is not None else "",
     )
-    title, brand = f"{headlines(story)[0]} – {story.name} – Telegraft", f"Telegraft, a behavior of {story.name}"
-    return document(title, brand, main, footer=HOW_TO_READ, style=style(), script=asset("story.js"))
+    title, brand = f"{headlines(trace)[0]} – {trace.name} – Telegraft", f"Telegraft, a behavior of {trace.name}"
+    return document(title, brand, main, footer=HOW_TO_READ, style=style(), script=asset("trace.js"))
 
 
-def replayable(path_file: str) -> str:
+def path_file_section(path_file: str) -> str:
     summary = "The path as a file: save it and run it again with <code>telegraft model replay FILE</code>"
     return f"<details><summary>{summary}</summary><pre>{block(path_file)}</pre></details>"
 
 
-def banner(story: Story) -> str:
-    """The result that the story shows. A violation is named before anything else."""
-    first, *others = opening(story)
+def banner(trace: Trace) -> str:
+    """Return the HTML banner that states the result, violations first."""
+    first, *others = opening(trace)
     more = "".join(f"<p>{escaped(sentence(line))}</p>" for line in others)
-    return f'<div class="banner {"violated" if story.violated else "holds"}"><h1>{escaped(first)}</h1>{more}</div>'
+    return f'<div class="banner {"violated" if trace.violated else "holds"}"><h1>{escaped(first)}</h1>{more}</div>'
 
 
-def opens_at(story: Story) -> int:
-    """The step that the page shows first: that of the violation; for a liveness property, the last one."""
-    if not story.violated:
-        return min(1, len(story.steps))
-    first = story.violated[0]
-    return len(story.steps) if isinstance(first.checked, Eventually) or first.since is None else first.since
+def initial_step(trace: Trace) -> int:
+    """Return the step to show first: that of the violation, or the last one for a liveness property."""
+    if not trace.violated:
+        return min(1, len(trace.steps))
+    first = trace.violated[0]
+    return len(trace.steps) if isinstance(first.checked, Eventually) or first.since is None else first.since
 
 
-def constants(story: Story) -> str:
-    fields = told_fields_of(story.constants)
+def constants(trace: Trace) -> str:
+    fields = non_default_fields(trace.constants)
     if fields is None:
         return ""
     pairs = "".join(
-        f"<div><dt>{escaped(name)}</dt><dd>{escaped(brief_of(value))}</dd></div>" for name, value in fields.items()
+        f"<div><dt>{escaped(name)}</dt><dd>{escaped(brief_text(value))}</dd></div>" for name, value in fields.items()
     )
     return f'<dl class="constants">{pairs}</dl>'
 
 
-def steps(story: Story) -> str:
-    """The beginning and every step, as articles."""
-    first = state_tables(story.narration, story.path.states[0])
+def steps(trace: Trace) -> str:
+    """Return the initial state and every step as HTML articles."""
+    first = state_tables(trace.narration, trace.path.states[0])
     parts = [
-        '<article class="step" id="step-0"><h3><span class="number">0</span> in the beginning</h3>'
-        f'<details class="state" open><summary>the whole state</summary>{first}</details></article>'
+        '<article class="step" id="step-0"><h3><span class="number">0</span> initial state</h3>'
+        f'<details class="state" open><summary>full state</summary>{first}</details></article>'
     ]
-    parts += [article(story, step) for step in story.steps]
+    parts += [article(trace, step) for step in trace.steps]
     return "".join(parts)
 
 
-def article(story: Story, step: Step) -> str:
-    last = step.number == len(story.steps)
-    after = f'<p class="ending">{escaped(ending(story))}</p>' if last and ending(story) else ""
-    whole = state_tables(story.narration, story.path.states[step.number], step.changes)
+def article(trace: Trace, step: Step) -> str:
+    last = step.number == len(trace.steps)
+    after = f'<p class="ending">{escaped(ending(trace))}</p>' if last and ending(trace) else ""
+    tables = state_tables(trace.narration, trace.path.states[step.number], step.changes)
     return (
         f'<article class="step{" broken" if step.violated else ""}" id="step-{step.number}">'
         f'<h3><span class="number">{step.number}</span> {headline(step)}</h3>{step_body(step)}{after}'
-        f'<details class="state"><summary>the whole state</summary>{whole}</details></article>'
+        f'<details class="state"><summary>full state</summary>{tables}</details></article>'
     )
 
 
 def headline(step: Step) -> str:
     actor = f'<span class="actor">{escaped(step.actor)}</span> ' if step.actor else ""
     return f"{actor}<code>{escaped(step.words)}</code>"
+
+
+ARROW = '<span class="to" aria-label="becomes">→</span>'
+
+
+def step_body(step: Step) -> str:
+    """Return the HTML for one step: its messages, its changes, and the properties that it violates or reaches."""
+    return (
+        arrow_list(step.arrows)
+        + change_list(step.changes)
+        + ("" if step.arrows or step.changes else '<p class="nothing">nothing changes</p>')
+        + marks(step.violated, step.reached)
+    )
+
+
+def arrow_list(arrows: Iterable[Arrow]) -> str:
+    items = "".join(
+        f'<li class="{escaped(arrow.what)}"><span class="what">{escaped(arrow.what)}</span> '
+        f'<span class="ends">{escaped(arrow.source)} {ARROW.replace("becomes", "to")} {escaped(arrow.dest)}</span> '
+        f"<code>{escaped(arrow.content)}</code></li>"
+        for arrow in arrows
+    )
+    return f'<ul class="arrows">{items}</ul>' if items else ""
+
+
+def change_list(changes: Iterable[Change]) -> str:
+    rows = "".join(
+        f'<tr><th scope="row"><code>{escaped(change.place())}</code></th><td>{_change(change)}</td></tr>'
+        for change in changes
+    )
+    return f'<table class="changes"><tbody>{rows}</tbody></table>' if rows else ""
+
+
+def _change(change: Change) -> str:
+    match change.kind.value:
+        case "becomes":
+            before, after = (f"<code>{escaped(brief_text(value))}</code>" for value in (change.before, change.after))
+            return f'<span class="before">{before}</span> {ARROW} <span class="after">{after}</span>'
+        case "joins" | "inserted":
+            return f'<span class="after">+ <code>{escaped(brief_text(change.after))}</code></span>'
+        case _:
+            return f'<span class="before">− <code>{escaped(brief_text(change.before))}</code></span>'
+
+
+def marks(violated: Iterable[str], reached: Iterable[str]) -> str:
+    items = [f'<li class="violated">violates {escaped(name)}</li>' for name in violated]
+    items += [f'<li class="reached">reaches {escaped(name)}</li>' for name in reached]
+    return f'<ul class="marks">{"".join(items)}</ul>' if items else ""
+
+
+# --- full states ---
+
+
+def state_tables(narration: Narration, state: Any, changes: Sequence[Change] = ()) -> str:
+    """Return a state as HTML tables, highlighting the changed values.
+
+    A tuple of records, such as the servers, gets one column per record. Rows that hold only defaults are dimmed.
+    """
+    touched = {change.where[:depth] for change in changes for depth in range(1, len(change.where) + 1)}
+    fields = fields_of(state)
+    if fields is None:
+        return f'<p class="whole"><code>{escaped(brief_text(state))}</code></p>'
+    tables, rest = "", ""
+    for field, value in fields.items():
+        if field in narration.message_fields() and narration.in_flight(state):
+            rest += _field_row(field, _messages(narration, state), False)
+        elif _is_table(value):
+            tables += _table(narration, field, value, touched)
+        else:
+            rest += _field_row(field, f"<code>{escaped(brief_text(value))}</code>", (field,) in touched)
+    return tables + (f'<table class="fields"><tbody>{rest}</tbody></table>' if rest else "")
+
+
+def _is_table(value: Any) -> bool:
+    """Return whether the value is a tuple of records of one class."""
+    return (
+        isinstance(value, tuple)
+        and fields_of(value) is None
+        and bool(value)
+        and fields_of(value[0]) is not None
+        and len({type(record) for record in value}) == 1
+    )
+
+
+def _table(narration: Narration, field: str, records: tuple[Any, ...], touched: set[tuple[str | int, ...]]) -> str:
+    names = (_column_name(narration, field, number) for number in range(1, len(records) + 1))
+    heads = "".join(f'<th scope="col">{escaped(name)}</th>' for name in names)
+    rows = ""
+    for name in fields_of(records[0]) or {}:
+        cells = "".join(
+            _cell(getattr(record, name), (field, number, name) in touched) for number, record in enumerate(records, 1)
+        )
+        quiet = "" if any(name in (non_default_fields(record) or {}) for record in records) else ' class="quiet"'
+        rows += f'<tr{quiet}><th scope="row"><code>{escaped(name)}</code></th>{cells}</tr>'
+    head = f"<thead><tr><th><code>{escaped(field)}</code></th>{heads}</tr></thead>"
+    return f'<div class="scroll"><table class="records">{head}<tbody>{rows}</tbody></table></div>'
+
+
+def _column_name(narration: Narration, field: str, number: int) -> str:
+    return narration.server_name(number) if field == "servers" else f"{field}[{number}]"
+
+
+def _cell(value: Any, touched: bool) -> str:
+    kind = ' class="touched"' if touched else ""
+    return f"<td{kind}><code>{escaped(brief_text(value))}</code></td>"
+
+
+def _field_row(field: str, shown: str, touched: bool) -> str:
+    kind = ' class="touched"' if touched else ""
+    return f'<tr><th scope="row"><code>{escaped(field)}</code></th><td{kind}>{shown}</td></tr>'
+
+
+def _messages(narration: Narration, state: Any) -> str:
+    lines = []
+    for message, count in sorted(narration.in_flight(state).items(), key=lambda item: text_of(item[0])):
+        source, dest = narration.ends(message) or ("", "")
+        times = f" × {count}" if count > 1 else ""
+        lines.append(
+            f"<li>{escaped(narration.server_name(source))} → {escaped(narration.server_name(dest))} "
+            f"<code>{escaped(narration.content(message))}</code>{times}</li>"
+        )
+    return f'<ul class="under-way">{"".join(lines)}</ul>'
+
+
+# --- properties ------------------------------------------------------------------------------------------------------
+
+_CSS_CLASSES = {
+    Outcome.HOLDS: "holds",
+    Outcome.VIOLATED: "violated",
+    Outcome.REACHED: "reached",
+    Outcome.NOT_REACHED: "waiting",
+    Outcome.OPEN: "waiting",
+}
+
+
+def status_table(statuses: Iterable[Status]) -> str:
+    """Return an HTML table of all properties with their kind, status and source."""
+    rows = "".join(
+        f'<tr class="{_CSS_CLASSES[status.standing]}"><th scope="row">{escaped(status.checked.name)}</th>'
+        f"<td>{status.kind}</td>"
+        f'<td class="standing">{status.standing}{escaped(status_when(status))}</td>'
+        f'<td class="source">{escaped(status.checked.source)}</td></tr>'
+        for status in statuses
+    )
+    if not rows:
+        return "<p>The specification states no property.</p>"
+    head = "<thead><tr><th>property</th><th>kind</th><th>on this path</th><th>from</th></tr></thead>"
+    return f'<div class="scroll"><table class="statuses">{head}<tbody>{rows}</tbody></table></div>'

@@ -1,15 +1,11 @@
-"""A path as a file: small, readable, and replayed on every reading.
+"""Saves a path as a small JSON file, and replays it on loading.
 
-Theory of operation
--------------------
-A file names the profile, the specification and its constants, and then only the actions; states are computed anew.
-Every step has a digest of everything before it: the head of the file, the actions and all states. So a file is read as
-the path that was written, or not at all. If the specification or the file has changed, reading stops at the first step
-that differs. The error says whether the action is no longer enabled there (and which guard failed) or leads to another
-state.
+A file holds the profile, specification, constants and actions; states are recomputed. Each step carries a digest of the
+header and all actions and states so far. If the specification or the file has changed, loading stops at the first step
+that differs and reports the failed guard or the changed state.
 
-Actions are found among the enabled ones by their text; nothing in a file is executed, and no class is built from it
-other than the specification's own values of constants.
+Actions are looked up by text among the enabled ones. Nothing in a file is executed, and only the specification's own
+value classes are constructed from it.
 """
 
 from __future__ import annotations
@@ -22,24 +18,23 @@ from typing import Any
 
 import msgspec
 
-from model_checks.counterexamples.behavior import behaviour
-from model_checks.counterexamples.disabled_actions import Answer, vocabulary_of, why
+from model_checks.counterexamples.behavior import ModelInstance, to_behavior
+from model_checks.counterexamples.disabled_actions import Enablement, explain_action, vocabulary_of
 from model_checks.counterexamples.notation import NotationError, Vocabulary, action_text, digest_of, fields_of, text_of
-from model_checks.counterexamples.property_results import broken, judge
-from model_checks.counterexamples.subject import Subject
+from model_checks.counterexamples.property_results import evaluate_properties, violations
 from model_checks.explorer.result import Path
 
 FORMAT = "telegraft-path-1"
 
 FILE_MAX_BYTES = 32 * 1024 * 1024
-"""Paths have some hundred steps of some hundred bytes; a simulation's longest is far below this."""
+"""Far above any real path, which has a few hundred steps of a few hundred bytes."""
 
 
-ANEW = "take the original, or make a new one with `telegraft model check` or `telegraft model explore`"
+RECREATE_HINT = "restore the original, or create a new one with `telegraft model check` or `telegraft model explore`"
 
 
 class PathFileError(Exception):
-    """The file is no path file, or does not fit the present specification. ``step``: the first that differs."""
+    """The file is not a path file or does not match the specification. ``step`` is the first that differs."""
 
     def __init__(self, message: str, step: int | None = None) -> None:
         super().__init__(message if step is None else f"step {step}: {message}")
@@ -52,7 +47,7 @@ class StepRecord(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class PathRecord(msgspec.Struct, forbid_unknown_fields=True):
-    """The file. ``constants`` are numbers, true, false, null, or the text of any other value."""
+    """The file's schema. ``constants`` hold JSON scalars, or the notation text of other values."""
 
     format: str
     profile: str
@@ -69,24 +64,27 @@ class PathRecord(msgspec.Struct, forbid_unknown_fields=True):
 # --- writing ---------------------------------------------------------------------------------------------------------
 
 
-def dumps(subject: Subject, path: Path) -> str:
-    """The file as text, one step on each line."""
-    told = behaviour(path)
+def dumps(model: ModelInstance, path: Path) -> str:
+    """Return the contents of a path file, with one step per line."""
+    unrolled = to_behavior(path)
     record = PathRecord(
         format=FORMAT,
-        profile=subject.profile,
-        specification=subject.specification_name(),
-        constants=_constants_out(subject.constants),
+        profile=model.profile,
+        specification=model.specification_name(),
+        constants=_encode_constants(model.constants),
         head="",
         start="",
         steps=[],
-        loop=told.loop,
-        stays=told.stays,
-        violated=[status.checked.name for status in broken(judge(subject.specification, subject.constants, told))],
+        loop=unrolled.loop,
+        stays=unrolled.stays,
+        violated=[
+            status.checked.name
+            for status in violations(evaluate_properties(model.specification, model.constants, unrolled))
+        ],
     )
-    record.head = _head(record)
-    record.start = digest = digest_of(record.head, text_of(told.states[0]))
-    for action, state in zip(told.actions, told.states[1:], strict=True):
+    record.head = _header_digest(record)
+    record.start = digest = digest_of(record.head, text_of(unrolled.states[0]))
+    for action, state in zip(unrolled.actions, unrolled.states[1:], strict=True):
         digest = digest_of(digest, action_text(action), text_of(state))
         record.steps.append(StepRecord(action_text(action), digest))
     fields = msgspec.to_builtins(record)
@@ -98,11 +96,11 @@ def dumps(subject: Subject, path: Path) -> str:
     return "{\n" + ",\n".join(lines) + "\n}\n"
 
 
-def write(file: File, subject: Subject, path: Path) -> None:
-    file.write_text(dumps(subject, path), encoding="utf-8")
+def write(file: File, model: ModelInstance, path: Path) -> None:
+    file.write_text(dumps(model, path), encoding="utf-8")
 
 
-def _constants_out(constants: Any) -> dict[str, int | bool | str | None]:
+def _encode_constants(constants: Any) -> dict[str, int | bool | str | None]:
     fields = fields_of(constants)
     if fields is None:
         fields = {} if constants is None else {"constants": constants}
@@ -113,8 +111,8 @@ def _is_json(value: Any) -> bool:
     return value is None or type(value) in (bool, int)
 
 
-def _head(record: PathRecord) -> str:
-    """The digest of everything before the steps, except ``violated``, which is computed anew."""
+def _header_digest(record: PathRecord) -> str:
+    """Return the digest of the header, excluding ``violated``, which is recomputed."""
     constants = [f"{name}={json.dumps(value)}" for name, value in record.constants.items()]
     loop = json.dumps([record.loop, record.stays])
     return digest_of(record.format, record.profile, record.specification, loop, *constants)
@@ -123,59 +121,65 @@ def _head(record: PathRecord) -> str:
 # --- reading ---------------------------------------------------------------------------------------------------------
 
 
-def read(file: File, find: Callable[[str], Subject]) -> tuple[Subject, Path]:
-    """The path of a file, run again. ``find`` gives the subject of a profile's name, or raises ``LookupError`` with a
-    message. Raises ``PathFileError`` or ``OSError``."""
+def read(file: File, find: Callable[[str], ModelInstance]) -> tuple[ModelInstance, Path]:
+    """Load and replay a path file. Raises ``PathFileError`` or ``OSError``.
+
+    ``find`` returns the model for a profile name, or raises ``LookupError`` with a message.
+    """
     if file.stat().st_size > FILE_MAX_BYTES:
-        raise PathFileError(f"it has more than {FILE_MAX_BYTES:,} bytes: this is no path of the model checker")
+        raise PathFileError(f"it has more than {FILE_MAX_BYTES:,} bytes, so it is not a path file")
     return loads(file.read_bytes(), find)
 
 
-def loads(data: bytes | str, find: Callable[[str], Subject]) -> tuple[Subject, Path]:
-    """As ``read``, from the contents of a file."""
-    record = _record(data)
-    if _head(record) != record.head:
-        raise PathFileError(f"its profile, specification, constants or loop were changed after it was written; {ANEW}")
+def loads(data: bytes | str, find: Callable[[str], ModelInstance]) -> tuple[ModelInstance, Path]:
+    """Replay a path from the contents of a file; see ``read``."""
+    record = _decode(data)
+    if _header_digest(record) != record.head:
+        raise PathFileError(
+            f"its profile, specification, constants or loop were changed after it was written; {RECREATE_HINT}"
+        )
     try:
-        subject = find(record.profile)
+        model = find(record.profile)
     except LookupError as error:
         raise PathFileError(str(error.args[0]) if error.args else f"no profile is named {record.profile}") from None
-    if subject.specification_name() != record.specification:
+    if model.specification_name() != record.specification:
         raise PathFileError(
-            f"it is of {record.specification}, but the profile {record.profile} is now of "
-            f"{subject.specification_name()}"
+            f"it was written for {record.specification}, but profile {record.profile} now uses "
+            f"{model.specification_name()}"
         )
-    own = subject.constants
-    subject = subject._replace(constants=_constants_in(record, subject))
+    own = model.constants
+    model = model._replace(constants=_decode_constants(record, model))
     try:
-        path = _run(record, subject)
-        if subject.constants != own:
-            judge(subject.specification, subject.constants, behaviour(path))  # so that stories can rely on it
+        path = _replay(record, model)
+        if model.constants != own:
+            evaluate_properties(
+                model.specification, model.constants, to_behavior(path)
+            )  # fail here rather than when rendering
     except PathFileError:
         raise
     except Exception as error:
-        if subject.constants == own:
-            raise  # not the fault of the file
+        if model.constants == own:
+            raise  # not caused by the file
         raise PathFileError(
-            f"the specification cannot do anything with its constants ({type(error).__name__}: {error}); {ANEW}"
+            f"the specification fails with its constants ({type(error).__name__}: {error}); {RECREATE_HINT}"
         ) from error
-    return subject, path
+    return model, path
 
 
-def _record(data: bytes | str) -> PathRecord:
+def _decode(data: bytes | str) -> PathRecord:
     try:
         record = msgspec.json.decode(data, type=PathRecord)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise PathFileError(f"it is no path of the model checker: {error}") from None
+        raise PathFileError(f"not a path file: {error}") from None
     if record.format != FORMAT:
         raise PathFileError(f"its format is {record.format!r}, and this version reads {FORMAT!r}")
     return record
 
 
-def _constants_in(record: PathRecord, subject: Subject) -> Any:
-    """The constants of the file. Constants that the specification got later are those of the profile."""
-    vocabulary = Vocabulary(subject.specification)
-    vocabulary.meet(subject.constants)
+def _decode_constants(record: PathRecord, model: ModelInstance) -> Any:
+    """Return the file's constants. Constants added since it was written take the profile's values."""
+    vocabulary = Vocabulary(model.specification)
+    vocabulary.learn_classes(model.constants)
     try:
         given = {
             name: vocabulary.value(value) if isinstance(value, str) else value
@@ -183,27 +187,27 @@ def _constants_in(record: PathRecord, subject: Subject) -> Any:
         }
     except NotationError as error:
         raise PathFileError(f"its constants cannot be read: {error}") from None
-    present = fields_of(subject.constants)
+    present = fields_of(model.constants)
     if present is None:
         return given.get("constants")
     unknown = sorted(given.keys() - present.keys())
     if unknown:
         raise PathFileError(f"the specification has no constant {', '.join(unknown)} any more")
-    if isinstance(subject.constants, tuple):
-        return type(subject.constants)(**{**present, **given})
-    return dataclasses.replace(subject.constants, **given)
+    if isinstance(model.constants, tuple):
+        return type(model.constants)(**{**present, **given})
+    return dataclasses.replace(model.constants, **given)
 
 
-def _run(record: PathRecord, subject: Subject) -> Path:
-    specification, constants = subject.specification, subject.constants
+def _replay(record: PathRecord, model: ModelInstance) -> Path:
+    specification, constants = model.specification, model.constants
     starts = [s for s in specification.initial(constants) if digest_of(record.head, text_of(s)) == record.start]
     if not starts:
-        raise PathFileError("the specification begins otherwise now: none of its initial states is that of the file", 0)
+        raise PathFileError("the file's initial state is not an initial state of the specification", 0)
     states: list[Any] = [starts[0]]
     actions: list[Any] = []
     digest = record.start
     for number, step in enumerate(record.steps, 1):
-        action = _enabled(subject, states, actions, step.action, number)
+        action = _find_enabled(model, states, actions, step.action, number)
         after = specification.step(constants, states[-1], action)
         digest = digest_of(digest, step.action, text_of(after))
         if digest != step.digest:
@@ -214,32 +218,32 @@ def _run(record: PathRecord, subject: Subject) -> Path:
             )
         states.append(after)
         actions.append(action)
-    return _closed(record, states, actions)
+    return _close_loop(record, states, actions)
 
 
-def _enabled(subject: Subject, states: list[Any], actions: list[Any], text: str, number: int) -> Any:
-    enabled = subject.specification.actions(subject.constants, states[-1])
+def _find_enabled(model: ModelInstance, states: list[Any], actions: list[Any], text: str, number: int) -> Any:
+    enabled = model.specification.actions(model.constants, states[-1])
     named = [action for action in enabled if action_text(action) == text]
     if len(named) == 1:
         return named[0]
     if named:
-        raise PathFileError(f"{text} is the text of {len(named)} enabled actions: it must tell them apart", number)
+        raise PathFileError(f"{text} is the text of {len(named)} enabled actions, so it is ambiguous", number)
     try:
-        wanted = vocabulary_of(subject, states, actions).action(text)
+        wanted = vocabulary_of(model, states, actions).action(text)
     except NotationError as error:
         raise PathFileError(str(error), number) from None
-    said = why(subject, states[-1], wanted)
-    if said.answer is Answer.ENABLED:
+    explanation = explain_action(model, states[-1], wanted)
+    if explanation.answer is Enablement.ENABLED:
         raise PathFileError(f"the action is now written {action_text(wanted)}, and in the file {text}", number)
-    raise PathFileError(said.text(), number)
+    raise PathFileError(explanation.text(), number)
 
 
-def _closed(record: PathRecord, states: list[Any], actions: list[Any]) -> Path:
+def _close_loop(record: PathRecord, states: list[Any], actions: list[Any]) -> Path:
     if record.loop is None:
         return Path(tuple(states), tuple(actions))
     if record.stays:
         if record.loop != len(states) - 1:
-            raise PathFileError("a path that stays where it is for ever returns to its last state", len(actions))
+            raise PathFileError("a stuttering path must loop to its last state", len(actions))
         return Path(tuple(states), (*actions, None), record.loop)
     if not 0 <= record.loop < len(actions) or states[-1] != states[record.loop]:
         raise PathFileError(f"the last step does not lead back to step {record.loop}", len(actions))

@@ -1,23 +1,19 @@
-"""Which properties a path satisfies, violates and reaches, judged after every step.
+"""Evaluates each property along one path, and describes its violations.
 
-Theory of operation
--------------------
-The explorer judges properties as fast as it can; this module judges one path as plainly as it can, by the definitions
-of ``spec.language`` alone. So a story does not repeat the explorer's verdict, but judges the path again.
-
-A lasso is an infinite behaviour, and only a lasso can violate a liveness property. It does if the property is required
-from some state on and satisfied nowhere after that, and if the loop is fair: every class of fair actions is taken in
-the loop, or disabled somewhere in it. On a finite path such a property is satisfied or open.
+This follows the definitions in ``spec.language`` directly, so it confirms the explorer's verdict independently. Only a
+lasso can violate a liveness property: the property is required from some state on, is never satisfied afterward, and
+the loop is fair. On a finite path such a property is satisfied or open.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from enum import StrEnum
+from itertools import combinations
+from types import FunctionType
 from typing import Any, NamedTuple
 
-from model_checks.counterexamples.behavior import Behaviour
-from model_checks.counterexamples.violation_details import holds, missed
+from model_checks.counterexamples.behavior import Behavior
 from spec.language import (
     Always,
     EachPair,
@@ -31,8 +27,8 @@ from spec.language import (
 )
 
 
-class Standing(StrEnum):
-    """How a property stands on a path."""
+class Outcome(StrEnum):
+    """The outcome of a property on a path."""
 
     HOLDS = "holds"  # an invariant so far, or a liveness property that is satisfied
     VIOLATED = "violated"
@@ -42,11 +38,10 @@ class Standing(StrEnum):
 
 
 class Status(NamedTuple):
-    """A property and how it stands. ``since`` is the step that first violated or reached it; 0 is the beginning.
-    ``missed``: what is wrong there, in words, if it is violated."""
+    """A property's outcome, the step that first violated or reached it, and (in ``missed``) what is wrong."""
 
     checked: Property
-    standing: Standing
+    standing: Outcome
     since: int | None = None
     missed: str = ""
 
@@ -67,47 +62,47 @@ KINDS: dict[type, str] = {
 }
 
 
-def judge(specification: Any, constants: Any, path: Behaviour) -> list[Status]:
-    """How every property stands at the end of the path."""
+def evaluate_properties(specification: Any, constants: Any, path: Behavior) -> list[Status]:
+    """Return the status of every property at the end of the path."""
     found = [_status(specification, constants, checked, path) for checked in specification.properties(constants)]
     return [
-        status._replace(missed=missed(specification, constants, status.checked, path, status.since))
-        if status.standing is Standing.VIOLATED
+        status._replace(missed=describe_violation(specification, constants, status.checked, path, status.since))
+        if status.standing is Outcome.VIOLATED
         else status
         for status in found
     ]
 
 
-def _status(specification: Any, constants: Any, checked: Property, path: Behaviour) -> Status:
+def _status(specification: Any, constants: Any, checked: Property, path: Behavior) -> Status:
     if isinstance(checked, Eventually):
         return _liveness(specification, constants, checked, path)
     wanted = isinstance(checked, Sometimes | SometimesStep)
     begins_at = 1 if isinstance(checked, EachStep | EachServerStep | SometimesStep) else 0
     for number in range(begins_at, len(path.states)):
         if holds(constants, checked, *path.step_to(number)) is wanted:
-            return Status(checked, Standing.REACHED if wanted else Standing.VIOLATED, number)
-    return Status(checked, Standing.NOT_REACHED if wanted else Standing.HOLDS)
+            return Status(checked, Outcome.REACHED if wanted else Outcome.VIOLATED, number)
+    return Status(checked, Outcome.NOT_REACHED if wanted else Outcome.HOLDS)
 
 
-def _liveness(specification: Any, constants: Any, checked: Eventually, path: Behaviour) -> Status:
-    owed: int | None = None
+def _liveness(specification: Any, constants: Any, checked: Eventually, path: Behavior) -> Status:
+    required_since: int | None = None
     for number, state in enumerate(path.states):
         if checked.holds(constants, state):
-            owed = None
-        elif owed is None and checked.after(constants, state):
-            owed = number
-    if owed is None:
-        return Status(checked, Standing.HOLDS)
+            required_since = None
+        elif required_since is None and checked.after(constants, state):
+            required_since = number
+    if required_since is None:
+        return Status(checked, Outcome.HOLDS)
     if path.loop is None:
-        return Status(checked, Standing.OPEN, owed)
-    kept = any(checked.holds(constants, state) for state in path.states[path.loop :])
-    if kept or not is_fair(specification, constants, checked, path):
-        return Status(checked, Standing.OPEN, owed)
-    return Status(checked, Standing.VIOLATED, owed)
+        return Status(checked, Outcome.OPEN, required_since)
+    satisfied = any(checked.holds(constants, state) for state in path.states[path.loop :])
+    if satisfied or not is_fair(specification, constants, checked, path):
+        return Status(checked, Outcome.OPEN, required_since)
+    return Status(checked, Outcome.VIOLATED, required_since)
 
 
-def is_fair(specification: Any, constants: Any, checked: Eventually, path: Behaviour) -> bool:
-    """Whether the loop of a lasso is weakly fair to every class of the property."""
+def is_fair(specification: Any, constants: Any, checked: Eventually, path: Behavior) -> bool:
+    """Return whether a lasso's loop is weakly fair: each fairness class is taken or somewhere disabled in it."""
     loop = path.loop
     assert loop is not None, "only a lasso has a loop"
     taken = {checked.fair(constants, action) for action in path.actions[loop:]}
@@ -115,9 +110,73 @@ def is_fair(specification: Any, constants: Any, checked: Eventually, path: Behav
         {checked.fair(constants, action) for action in specification.actions(constants, state)}
         for state in path.states[loop:]
     ]
-    owed_always = set.intersection(*enabled) if enabled else set()
-    return owed_always - {None} <= taken
+    always_enabled = set.intersection(*enabled) if enabled else set()
+    return always_enabled - {None} <= taken
 
 
-def broken(statuses: Sequence[Status]) -> list[Status]:
-    return [status for status in statuses if status.standing is Standing.VIOLATED]
+def violations(statuses: Sequence[Status]) -> list[Status]:
+    return [status for status in statuses if status.standing is Outcome.VIOLATED]
+
+
+def describe_violation(specification: Any, constants: Any, checked: Property, path: Behavior, since: int | None) -> str:
+    """Describe the first violation of a property (for liveness, the last state), or return "".
+
+    The specification's own method missed() (see ``Narrated``) takes precedence over ``describe_failure``.
+    """
+    last = len(path.states) - 1
+    number = last if isinstance(checked, Eventually) or since is None else since
+    before, action, state = path.step_to(number)
+    custom = getattr(specification, "missed", None)
+    if callable(custom):
+        text = str(custom(constants, checked.name, before, state))
+        if text:
+            return text
+    return describe_failure(constants, checked, before, action, state)
+
+
+def holds(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> bool:
+    """Return whether a property holds in a state or the step to it, or whether a ``Sometimes`` is reached there."""
+    answers = (checked.holds(constants, *arguments) for _, arguments in predicate_calls(checked, before, action, state))
+    return any(answers) if isinstance(checked, SometimesStep) else all(answers)
+
+
+def describe_failure(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> str:
+    """Describe how a state or step violates a property.
+
+    Uses ``holds.problems`` if the predicate has it (see ``spec.raft.correctness_properties.unless``), and otherwise the
+    first sentence of its docstring with the offending servers.
+    """
+    wrong = [
+        (ids, arguments)
+        for ids, arguments in predicate_calls(checked, before, action, state)
+        if not checked.holds(constants, *arguments)
+    ]
+    problems = getattr(checked.holds, "problems", None)
+    if problems is not None:
+        return next((text for _, arguments in wrong for text in problems(constants, *arguments)), "")
+    sentence = " ".join((checked.holds.__doc__ or "").split()) if isinstance(checked.holds, FunctionType) else ""
+    sentence = sentence.partition(". ")[0].rstrip(".")
+    named = wrong[0][0] if isinstance(checked, EachPair) else [i for ids, _ in wrong for i in ids]
+    servers = f"server{'s' if len(named) > 1 else ''} {' and '.join(map(str, named))}" if named else ""
+    if not sentence:
+        return f"it does not hold for {servers}" if servers else ""
+    return f"false for {servers}: {sentence}" if servers else f"false: {sentence}"
+
+
+def predicate_calls(
+    checked: Property, before: Any, action: Any, state: Any
+) -> Iterator[tuple[tuple[int, ...], tuple[Any, ...]]]:
+    """Yield the servers and arguments of each call of the property's predicate for a state or step."""
+    match checked:
+        case EachServer():
+            yield from (((i,), (i, server)) for i, server in enumerate(state.servers, 1))
+        case EachServerStep() | SometimesStep():
+            pairs = enumerate(zip(before.servers, state.servers, strict=True), 1)
+            yield from (((i,), (i, old, action, new)) for i, (old, new) in pairs)
+        case EachPair():
+            for (i, one), (j, other) in combinations(enumerate(state.servers, 1), 2):
+                yield (i, j), (i, one, j, other)
+        case EachStep():
+            yield (), (before, action, state)
+        case _:
+            yield (), (state,)

@@ -1,17 +1,8 @@
-"""The sequence diagram of a story: a lane for each server, time downwards, an arrow for each message.
+"""Draws a trace as an SVG sequence diagram: one lane per server, one row per step, one arrow per message.
 
-Theory of operation
--------------------
-Each step has a row, and in it a line of its own for each message that it receives or sends, so labels never lie on each
-other. An arrow runs from the row that sent the message to the row that received it; a reading that leaves it in flight
-is a dashed arrow. The arrow of a lost message ends in a cross halfway, that of a duplicate begins halfway, and a
-message that is still under way at the end has a dotted stub.
-
-Under a step that changed a server's log, and at the end, the log stands on the server's lane: a box for each entry.
-
-The diagram is made here as SVG and needs no script. Text is never measured: labels are cut to a counted number of
-columns of a fixed-width font. The heads of the lanes are a separate drawing, so that they stay visible while the rows
-scroll. Every row is a link to its step.
+Each message gets its own line within a row, so labels never overlap. Text is not measured; labels are truncated to a
+number of monospaced columns. The lane headings are a separate drawing, so they stay visible while the rows scroll.
+``page.HOW_TO_READ`` explains the symbols.
 """
 
 from __future__ import annotations
@@ -22,15 +13,15 @@ from typing import Any
 
 from linearizability.report.formatting import escaped, shortened, visible
 from model_checks.counterexamples.message_tracking import Flight
-from model_checks.counterexamples.narrative import Step, Story
-from model_checks.counterexamples.notation import action_name, brief_of, fields_of
+from model_checks.counterexamples.narrative import Step, Trace
+from model_checks.counterexamples.notation import action_name, brief_text, fields_of
 from model_checks.counterexamples.spec_introspection import Log
 
 LABEL_COLUMNS = 33
-"""The width of a step's label, left of the lanes."""
+"""Width of a step's label, left of the lanes."""
 
 CHARACTER = 7.2
-"""Width of one fixed-width character of 12 units: 0.6 of it, as in every common monospaced font."""
+"""Width of a character at font size 12: 0.6 em in all common monospaced fonts."""
 
 NUMBER_WIDTH = 54
 LEFT = NUMBER_WIDTH + LABEL_COLUMNS * CHARACTER + 18
@@ -42,24 +33,24 @@ ARROW_COLUMNS = 22
 
 NAME_COLUMNS = 20
 RIGHT = 74
-"""The space to the right of the last lane, for half of its name."""
+"""Margin right of the last lane, for half of its name."""
 
 RIGHT_OF_LABELS = 166
-"""The same if the last lane sends messages to itself, for their labels."""
+"""The right margin if the last lane sends messages to itself, for their labels."""
 
 HEAD = 34
 LINE = 17
-"""The distance between two messages of a row: a label fits in between."""
+"""Vertical distance between two messages of a row; a label fits in between."""
 
 ROW_PADDING = 13
 TAIL = 20
-"""The space below the last row."""
+"""Margin below the last row."""
 
 ENTRY = 17
 """Width of the box of one entry."""
 
 ENTRIES = 8
-"""The number of boxes that fit between two lanes. Of a longer log the last entries are shown."""
+"""Number of log entries that fit between two lanes. Longer logs show their last entries."""
 
 ENTRY_COLUMNS = 2
 LOGS = 24
@@ -73,11 +64,11 @@ BACKGROUND = 4000
 
 LOOP_X = 13
 BULGE = 46
-"""The distance by which the arrow of a server's message to itself leaves the lane."""
+"""How far the arrow of a server's message to itself extends from the lane."""
 
 
 NO_LOG = Log((), 0)
-"""The log that each server is assumed to have before the first state, so that empty logs are not drawn there."""
+"""The assumed log before the first state, so that empty logs are not drawn there."""
 
 
 @dataclass(slots=True)
@@ -94,34 +85,34 @@ class _Row:
 
 
 class Diagram:
-    """The drawing of one story. ``link`` gives the address of a step."""
+    """The layout and SVG of one trace. ``link`` returns the URL of a step."""
 
-    def __init__(self, story: Story, link: Callable[[int], str]) -> None:
-        self._story = story
+    def __init__(self, trace: Trace, link: Callable[[int], str]) -> None:
+        self._trace = trace
         self._link = link
-        self._lanes = {id_: LEFT + position * LANE_GAP for position, (id_, _) in enumerate(story.lanes)}
+        self._lanes = {id_: LEFT + position * LANE_GAP for position, (id_, _) in enumerate(trace.lanes)}
         self._rows = list(self._layout())
-        last = story.lanes[-1][0] if story.lanes else None
-        to_itself = any(story.narration.ends(flight.message) == (last, last) for flight in story.flights)
+        last = trace.lanes[-1][0] if trace.lanes else None
+        to_itself = any(trace.narration.ends(flight.message) == (last, last) for flight in trace.flights)
         right = RIGHT_OF_LABELS if to_itself else RIGHT
-        self.width = LEFT + max(len(story.lanes) - 1, 0) * LANE_GAP + right
+        self.width = LEFT + max(len(trace.lanes) - 1, 0) * LANE_GAP + right
         self.height = (self._rows[-1].top + self._rows[-1].height if self._rows else 0) + TAIL
 
     def _layout(self) -> Iterator[_Row]:
         top, shown = 0.0, dict[int, Log]()
-        last = len(self._story.steps)
-        for number in range(len(self._story.steps) + 1):
+        last = len(self._trace.steps)
+        for number in range(len(self._trace.steps) + 1):
             arrivals, departures, line = {}, {}, 0
-            for position, flight in enumerate(self._story.flights):
+            for position, flight in enumerate(self._trace.flights):
                 if number and number in (flight.arrived_at, flight.lost_at, *flight.readings):
                     arrivals[position] = top + ROW_PADDING + line * LINE
                     line += 1
-            for position, flight in enumerate(self._story.flights):
+            for position, flight in enumerate(self._trace.flights):
                 if flight.sent_at == number:
                     departures[position] = top + ROW_PADDING + line * LINE
                     line += 1
             height = ROW_PADDING * 2 + max(line - 1, 0) * LINE
-            logs = self._story.narration.logs(self._story.path.states[number])
+            logs = self._trace.narration.logs(self._trace.path.states[number])
             changed = {i: log for i, log in logs.items() if shown.get(i, NO_LOG) != log or number == last}
             shown = logs
             height += LOGS if changed else 0
@@ -129,18 +120,18 @@ class Diagram:
             top += height
 
     def svg(self) -> str:
-        """The heads and the rows, one below the other."""
+        """Return the lane headings followed by the rows."""
         return self.heads() + self.rows()
 
     def heads(self) -> str:
         names = "".join(
             f'<text x="{_n(self._lanes[id_])}" y="21" text-anchor="middle">{_cut(name, NAME_COLUMNS)}</text>'
-            for id_, name in self._story.lanes
+            for id_, name in self._trace.lanes
         )
         return f"{self._open('heads', HEAD, '')}{names}</svg>"
 
     def rows(self) -> str:
-        what = f"sequence diagram of {len(self._story.steps)} steps"
+        what = f"sequence diagram of {len(self._trace.steps)} steps"
         parts = [self._open("rows", self.height, f' role="img" aria-label="{what}"')]
         parts += [self._row(number, row) for number, row in enumerate(self._rows)]
         parts += [
@@ -148,8 +139,8 @@ class Diagram:
             for x in self._lanes.values()
         ]
         parts += [self._loop()]
-        parts += [self._flight(position, flight) for position, flight in enumerate(self._story.flights)]
-        parts += [self._actor(step) for step in self._story.steps]
+        parts += [self._flight(position, flight) for position, flight in enumerate(self._trace.flights)]
+        parts += [self._actor(step) for step in self._trace.steps]
         parts += [self._log(row, i, log) for row in self._rows for i, log in row.logs.items()]
         return "".join(parts) + "</svg>"
 
@@ -159,14 +150,14 @@ class Diagram:
         return f'<svg class="{name}" {size}{more}>'
 
     def _row(self, number: int, row: _Row) -> str:
-        step = self._story.steps[number - 1] if number else None
-        words = "in the beginning" if step is None else step.words
+        step = self._trace.steps[number - 1] if number else None
+        words = "initial state" if step is None else step.words
         if step is not None and len(words) > LABEL_COLUMNS:
             words = action_name(step.action)
         kind = "row broken" if step is not None and step.violated else "row"
         y = row.middle + 4
         back = f'<rect x="0" y="{_n(row.top)}" width="{BACKGROUND}" height="{_n(row.height)}"/>'
-        who = "" if step is None else f"<title>{escaped(f'{number}  {step.headline()}')}</title>"
+        tooltip = "" if step is None else f"<title>{escaped(f'{number}  {step.headline()}')}</title>"
         label = (
             f'<text class="number" x="{NUMBER_WIDTH - 12}" y="{_n(y)}" text-anchor="end">{number}</text>'
             f'<text x="{NUMBER_WIDTH}" y="{_n(y)}">{_cut(words, LABEL_COLUMNS)}</text>'
@@ -174,7 +165,7 @@ class Diagram:
         href = escaped(self._link(number))
         lane = self._lanes.get(step.actor_id, LEFT) if step is not None else LEFT
         data = f'data-step="{number}" data-lane="{_n(lane)}"'
-        return f'<a class="{kind}" {data} href="{href}">{who}{back}{label}</a>'
+        return f'<a class="{kind}" {data} href="{href}">{tooltip}{back}{label}</a>'
 
     def _actor(self, step: Step) -> str:
         x = self._lanes.get(step.actor_id)
@@ -192,16 +183,16 @@ class Diagram:
         if not shown:
             return f'<text class="entry" x="{_n(x + ENTRY / 2)}" y="{_n(y + 12)}" text-anchor="middle">empty</text>'
         boxes = "".join(
-            f'<rect class="entry{" committed" if index <= log.committed else ""}" x="{_n(x + ENTRY * place)}" '
-            f'y="{_n(y)}" width="{ENTRY}" height="16"/><text class="entry" x="{_n(x + ENTRY * (place + 0.5))}" '
+            f'<rect class="entry{" committed" if index <= log.committed else ""}" x="{_n(x + ENTRY * offset)}" '
+            f'y="{_n(y)}" width="{ENTRY}" height="16"/><text class="entry" x="{_n(x + ENTRY * (offset + 0.5))}" '
             f'y="{_n(y + 12)}" text-anchor="middle">{_cut(_entry_label(entry), ENTRY_COLUMNS)}</text>'
-            for place, (index, entry) in enumerate(shown)
+            for offset, (index, entry) in enumerate(shown)
         )
-        whole = ", ".join(f"{index}: {brief_of(entry)}" for index, entry in shown)
-        return f'<g class="log"><title>{escaped(f"log, {whole}")}</title>{boxes}</g>'
+        listing = ", ".join(f"{index}: {brief_text(entry)}" for index, entry in shown)
+        return f'<g class="log"><title>{escaped(f"log, {listing}")}</title>{boxes}</g>'
 
     def _loop(self) -> str:
-        path = self._story.path
+        path = self._trace.path
         if path.loop is None or not self._rows:
             return ""
         top, bottom = self._rows[path.loop].middle, self._rows[-1].middle
@@ -216,7 +207,7 @@ class Diagram:
     # --- messages -------------------------------------------------------------------------------------------------
 
     def _flight(self, position: int, flight: Flight) -> str:
-        ends = self._story.narration.ends(flight.message)
+        ends = self._trace.narration.ends(flight.message)
         if ends is None:
             return ""
         source, dest = self._lanes[ends[0]], self._lanes[ends[1]]
@@ -236,8 +227,8 @@ class Diagram:
         elif not flight.readings:
             towards = start_x + (STUB if dest >= start_x else -STUB)
             drawn.append(self._line(start_x, start_y, towards, start_y + STUB / 5, "arrow open", head=False))
-        label = self._story.narration.label(flight.message)
-        content = self._story.narration.content(flight.message)
+        label = self._trace.narration.label(flight.message)
+        content = self._trace.narration.content(flight.message)
         full = content if content.startswith(label) else f"{label}: {content}"
         lines = "".join(drawn) + _label(start_x, start_y, dest, label)
         return f'<g class="flight"><title>{escaped(full)}</title>{lines}</g>'
@@ -251,7 +242,7 @@ class Diagram:
 
 
 def _head(x1: float, y1: float, x2: float, y2: float) -> str:
-    """The head of an arrow that ends at (x2, y2)."""
+    """Return the head of an arrow that ends at (x2, y2)."""
     length = ((x2 - x1) ** 2 + (y2 - y1) ** 2) ** 0.5 or 1.0
     ux, uy = (x2 - x1) / length, (y2 - y1) / length
     back_x, back_y = x2 - 9 * ux, y2 - 9 * uy
@@ -262,9 +253,9 @@ def _head(x1: float, y1: float, x2: float, y2: float) -> str:
 
 
 def _entry_label(entry: Any) -> str:
-    """The term of an entry; of another kind of entry its first field."""
+    """Return an entry's term, or its first field if it has no term."""
     fields = fields_of(entry) or {"": entry}
-    return brief_of(fields.get("term", next(iter(fields.values()), "")))
+    return brief_text(fields.get("term", next(iter(fields.values()), "")))
 
 
 def _label(x: float, y: float, dest: float, label: str) -> str:
@@ -279,10 +270,10 @@ def _cut(text: str, columns: int) -> str:
 
 
 def _n(number: float) -> str:
-    """A coordinate with at most one decimal, the same on every machine."""
+    """Format a coordinate with at most one decimal, identically on every machine."""
     return f"{number:.1f}".removesuffix(".0")
 
 
-def draw(story: Story, link: Callable[[int], str] = "#step-{}".format) -> str:
-    """The diagram of a story as markup: a box that scrolls, with the heads of the lanes on top."""
-    return f'<div class="diagram" tabindex="0">{Diagram(story, link).svg()}</div>'
+def draw(trace: Trace, link: Callable[[int], str] = "#step-{}".format) -> str:
+    """Return the diagram of a trace as a scrollable HTML box."""
+    return f'<div class="diagram" tabindex="0">{Diagram(trace, link).svg()}</div>'

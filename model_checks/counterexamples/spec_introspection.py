@@ -1,26 +1,15 @@
-"""Answers questions about a specification: its servers, the messages in flight, the server that takes an action.
+"""Finds the servers, in-flight messages and actors of a specification, for presenting its traces.
 
-Theory of operation
--------------------
-A ``Narration`` answers these questions for one specification with its constants. The specification answers itself where
-it has the method (``Narrated``). Otherwise these conventions apply:
+A specification may implement any method of ``Narrated``. For the others, these conventions apply:
 
-    server_names    the positions of the state's field ``servers``, from 1; else the constants' ``servers`` (a number,
-                    or the ids); else nobody is known beforehand. A plain number n is shown as "server n".
-    in_flight       the state's field ``messages``: a tuple or a set of messages, or a bag, which is a tuple or a set
-                    of pairs (message, how often)
-    message_ends    the message's fields named like one of ``SOURCE_FIELDS`` and ``DEST_FIELDS``
-    message_label   the message's kind (a field of ``KIND_FIELDS``), else the name of its class
-    message_fate    by the name of an action that names no server: Drop... and Lose... lose it, Duplicate... doubles it;
-                    all others receive
-    actor           a field of ``ACTOR_FIELDS`` of the action; else the destination of the message that it receives;
-                    else the first of its parameters that is the id of a server
-    describe        the text of the action, ``BecomeLeader(2)``, without the message that it is about
-    missed          the first sentence of the property's docstring, with the servers for which it does not hold
-
-Each method is optional: a specification has those that it needs.
-
-An id that no server has (a client, say) gets its lane behind those of the servers, in the order of appearance.
+    server_names    positions in the state's ``servers``, from 1; else the constants' ``servers`` (a count or ids)
+    in_flight       the state's ``messages``: a tuple or set of messages, or of (message, count) pairs
+    message_ends    the message's fields named in ``SOURCE_FIELDS`` and ``DEST_FIELDS``
+    message_label   a field named in ``KIND_FIELDS``; else the class name
+    message_fate    Drop... and Lose... actions without a server lose it, Duplicate... duplicates it; others receive it
+    actor           a field named in ``ACTOR_FIELDS``; else the message's destination; else the first server id
+    describe        the action's text without its message
+    missed          the first sentence of the property's docstring, with the offending servers
 """
 
 from __future__ import annotations
@@ -34,54 +23,50 @@ from model_checks.counterexamples.notation import (
     action_name,
     action_parameters,
     action_text,
-    brief_of,
+    brief_text,
     fields_of,
+    non_default_fields,
     text_of,
-    told_fields_of,
 )
 
 
 class Narrated(Protocol):
-    """Optional methods of a specification, so that its behaviours read well. None changes a result of the explorer.
-
-    No specification has to have all of these, so nothing checks for the protocol as a whole.
-    """
+    """Optional methods that make a specification's traces more readable. None affects the explorer's results."""
 
     def server_names(self, constants: Any) -> Mapping[Any, str]:
-        """The servers in the order of their lanes: id (as messages and actions name them) -> name to show."""
+        """Return the display name of each server id, in lane order."""
         ...
 
     def in_flight(self, constants: Any, state: Any) -> Iterable[Any]:
-        """The messages on their way in this state; one that is there twice is given twice."""
+        """Return the messages in flight in a state, repeating duplicates."""
         ...
 
     def message_ends(self, constants: Any, message: Any) -> tuple[Any, Any]:
-        """The ids of (source, destination)."""
+        """Return the ids of the message's source and destination."""
         ...
 
     def message_label(self, constants: Any, message: Any) -> str:
-        """A word or two for the arrow."""
+        """Return a short label for the message's arrow."""
         ...
 
     def message_fate(self, constants: Any, action: Any) -> str:
-        """What becomes of the message that the action is about: "received", "lost" or "duplicated"."""
+        """Return what the action does to its message: "received", "lost" or "duplicated"."""
         ...
 
     def actor(self, constants: Any, action: Any) -> Any:
-        """The id of the server that takes the action; None if no server does, as for the loss of a message."""
+        """Return the id of the server that takes the action, or None if the network does."""
         ...
 
     def describe(self, constants: Any, action: Any) -> str:
-        """The action in words, said after the name of its actor: "asks server 2 for its vote"."""
+        """Return the text that follows the actor's name, such as "asks server 2 for its vote"."""
         ...
 
     def missed(self, constants: Any, name: str, before: Any, state: Any) -> str:
-        """What is wrong with the violated property of this name in ``state``, or in the step to it: "server 2 leads
-        term 5 without entry 1"."""
+        """Describe how ``state``, or the step to it, violates the named property."""
         ...
 
     def absent_action_names(self, constants: Any) -> Iterable[str]:
-        """Names of actions that only other models have: ``step`` says which guard forbids them in this one."""
+        """Return the names of actions that only other models have; ``step`` names the guard that forbids them."""
         ...
 
 
@@ -92,7 +77,7 @@ ACTOR_FIELDS = ("actor", "server", "id", "i", "node", "candidate", "leader", "ma
 
 
 class Fate(StrEnum):
-    """What an action does to the message that it is about."""
+    """What an action does to its message."""
 
     RECEIVED = "received"
     LOST = "lost"
@@ -107,24 +92,24 @@ class Log(NamedTuple):
 
 
 class Narration:
-    """See the theory of operation. Every answer is a function of its arguments."""
+    """Presents one specification, through its ``Narrated`` methods or by convention."""
 
     def __init__(self, specification: Any, constants: Any, first_state: Any = None) -> None:
         self._specification = specification
         self._constants = constants
         self._names = self._server_names(first_state)
-        self._counted: tuple[tuple[Any, Counter[Any]], ...] = ()  # states looked at last, and what is in flight there
+        self._counted: tuple[tuple[Any, Counter[Any]], ...] = ()  # cache for ``in_flight``
 
-    def _offer(self, name: str) -> Callable[..., Any] | None:
+    def _override(self, name: str) -> Callable[..., Any] | None:
         found = getattr(self._specification, name, None)
         return found if callable(found) else None
 
     # --- servers --------------------------------------------------------------------------------------------------
 
     def _server_names(self, first_state: Any) -> dict[Any, str]:
-        offered = self._offer("server_names")
-        if offered is not None:
-            given: Mapping[Any, str] = offered(self._constants)
+        override = self._override("server_names")
+        if override is not None:
+            given: Mapping[Any, str] = override(self._constants)
             return dict(given)
         servers = getattr(first_state, "servers", None)
         if isinstance(servers, tuple):
@@ -137,32 +122,32 @@ class Narration:
         return {}
 
     def servers(self) -> list[Any]:
-        """The ids known beforehand, in the order of their lanes."""
+        """Return the server ids known in advance, in lane order."""
         return list(self._names)
 
     def server_name(self, id_: Any) -> str:
         return self._names.get(id_) or _name_of(id_)
 
     def logs(self, state: Any) -> dict[int, Log]:
-        """The log of each server, by its place among the state's ``servers``, where these have a field ``log``."""
+        """Return the log of each server that has a ``log`` field, by its position in the state's ``servers``."""
         servers = getattr(state, "servers", None)
         if not isinstance(servers, tuple):
             return {}
         found = {}
-        for place, server in enumerate(servers, 1):
+        for position, server in enumerate(servers, 1):
             entries, committed = getattr(server, "log", None), getattr(server, "commit_index", 0)
             if isinstance(entries, tuple):
-                found[place] = Log(entries, committed if isinstance(committed, int) else 0)
+                found[position] = Log(entries, committed if isinstance(committed, int) else 0)
         return found
 
     # --- messages -------------------------------------------------------------------------------------------------
 
     def message_fields(self) -> frozenset[str]:
-        """Fields of a state that hold messages in flight and nothing else: arrows say what changed in them."""
-        return frozenset() if self._offer("in_flight") else frozenset({"messages"})
+        """Return the state fields that hold only in-flight messages, whose changes are drawn as arrows."""
+        return frozenset() if self._override("in_flight") else frozenset({"messages"})
 
     def in_flight(self, state: Any) -> Counter[Any]:
-        """Message -> how often. Values without a source and a destination are no messages, but part of the state."""
+        """Count the messages in flight. Values without a source and destination are not messages."""
         for known, counted in self._counted:
             if known is state:
                 return counted
@@ -171,9 +156,9 @@ class Narration:
         return counted
 
     def _count(self, state: Any) -> Counter[Any]:
-        offered = self._offer("in_flight")
-        if offered is not None:
-            return Counter(offered(self._constants, state))
+        override = self._override("in_flight")
+        if override is not None:
+            return Counter(override(self._constants, state))
         held = getattr(state, "messages", None)
         found: Counter[Any] = Counter()
         for item in held if isinstance(held, tuple | frozenset) and fields_of(held) is None else ():
@@ -185,11 +170,11 @@ class Narration:
         return found
 
     def ends(self, message: Any) -> tuple[Any, Any] | None:
-        """(source, destination), or None for what is no message."""
-        offered = self._offer("message_ends")
-        if offered is not None:
+        """Return (source, destination), or None if the value is not a message."""
+        override = self._override("message_ends")
+        if override is not None:
             try:
-                source, dest = offered(self._constants, message)
+                source, dest = override(self._constants, message)
             except (TypeError, ValueError, AttributeError, LookupError):
                 return None
             return source, dest
@@ -199,40 +184,40 @@ class Narration:
         return None if source_field is None or dest_field is None else (fields[source_field], fields[dest_field])
 
     def label(self, message: Any) -> str:
-        offered = self._offer("message_label")
-        if offered is not None:
-            return str(offered(self._constants, message))
+        override = self._override("message_label")
+        if override is not None:
+            return str(override(self._constants, message))
         fields = fields_of(message) or {}
         kind = next((fields[name] for name in KIND_FIELDS if isinstance(fields.get(name), str)), None)
         return str(kind) if kind is not None else type(message).__name__
 
     def content(self, message: Any) -> str:
-        """The label and everything the message holds beside its ends: ``RequestVote(term=2)``."""
-        fields = told_fields_of(message)
-        if fields is None or self._offer("message_ends") is not None:
-            return brief_of(message)
+        """Format a message without its source and destination, as in ``RequestVote(term=2)``."""
+        fields = non_default_fields(message)
+        if fields is None or self._override("message_ends") is not None:
+            return brief_text(message)
         kind = next((name for name in KIND_FIELDS if isinstance(fields.get(name), str)), None)
         hidden = {*SOURCE_FIELDS, *DEST_FIELDS, kind}
-        held = ", ".join(f"{name}={brief_of(value)}" for name, value in fields.items() if name not in hidden)
+        held = ", ".join(f"{name}={brief_text(value)}" for name, value in fields.items() if name not in hidden)
         label = self.label(message)
         return f"{label}({held})" if held else label
 
     # --- actions --------------------------------------------------------------------------------------------------
 
     def message_of(self, action: Any, before: Counter[Any]) -> Any:
-        """The message in flight that the action is about, or None: one of its parameters."""
+        """Return the parameter of the action that is a message in flight, if any."""
         for value in action_parameters(action).values():
             try:
                 if value is not None and before.get(value):
                     return value
-            except TypeError:  # a parameter that cannot be hashed is no message
+            except TypeError:  # an unhashable parameter is not a message
                 continue
         return None
 
     def fate(self, action: Any) -> Fate:
-        offered = self._offer("message_fate")
-        if offered is not None:
-            return Fate(offered(self._constants, action))
+        override = self._override("message_fate")
+        if override is not None:
+            return Fate(override(self._constants, action))
         name = action_name(action).lower()
         if self._named_actor(action) is not None:
             return Fate.RECEIVED
@@ -241,10 +226,10 @@ class Narration:
         return Fate.DUPLICATED if name.startswith("duplicate") else Fate.RECEIVED
 
     def actor(self, action: Any, message: Any) -> Any:
-        """The id of the server that takes the action, which is about this message (or None); None for the network."""
-        offered = self._offer("actor")
-        if offered is not None:
-            return offered(self._constants, action)
+        """Return the id of the server that takes the action on ``message``, or None for the network."""
+        override = self._override("actor")
+        if override is not None:
+            return override(self._constants, action)
         if message is not None and self.fate(action) is not Fate.RECEIVED:
             return None
         named = self._named_actor(action)
@@ -269,16 +254,15 @@ class Narration:
             return False
 
     def describe(self, action: Any, message: Any = None) -> str:
-        """The action in words. The message that it is about is shown as an arrow."""
-        offered = self._offer("describe")
-        return action_text(action, elided=message) if offered is None else str(offered(self._constants, action))
+        """Describe an action, omitting its message, which is drawn as an arrow."""
+        override = self._override("describe")
+        return action_text(action, elided=message) if override is None else str(override(self._constants, action))
 
     def action_names(self) -> list[str]:
-        """The names of all actions, if the specification tells them (the explorer's contract ``Named``), also of those
-        that it has in other models only."""
+        """Return the action names that the specification declares, including those of its other models."""
         names: set[str] = set()
-        for offered in (self._offer("action_names"), self._offer("absent_action_names")):
-            names.update(() if offered is None else offered(self._constants))
+        for override in (self._override("action_names"), self._override("absent_action_names")):
+            names.update(() if override is None else override(self._constants))
         return sorted(names)
 
 

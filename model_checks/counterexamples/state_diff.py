@@ -1,15 +1,8 @@
-"""The differences between one value and the next, and nothing else.
+"""Computes the structural differences between two states.
 
-Theory of operation
--------------------
-Two values of the same shape are taken apart together: records by their fields, tuples by their positions, sets by their
-members. Equal parts are skipped. Where the shapes differ, or plain values do, there is one ``Change``. If two tuples
-have different lengths, their common beginning and then their common end are skipped, and the elements left in the
-middle were deleted or inserted: a log that grew shows its new entries, a queue that was read shows what was taken. A
-tuple of plain values that is filled or emptied at once is one change.
-
-Positions count from 1, as entries of logs and ids of servers do in the paper and in TLA+: ``servers[2].log[3]`` is the
-third entry of server 2.
+Records are compared by field, tuples by position and sets by member. For tuples of different lengths, the common prefix
+and suffix are skipped and the rest counts as deleted or inserted. A tuple of scalars that is filled or emptied at once
+is one change. Positions count from 1, as in the Raft paper and TLA+.
 """
 
 from __future__ import annotations
@@ -18,11 +11,11 @@ from collections.abc import Iterator
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from model_checks.counterexamples.notation import brief_of, fields_of, text_of
+from model_checks.counterexamples.notation import brief_text, fields_of, text_of
 
 
 class ChangeKind(StrEnum):
-    BECOMES = "becomes"  # one value in place of another
+    BECOMES = "becomes"  # one value replaces another
     JOINS = "joins"  # a member of a set
     LEAVES = "leaves"
     INSERTED = "inserted"  # an element of a tuple; its position is that in the tuple after the change
@@ -30,9 +23,9 @@ class ChangeKind(StrEnum):
 
 
 class Change(NamedTuple):
-    """One difference. ``where`` leads to it: names of fields, and positions that count from 1.
+    """One difference, located by the field names and positions in ``where``.
 
-    ``before`` is None for what joins or is inserted, ``after`` for what leaves or is deleted.
+    ``before`` is None for an addition, and ``after`` for a removal.
     """
 
     where: tuple[str | int, ...]
@@ -41,31 +34,26 @@ class Change(NamedTuple):
     after: Any
 
     def place(self) -> str:
-        """``servers[2].log[3]``; empty for the whole value."""
-        return place_text(self.where)
+        """Format the location as ``servers[2].log[3]``; empty for the root."""
+        return "".join(f"[{hop}]" if isinstance(hop, int) else f".{hop}" for hop in self.where).removeprefix(".")
 
     def text(self) -> str:
-        """``servers[2].current_term: 1 -> 2``, ``servers[2].log[3]: + Entry(...)``."""
+        """Format as ``servers[2].current_term: 1 -> 2`` or ``servers[2].log[3]: + Entry(...)``."""
         return f"{self.place()}: {self.what()}" if self.where else self.what()
 
     def what(self) -> str:
-        """The part after the colon."""
+        """Format the change without its location."""
         match self.kind:
             case ChangeKind.BECOMES:
-                return f"{brief_of(self.before)} -> {brief_of(self.after)}"
+                return f"{brief_text(self.before)} -> {brief_text(self.after)}"
             case ChangeKind.JOINS | ChangeKind.INSERTED:
-                return f"+ {brief_of(self.after)}"
+                return f"+ {brief_text(self.after)}"
             case ChangeKind.LEAVES | ChangeKind.DELETED:
-                return f"- {brief_of(self.before)}"
-
-
-def place_text(where: tuple[str | int, ...]) -> str:
-    words = "".join(f"[{hop}]" if isinstance(hop, int) else f".{hop}" for hop in where)
-    return words.removeprefix(".")
+                return f"- {brief_text(self.before)}"
 
 
 def difference(before: Any, after: Any) -> list[Change]:
-    """The changes from one value to another, in the order of fields and positions; none if they are equal."""
+    """Return the changes from one value to another, in field and position order."""
     return list(_difference((), before, after))
 
 

@@ -1,1 +1,1 @@
-"""A page on which a specification is explored by hand: choose an action, see the next states, share the path."""
+"""A local web UI for stepping through the states of a specification."""

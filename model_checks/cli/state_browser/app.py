@@ -1,19 +1,17 @@
-"""The state browser as an ASGI application, for one reader on this machine.
+"""The state browser's ASGI application and its loopback server.
 
-Theory of operation
--------------------
-Pages are made on demand and the server keeps no state, so only GET and HEAD exist. The server listens on loopback,
-which keeps other machines out, but not the pages that the reader's own browser has open. A page from elsewhere may let
-its own host name point to 127.0.0.1 (DNS rebinding), and could then read this server's pages; ``Edge`` therefore
-answers only requests whose Host header names the loopback. The content security policy allows this server's own style
-and script, and nothing inline: a text that slipped through the escaping could do nothing.
+The server is stateless and accepts only GET and HEAD. Binding to loopback keeps other machines out, but not other pages
+in the user's browser: against DNS rebinding, ``SecurityMiddleware`` accepts only loopback Host headers. The content
+security policy forbids inline scripts, in case any text was not escaped.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import structlog
+import trio
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
@@ -22,12 +20,14 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from impl.http.server import AddressInUse, serve
+from impl.runtime.ports import holder
 from linearizability.report import html_document
 from model_checks.cli.state_browser import page
-from model_checks.cli.state_browser.walk import StateBrowser, WrongWay, read_choices, state_digest
-from model_checks.counterexamples import page as story_page
-from model_checks.counterexamples.disabled_actions import Why
-from model_checks.counterexamples.narrative import tell
+from model_checks.cli.state_browser.walk import InvalidPath, StateBrowser, read_choices, state_digest
+from model_checks.counterexamples import page as trace_page
+from model_checks.counterexamples.disabled_actions import Explanation
+from model_checks.counterexamples.narrative import build_trace
 from model_checks.counterexamples.path_file import dumps
 from model_checks.explorer.result import Path
 
@@ -59,42 +59,44 @@ HTML = "text/html; charset=utf-8"
 
 
 def create_app(browser: StateBrowser) -> Starlette:
-    """The application over one specification."""
+    """Return the application for one model."""
 
     async def explore(request: Request) -> Response:
         if "path" not in request.query_params and len(browser.initial) > 1:
             return html(page.render_starts(browser))
-        choices, path = where(request)
+        choices, path = requested_path(request)
         text = request.query_params.get("why", "").strip()
         return html(page.render(browser, choices, answer(path, text) if text else None))
 
-    def where(request: Request) -> tuple[list[int], Path]:
+    def requested_path(request: Request) -> tuple[list[int], Path]:
         choices = read_choices(request.query_params.get("path", "") or "0")
         path = browser.path(choices)
         expected = request.query_params.get("at")
         if expected is not None and expected != state_digest(path.states[-1]):
-            raise WrongWay("the specification has changed since this link was made, and the path leads elsewhere now")
+            raise InvalidPath(
+                "the specification has changed since this link was made, and the path leads elsewhere now"
+            )
         return choices, path
 
-    def answer(path: Path, text: str) -> Why | str:
+    def answer(path: Path, text: str) -> Explanation | str:
         try:
-            return browser.asked(path, text)
-        except WrongWay as wrong:
+            return browser.query(path, text)
+        except InvalidPath as wrong:
             return str(wrong)
 
-    async def as_story(request: Request) -> Response:
-        _, path = where(request)
-        subject = browser.subject
-        story = tell(subject.specification, subject.constants, path, subject.profile)
-        response = html(story_page.render(story, dumps(subject, path)))
-        policy = html_document.policy(story_page.asset("story.js"))
+    async def as_trace(request: Request) -> Response:
+        _, path = requested_path(request)
+        model = browser.model
+        trace = build_trace(model.specification, model.constants, path, model.profile)
+        response = html(trace_page.render(trace, dumps(model, path)))
+        policy = html_document.policy(trace_page.asset("trace.js"))
         response.headers["content-security-policy"] = f"{policy}; frame-ancestors 'none'"
         return response
 
     async def as_file(request: Request) -> Response:
-        _, path = where(request)
+        _, path = requested_path(request)
         return Response(
-            dumps(browser.subject, path),
+            dumps(browser.model, path),
             media_type="application/json",
             headers={"content-disposition": 'attachment; filename="path.json"'},
         )
@@ -102,14 +104,14 @@ def create_app(browser: StateBrowser) -> Starlette:
     return Starlette(
         routes=[
             Route("/", explore),
-            Route("/story.html", as_story),
+            Route("/story.html", as_trace),
             Route("/path.json", as_file),
-            Route("/story.css", asset(story_page.style, "text/css")),
+            Route("/story.css", asset(trace_page.style, "text/css")),
             Route("/explore.css", asset(lambda: page.asset("explore.css"), "text/css")),
             Route("/explore.js", asset(lambda: page.asset("explore.js"), "text/javascript")),
         ],
-        middleware=[Middleware(Edge)],
-        exception_handlers={WrongWay: wrong_way, HTTPException: not_here},
+        middleware=[Middleware(SecurityMiddleware)],
+        exception_handlers={InvalidPath: invalid_path, HTTPException: http_error},
     )
 
 
@@ -125,20 +127,20 @@ def asset(text: Callable[[], str], media_type: str) -> Callable[[Request], Await
     return serve
 
 
-async def wrong_way(request: Request, error: Exception) -> Response:
-    return html(page.render_error("This path leads nowhere", str(error)), 400)
+async def invalid_path(request: Request, error: Exception) -> Response:
+    return html(page.render_error("Invalid path", str(error)), 400)
 
 
-async def not_here(request: Request, error: Exception) -> Response:
+async def http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
-    words = "This page can only be read." if error.status_code == 405 else "There is no such page here."
-    response = html(page.render_error("Not here", words), error.status_code)
+    message = "This page is read-only." if error.status_code == 405 else "There is no such page here."
+    response = html(page.render_error("Not found", message), error.status_code)
     response.headers.update(error.headers or {})
     return response
 
 
-class Edge:
-    """The outermost layer: refuses foreign hosts, sets the security headers, and reports a failing specification."""
+class SecurityMiddleware:
+    """Rejects foreign hosts, sets security headers, and reports exceptions raised by the specification."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
@@ -159,8 +161,8 @@ class Edge:
             await send(message)
 
         if not is_loopback(scope):
-            words = "This page answers only under http://127.0.0.1, http://localhost and http://[::1]."
-            await html(page.render_error("Not under this name", words), 421)(scope, receive, send_with_headers)
+            message = "This page is served only at http://127.0.0.1, http://localhost and http://[::1]."
+            await html(page.render_error("Invalid host", message), 421)(scope, receive, send_with_headers)
             return
         try:
             await self._app(scope, receive, send_with_headers)
@@ -168,13 +170,13 @@ class Edge:
             if started:
                 raise
             log.exception("the specification failed", path=scope["path"])
-            words = f"The specification ended in {type(error).__name__}: {error}. The terminal shows where."
-            failed = html(page.render_error("The specification failed", words), 500)
+            message = f"The specification raised {type(error).__name__}: {error}. The terminal shows where."
+            failed = html(page.render_error("The specification failed", message), 500)
             await failed(scope, receive, send_with_headers)
 
 
 def is_loopback(scope: Scope) -> bool:
-    """Whether the one Host header of a request names the loopback, with or without a port."""
+    """Return whether the request has exactly one Host header and it names loopback, with or without a port."""
     hosts = [value for name, value in scope["headers"] if name == b"host"]
     if len(hosts) != 1:
         return False
@@ -183,3 +185,23 @@ def is_loopback(scope: Scope) -> bool:
     if not colon or "]" in port:
         name, port = host, "0"
     return name in LOOPBACK_NAMES and port.isascii() and port.isdecimal()
+
+
+HOST = "127.0.0.1"
+
+
+class PortInUse(Exception):
+    """The port is already in use."""
+
+
+async def serve_browser(
+    browser: StateBrowser, port: int, *, started: Callable[[str], None], shutdown: trio.Event | None = None
+) -> None:
+    """Serve until ``shutdown`` is set, calling ``started`` with the URL once listening. Raises ``PortInUse``."""
+    stop = trio.Event() if shutdown is None else shutdown
+    try:
+        async with trio.open_nursery() as nursery:
+            begin = partial(serve, create_app(browser), f"{HOST}:{port}", shutdown=stop)
+            started(f"http://{await nursery.start(begin)}")
+    except* AddressInUse:
+        raise PortInUse(f"{HOST}:{port} is {holder(port)}, or choose another with --port") from None

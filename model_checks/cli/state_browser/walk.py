@@ -1,13 +1,8 @@
-"""A path through a specification, given as choices, and the possible next steps.
+"""Follows a path given as choices, and lists the enabled and disabled actions at its end.
 
-Theory of operation
--------------------
-A path is a list of choices: the number of the initial state, then for each step the number of the action among the
-enabled ones. (The specification always lists them in the same order.) The server stores no session: an address holds
-all choices, so going back, opening a page twice and sharing it need only the browser.
-
-After a change of the specification the same choices may lead elsewhere. So an address that is shared also has a digest
-of the state that it led to, and is refused if the digest does not match any more.
+The choices are the index of the initial state and, per step, the index among the enabled actions. The URL holds all of
+them, so the server needs no sessions. A shared URL also holds a digest of the last state, and is rejected if a changed
+specification leads elsewhere.
 """
 
 from __future__ import annotations
@@ -17,61 +12,69 @@ from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
-from model_checks.counterexamples.disabled_actions import Answer, Why, around, vocabulary_of, why
-from model_checks.counterexamples.narrative import Step, tell
+from model_checks.counterexamples.behavior import ModelInstance
+from model_checks.counterexamples.disabled_actions import (
+    Enablement,
+    Explanation,
+    actions_near_start,
+    explain_action,
+    vocabulary_of,
+)
+from model_checks.counterexamples.narrative import Step, build_trace
 from model_checks.counterexamples.notation import NotationError, action_text, digest_of, text_of
-from model_checks.counterexamples.subject import Subject
 from model_checks.explorer.result import Path
 
 STEPS_MAX = 1000
-"""The most steps of a path that is explored by hand. Its address is then a quarter as long as the server accepts."""
+"""Maximum path length. Its URL is then a quarter of what the server accepts."""
 
 _CHOICES = re.compile(r"[0-9]{1,6}(\.[0-9]{1,6})*")
 
 
-class WrongWay(Exception):
-    """The choices lead nowhere; the message says why and what to do."""
+class InvalidPath(Exception):
+    """The choices do not describe a path, or a queried action cannot be parsed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Next:
+class NextStep:
     """An enabled action, and the step that it would take."""
 
     number: int  # among the enabled actions
     step: Step
-    bound: str | None  # the bound that the step would leave
+    bound: str | None  # the bound that the step would exceed
     back_to: int | None  # the earlier step of this path that led to the same state
 
 
 class StateBrowser:
-    """One specification with its constants. The values that it keeps are computed from these once."""
+    """Navigates the states of one model."""
 
-    def __init__(self, subject: Subject) -> None:
-        self.subject = subject
-        self.initial = list(subject.specification.initial(subject.constants))
-        self._known = around(subject)
+    def __init__(self, model: ModelInstance) -> None:
+        self.model = model
+        self.initial = list(model.specification.initial(model.constants))
+        self._known = actions_near_start(model)
 
     # --- choices --------------------------------------------------------------------------------------------------
 
     def path(self, choices: Sequence[int]) -> Path:
-        """The path of these choices. Raises ``WrongWay``."""
-        specification, constants = self.subject.specification, self.subject.constants
+        """Return the path for these choices. Raises ``InvalidPath``."""
+        specification, constants = self.model.specification, self.model.constants
         if len(choices) > STEPS_MAX:
-            raise WrongWay(f"the path has more than {STEPS_MAX:,} steps: save it as a file and look at it as a story")
+            raise InvalidPath(f"the path has more than {STEPS_MAX:,} steps: save it as a file and replay it")
         if choices[0] >= len(self.initial):
-            raise WrongWay(f"there is no initial state {choices[0]}: there are {len(self.initial)}")
+            raise InvalidPath(f"there is no initial state {choices[0]}: there are {len(self.initial)}")
         states, actions = [self.initial[choices[0]]], []
         for step, choice in enumerate(choices[1:], 1):
             enabled = list(specification.actions(constants, states[-1]))
             if choice >= len(enabled):
-                raise WrongWay(f"step {step} of the path chooses action {choice}, and {len(enabled)} are enabled there")
+                raise InvalidPath(
+                    f"step {step} of the path chooses action {choice}, and {len(enabled)} are enabled there"
+                )
             actions.append(enabled[choice])
             states.append(specification.step(constants, states[-1], enabled[choice]))
         return Path(tuple(states), tuple(actions))
 
     def choices_of(self, path: Path) -> list[int]:
-        """The choices that lead along a path; for a lasso, up to its last state."""
-        specification, constants = self.subject.specification, self.subject.constants
+        """Return the choices that follow a path; for a lasso, up to its last state."""
+        specification, constants = self.model.specification, self.model.constants
         choices = [self.initial.index(path.states[0])]
         for state, action in zip(path.states, path.actions[: len(path.states) - 1], strict=False):
             texts = [action_text(enabled) for enabled in specification.actions(constants, state)]
@@ -80,17 +83,17 @@ class StateBrowser:
 
     # --- next steps -----------------------------------------------------------------------------------------------
 
-    def nexts(self, path: Path, known: Set[str] = frozenset()) -> Iterator[Next]:
-        """Every enabled action. Properties ``known`` to be violated or reached on the path are not repeated."""
-        specification, constants = self.subject.specification, self.subject.constants
+    def nexts(self, path: Path, known: Set[str] = frozenset()) -> Iterator[NextStep]:
+        """Yield every enabled action, omitting properties already ``known`` to be violated or reached."""
+        specification, constants = self.model.specification, self.model.constants
         before = path.states[-1]
         for number, action in enumerate(specification.actions(constants, before)):
             after = specification.step(constants, before, action)
-            (step,) = tell(specification, constants, Path((before, after), (action,)), self.subject.profile).steps
+            (step,) = build_trace(specification, constants, Path((before, after), (action,)), self.model.profile).steps
             violated, reached = (
                 tuple(name for name in names if name not in known) for names in (step.violated, step.reached)
             )
-            yield Next(
+            yield NextStep(
                 number,
                 replace(step, violated=violated, reached=reached),
                 specification.within(constants, after),
@@ -99,24 +102,24 @@ class StateBrowser:
 
     # --- disabled actions -----------------------------------------------------------------------------------------
 
-    def disabled(self, path: Path) -> list[Why]:
-        """Actions that are enabled near the initial states and not here, each with the guard that fails."""
-        said = (why(self.subject, path.states[-1], action) for action in self._known)
-        return [answer for answer in said if answer.answer is Answer.DISABLED]
+    def disabled(self, path: Path) -> list[Explanation]:
+        """Return the actions that are enabled near the initial states but not here, with their failed guards."""
+        said = (explain_action(self.model, path.states[-1], action) for action in self._known)
+        return [answer for answer in said if answer.answer is Enablement.DISABLED]
 
-    def asked(self, path: Path, text: str) -> Why:
-        """Why this action is not enabled here, or that it is. Raises ``WrongWay`` if the text is no action."""
+    def query(self, path: Path, text: str) -> Explanation:
+        """Return whether the action with this text is enabled, and why not. Raises ``InvalidPath`` if it is invalid."""
         try:
-            action = vocabulary_of(self.subject, path.states, path.actions).action(text)
+            action = vocabulary_of(self.model, path.states, path.actions).action(text)
         except NotationError as error:
-            raise WrongWay(str(error)) from None
-        return why(self.subject, path.states[-1], action)
+            raise InvalidPath(str(error)) from None
+        return explain_action(self.model, path.states[-1], action)
 
 
 def read_choices(text: str) -> list[int]:
-    """``0.3.1`` as numbers. Raises ``WrongWay``."""
+    """Parse choices such as ``0.3.1``. Raises ``InvalidPath``."""
     if not _CHOICES.fullmatch(text):
-        raise WrongWay("the path in the address is not numbers with dots between them, like 0.3.1: start over")
+        raise InvalidPath("the path in the address is not numbers with dots between them, like 0.3.1: start over")
     return [int(number) for number in text.split(".")]
 
 

@@ -14,7 +14,7 @@ from typer.testing import CliRunner, Result
 
 from model_checks import profiles
 from model_checks.cli import model_app
-from model_checks.cli.check import Telling, free_cores
+from model_checks.cli.check import ProgressPrinter, free_cores
 from model_checks.explorer import bounded_memory
 from model_checks.explorer.limits import Progress
 from model_checks.explorer.tests.toys import NO_LEADER
@@ -176,7 +176,7 @@ def test_a_search_that_runs_out_of_memory_is_unknown(monkeypatch: pytest.MonkeyP
     def exhausting(*arguments: Any, **options: Any) -> None:
         raise MemoryError
 
-    monkeypatch.setattr("model_checks.explorer.explore.explore", exhausting)
+    monkeypatch.setattr("model_checks.cli.check.explore", exhausting)
     result = run("--profile", "two-phase-3", "--json")
     assert result.exit_code == 3
     assert json.loads(result.stdout)["verdict"] == "unknown"
@@ -187,7 +187,7 @@ def test_a_worker_that_is_lost_is_unknown(monkeypatch: pytest.MonkeyPatch) -> No
     def losing(*arguments: Any, **options: Any) -> None:
         raise WorkerLost
 
-    monkeypatch.setattr("model_checks.explorer.explore.explore", losing)
+    monkeypatch.setattr("model_checks.cli.check.explore", losing)
     result = run("--profile", "two-phase-3")
     assert result.exit_code == 3
     assert "--workers 1" in result.stderr
@@ -240,7 +240,7 @@ def test_progress(is_terminal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     screen = Screen(is_terminal)
     monkeypatch.setattr("sys.stderr", screen)
     monkeypatch.setenv("COLUMNS", "100")
-    with Telling() as tell:
+    with ProgressPrinter() as tell:
         for tenth in range(120):
             tell(Progress(distinct=1000 * tenth, queue=7, depth=3, seconds=tenth / 10))
     shown = screen.getvalue()

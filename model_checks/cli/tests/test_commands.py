@@ -15,11 +15,11 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from model_checks import profiles
-from model_checks.cli import input_files, model_app, profile_lookup
-from model_checks.cli.profile_lookup import find
+from model_checks.cli import model_app, saved_paths
+from model_checks.cli.saved_paths import find_model
 from model_checks.counterexamples import disabled_actions
+from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.path_file import write
-from model_checks.counterexamples.subject import Subject
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.counterexamples.tests.documents import Document
 from model_checks.explorer.result import Path
@@ -27,17 +27,16 @@ from spec import raft, raft_tla
 from spec.raft import state
 from spec.raft_tla import Action
 
-LOCK = Subject("lock", lock, paths.BUGGY)
+LOCK = ModelInstance("lock", lock, paths.BUGGY)
 
 
-def lock_or(name: str, size: Literal["ci", "deep"] = "ci") -> Subject:
-    return LOCK if name == "lock" else find(name, size)
+def lock_or(name: str, size: Literal["ci", "deep"] = "ci") -> ModelInstance:
+    return LOCK if name == "lock" else find_model(name, size)
 
 
 @pytest.fixture(autouse=True)
 def _lock_is_a_profile(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(input_files, "find", lock_or)
-    monkeypatch.setattr(profile_lookup, "find", lock_or)
+    monkeypatch.setattr(saved_paths, "find_model", lock_or)
 
 
 @pytest.fixture
@@ -55,7 +54,7 @@ def election(tmp_path: File) -> File:
     for action in actions:
         states.append(raft_tla.step(constants, states[-1], action))
     file = tmp_path / "election.json"
-    write(file, Subject("raft-tla", raft_tla, constants), Path(tuple(states), actions))
+    write(file, ModelInstance("raft-tla", raft_tla, constants), Path(tuple(states), actions))
     return file
 
 
@@ -99,7 +98,7 @@ def test_replay_prints_one_object(violating: File) -> None:
         "source": "Dijkstra 1965",
         "standing": "violated",
         "since": 5,
-        "missed": "it does not hold of servers 1 and 2",
+        "missed": "it does not hold for servers 1 and 2",
     }
 
 
@@ -150,7 +149,7 @@ def test_why_of_the_published_specification(election: File) -> None:
         ("BecomeLeader(1, 2)", "1", "BecomeLeader takes"),
         ("Timeout(1)", "3", "has 2 steps, and no step 3: --at takes 0 to 2"),
         ("Timeout(", "1", "cannot be read"),
-        ("Timeout(" + "1+" * 1900 + "1)", "1", "is no plain value"),
+        ("Timeout(" + "1+" * 1900 + "1)", "1", "is not a plain value"),
         ("Timeout(0x" + "f" * 3900 + ")", "1", "is too large"),
     ],
 )
@@ -163,14 +162,14 @@ def test_a_question_that_makes_no_sense(election: File, action: str, at: str, sa
 @pytest.fixture
 def appended(tmp_path: File, monkeypatch: pytest.MonkeyPatch) -> File:
     """Server 1 is elected, takes a value and sends it to server 2. Few states around give examples of actions."""
-    monkeypatch.setattr(disabled_actions, "STATES_AROUND", 20)
-    subject = find("replication")
-    states, actions = raft.initial(subject.constants), []
+    monkeypatch.setattr(disabled_actions, "EXAMPLE_STATES", 20)
+    model = find_model("replication")
+    states, actions = raft.initial(model.constants), []
     for name in ("Timeout", "Receive", "Receive", "ClientRequest", "AppendEntries"):
-        actions.append(next(one for one in raft.actions(subject.constants, states[-1]) if one.name == name))
-        states.append(raft.step(subject.constants, states[-1], actions[-1]))
+        actions.append(next(one for one in raft.actions(model.constants, states[-1]) if one.name == name))
+        states.append(raft.step(model.constants, states[-1], actions[-1]))
     assert actions[-1] == state.Action("AppendEntries", 1, (2, 0, 1))
-    write(tmp_path / "appended.json", subject, Path(tuple(states), tuple(actions)))
+    write(tmp_path / "appended.json", model, Path(tuple(states), tuple(actions)))
     return tmp_path / "appended.json"
 
 
@@ -254,7 +253,7 @@ def test_a_lasso_is_told_kept_and_replayed(tmp_path: File) -> None:
     assert report["counterexample"][:2] == ["Ask(2, 1)", "Duplicate(Request(source=2, dest=1))"]
     replayed = run("replay", file)
     assert replayed.exit_code == 1
-    assert f"... and from there back to step {report['loop']}, for ever." in replayed.stdout
+    assert f"... and from there back to step {report['loop']}, forever." in replayed.stdout
 
 
 @pytest.mark.usefixtures("_profile_with_a_bug")
@@ -276,12 +275,12 @@ def test_a_place_that_cannot_be_written_is_named(tmp_path: File) -> None:
 @pytest.mark.parametrize(
     ("accident", "exit_code", "words"),
     [
-        (BrokenPipeError(errno.EPIPE, "Broken pipe"), 2, "the answer cannot be written: Broken pipe"),
+        (BrokenPipeError(errno.EPIPE, "Broken pipe"), 2, "cannot write the output: Broken pipe"),
         (OSError(errno.ENOSPC, "No space left on device"), 2, "No space left"),
         (
             IndexError("tuple index out of range"),
             3,
-            "tuple index out of range\ntelegraft: this is a mistake of the checker",
+            "tuple index out of range\ntelegraft: internal error in the checker",
         ),
     ],
 )
@@ -291,7 +290,7 @@ def test_no_accident_looks_like_a_violation(
     def failing(*arguments: object, **options: object) -> None:
         raise accident
 
-    monkeypatch.setattr("model_checks.counterexamples.text.as_text", failing)
+    monkeypatch.setattr("model_checks.cli.saved_paths.as_text", failing)
     result = run("replay", election)
     assert result.exit_code == exit_code
     assert words in result.stderr
@@ -333,7 +332,7 @@ def test_lists_are_objects_too(arguments: tuple[str, ...], name: str) -> None:
 def test_explore_wants_one_of_two(arguments: list[str]) -> None:
     refused = run("explore", *arguments)
     assert refused.exit_code == 2
-    assert "say either --profile NAME or --path FILE" in refused.stderr
+    assert "give either --profile NAME or --path FILE" in refused.stderr
 
 
 @pytest.mark.long

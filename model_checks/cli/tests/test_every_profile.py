@@ -13,11 +13,11 @@ from typer.testing import CliRunner, Result
 
 from model_checks import profiles
 from model_checks.cli import model_app
-from model_checks.cli.profile_lookup import find
+from model_checks.cli.saved_paths import find_model
 from model_checks.counterexamples import disabled_actions, path_file
+from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.notation import Vocabulary, action_text, digest_of, text_of
 from model_checks.counterexamples.path_file import read, write
-from model_checks.counterexamples.subject import Subject
 from model_checks.explorer.result import Path
 from spec import raft
 
@@ -27,9 +27,9 @@ STEPS = 12
 """Enough for a leader and what it does, in every profile."""
 
 
-def walk(subject: Subject) -> Path:
+def walk(model: ModelInstance) -> Path:
     """Some steps within the bounds, each of the kind that was taken least so far: varied, and always the same."""
-    specification, constants = subject.specification, subject.constants
+    specification, constants = model.specification, model.constants
     states: list[Any] = [next(iter(specification.initial(constants)))]
     actions: list[Any] = []
     taken: dict[str, int] = {}
@@ -56,18 +56,18 @@ def run(*arguments: str | File) -> Result:
 def test_a_path_is_saved_loaded_replayed_and_asked_about(
     name: str, tmp_path: File, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(disabled_actions, "STATES_AROUND", 20)  # the path itself has the examples
-    subject = find(name)
-    path = walk(subject)
+    monkeypatch.setattr(disabled_actions, "EXAMPLE_STATES", 20)  # the path itself has the examples
+    model = find_model(name)
+    path = walk(model)
     assert path.actions
     file = tmp_path / "path.json"
-    write(file, subject, path)
-    assert read(file, find) == (subject, path)
-    enabled = [action for state in path.states for action in subject.specification.actions(subject.constants, state)]
-    by_hand = Vocabulary(subject.specification, enabled)
+    write(file, model, path)
+    assert read(file, find_model) == (model, path)
+    enabled = [action for state in path.states for action in model.specification.actions(model.constants, state)]
+    by_hand = Vocabulary(model.specification, enabled)
     for action in enabled:
         assert by_hand.action(action_text(action)) == action
-        if subject.specification is raft:
+        if model.specification is raft:
             assert by_hand.action(repr(action)) == action, "as the specification prints it"
     replayed = run("replay", file, "--json")
     assert replayed.exit_code == 0, replayed.output
@@ -83,13 +83,13 @@ def test_a_path_is_saved_loaded_replayed_and_asked_about(
 )
 def test_constants_that_the_specification_cannot_use_are_refused(constant, value, tmp_path):
     """The head of the file is computed anew, as by somebody who knows how."""
-    subject = find("replication")
+    model = find_model("replication")
     file = tmp_path / "path.json"
-    write(file, subject, walk(subject))
+    write(file, model, walk(model))
     record = msgspec.json.decode(file.read_bytes(), type=path_file.PathRecord)
     record.constants[constant] = value
-    record.head = path_file._head(record)
-    start = next(iter(subject.specification.initial(subject.constants)))
+    record.head = path_file._header_digest(record)
+    start = next(iter(model.specification.initial(model.constants)))
     record.start = digest_of(record.head, text_of(start))
     file.write_bytes(msgspec.json.encode(record))
     refused = run("replay", file)

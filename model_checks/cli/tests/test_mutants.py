@@ -9,7 +9,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from model_checks.cli import model_app
-from model_checks.cli.mutants import hunt
+from model_checks.cli.mutants import check_mutant
 from model_checks.mutants.specification import SPECIFICATION_BUGS
 from model_checks.profiles import PROFILES
 from spec import raft
@@ -41,7 +41,7 @@ SLOW = {
     ],
 )
 def test_a_planted_bug_breaks_its_property(bug):
-    result = hunt(bug)
+    result = check_mutant(bug)
     assert result.violated == bug.violates
     assert result.path is not None
 
@@ -68,7 +68,7 @@ def test_the_story_is_told_by_the_rules_that_have_the_bug(tmp_path: Path) -> Non
     (row,) = json.loads(result.stdout)["mutants"]
     assert (row["violated"], row["steps"], row["caught"]) == ("election safety", 4, True)
     assert "Violated: election safety (paper figure 3), at step 4." in result.stderr
-    assert "election (planted bug: half of the voters are a majority) with " in result.stderr
+    assert "election (injected bug: half of the voters are a majority) with " in result.stderr
     written = page.read_text("utf-8")
     assert "violates election safety" in written
     assert "model replay" not in written  # the rules as they are have no such behaviour
@@ -76,8 +76,8 @@ def test_the_story_is_told_by_the_rules_that_have_the_bug(tmp_path: Path) -> Non
 
 def test_what_cannot_be() -> None:
     for arguments, said in (
-        (("--name", "no such bug"), "no planted bug has no such bug in its name"),
-        (("--name", "vote", "--page", "page.html"), "--page is for one planted bug"),
+        (("--name", "no such bug"), "no injected bug has no such bug in its name"),
+        (("--name", "vote", "--page", "page.html"), "--page is for one injected bug"),
         (("--name", "half of", "--page", "/no/such/folder/page.html"), "/no/such/folder/page.html cannot be written"),
     ):
         result = run(*arguments)

@@ -16,7 +16,7 @@ import pytest
 from typer.testing import CliRunner
 
 from impl.storage import codec
-from model_checks.cli import contracts as cli
+from model_checks.cli import conformance as cli
 from model_checks.cli import model_app
 from model_checks.contracts.contract import Contract, all_contracts, contracts_of, find_contract
 from model_checks.contracts.run import Exploration, Finding, check_contracts, explore_in_worker, overall_verdict

@@ -1,4 +1,4 @@
-"""Options of this room's tests."""
+"""Options of the counterexample tests."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import pytest
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--regenerate-stories",
+        "--regenerate-golden",
         action="store_true",
         default=False,
-        help="write the golden stories anew; then review the difference",
+        help="write the golden traces again; then review the difference",
     )

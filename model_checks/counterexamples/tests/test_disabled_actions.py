@@ -6,57 +6,57 @@ from typing import Any
 
 import pytest
 
-from model_checks.counterexamples.disabled_actions import Answer, around, vocabulary_of, why
+from model_checks.counterexamples.behavior import ModelInstance
+from model_checks.counterexamples.disabled_actions import Enablement, actions_near_start, explain_action, vocabulary_of
 from model_checks.counterexamples.notation import NotationError, action_text
-from model_checks.counterexamples.subject import Subject
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.counterexamples.tests.lock import Ask, Constants, Give, Leave, Request, Use
 from spec.language import Disabled
 
-SUBJECT = Subject("lock", lock, paths.BUGGY)
+SUBJECT = ModelInstance("lock", lock, paths.BUGGY)
 
 
 def test_the_first_guard_that_fails_is_named() -> None:
     path = paths.two_holders()
-    said = [why(SUBJECT, state, Use(2)).text() for state in path.states]
+    said = [explain_action(SUBJECT, state, Use(2)).text() for state in path.states]
     assert said[:3] == ["Use(2) is not enabled; the guard that failed: server has the token"] * 3
     assert said[3:5] == ["Use(2) is enabled"] * 2
     assert said[5] == "Use(2) is not enabled; the guard that failed: server does not use the token yet"
     # Two guards fail for this one: the request is for another server, which comes first, and there is no token.
     given = Give(2, Request(2, 1))
-    assert why(SUBJECT, path.states[1], given).reason == "the request is for this server"
+    assert explain_action(SUBJECT, path.states[1], given).reason == "the request is for this server"
 
 
 def test_it_is_what_step_says_in_every_state_of_a_path() -> None:
     path = paths.doubled()
     subject = SUBJECT._replace(constants=paths.LOSSY)
-    known = around(subject)
+    known = actions_near_start(subject)
     kinds = set()
     states: tuple[Any, ...] = path.states
     for state in states:
         enabled = {action_text(action) for action in lock.actions(paths.LOSSY, state)}
         for action in known:
-            said = why(subject, state, action)
+            said = explain_action(subject, state, action)
             kinds.add(said.answer)
-            assert (said.answer is Answer.ENABLED) == (action_text(action) in enabled)
-            if said.answer is Answer.DISABLED:
+            assert (said.answer is Enablement.ENABLED) == (action_text(action) in enabled)
+            if said.answer is Enablement.DISABLED:
                 with pytest.raises(Disabled, match=said.reason):
                     lock.step(paths.LOSSY, state, action)
-    assert kinds == {Answer.ENABLED, Answer.DISABLED}
+    assert kinds == {Enablement.ENABLED, Enablement.DISABLED}
 
 
 def test_a_step_beyond_a_bound_says_so() -> None:
     subject = SUBJECT._replace(constants=Constants(max_uses=0))
     start = next(lock.initial(subject.constants))
-    assert why(subject, start, Use(1)).text() == "Use(1) is enabled; it leads outside the bound max_uses"
+    assert explain_action(subject, start, Use(1)).text() == "Use(1) is enabled; it leads outside the bound max_uses"
 
 
 def test_parameters_that_make_no_sense() -> None:
     start = next(lock.initial(paths.BUGGY))
-    assert why(SUBJECT, start, Ask(9, 1)).text().endswith("the guard that failed: there is a server 9")
-    said = why(SUBJECT, start, Ask("x", 1))  # type: ignore[arg-type]
+    assert explain_action(SUBJECT, start, Ask(9, 1)).text().endswith("the guard that failed: there is a server 9")
+    said = explain_action(SUBJECT, start, Ask("x", 1))  # type: ignore[arg-type]
     assert said.text() == (
-        "Ask(x, 1) is no action of this model: its step ends in TypeError: "
+        "Ask(x, 1) is not an action of this model: its step raises TypeError: "
         "'<=' not supported between instances of 'int' and 'str'"
     )
 
@@ -70,8 +70,8 @@ def test_an_action_that_step_takes_and_actions_do_not_list() -> None:
             return []
 
     start = next(lock.initial(paths.BUGGY))
-    said = why(Subject("x", Contradicting(), paths.BUGGY), start, Use(1))
-    assert said.answer is Answer.NO_ACTION
+    said = explain_action(ModelInstance("x", Contradicting(), paths.BUGGY), start, Use(1))
+    assert said.answer is Enablement.NO_ACTION
     assert "not among the enabled actions" in said.text()
 
 
@@ -79,13 +79,13 @@ def test_examples_are_found_along_the_path_and_around_the_beginning() -> None:
     path = paths.two_holders()
     vocabulary = vocabulary_of(SUBJECT, path.states[:1], path.actions[:1])
     assert vocabulary.action_names() == ["Ask", "Give", "Leave", "Take", "Use"]
-    assert why(SUBJECT, path.states[0], vocabulary.action("Leave(1)")).reason == "server uses the token"
+    assert explain_action(SUBJECT, path.states[0], vocabulary.action("Leave(1)")).reason == "server uses the token"
     with pytest.raises(NotationError, match="no action is named Leav: did you mean Leave"):
         vocabulary.action("Leav(1)")
 
 
 def test_what_is_found_around_is_in_order() -> None:
-    texts = [action_text(action) for action in around(SUBJECT)]
+    texts = [action_text(action) for action in actions_near_start(SUBJECT)]
     assert texts == sorted(texts)
     assert len(set(texts)) == len(texts)
     assert action_text(Leave(2)) in texts

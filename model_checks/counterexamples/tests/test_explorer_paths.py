@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from model_checks.counterexamples.narrative import Story, tell
+from model_checks.counterexamples.behavior import ModelInstance
+from model_checks.counterexamples.narrative import Trace, build_trace
 from model_checks.counterexamples.path_file import dumps, loads
-from model_checks.counterexamples.subject import Subject
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.explorer.explore import explore
 from model_checks.explorer.result import Path
@@ -16,10 +16,10 @@ from model_checks.profiles import two_phase
 from spec import raft_tla
 
 
-def told(subject: Subject, path: Path) -> Story:
+def told(subject: ModelInstance, path: Path) -> Trace:
     """The story of a path that went through a file."""
     assert loads(dumps(subject, path), lambda name: subject) == (subject, path)
-    return tell(subject.specification, subject.constants, path, subject.profile)
+    return build_trace(subject.specification, subject.constants, path, subject.profile)
 
 
 @pytest.mark.long
@@ -37,7 +37,7 @@ def test_a_violation_that_the_explorer_finds_is_one_in_the_story(
     result = explore(lock, constants)
     assert result.path is not None
     assert result.violated == violated
-    story = told(Subject("lock", lock, constants), result.path)
+    story = told(ModelInstance("lock", lock, constants), result.path)
     assert violated in [status.checked.name for status in story.violated]
     assert (story.path.loop is not None) == is_lasso
 
@@ -53,7 +53,7 @@ def test_witnesses_are_real_behaviours_also_under_symmetry(specification: Any, c
     assert result.sometimes
     for witness in result.sometimes:
         assert witness.path is not None
-        story = told(Subject("witness", specification, constants), witness.path)
+        story = told(ModelInstance("witness", specification, constants), witness.path)
         reached = [status for status in story.statuses if status.checked.name == witness.name]
         assert [(status.standing, status.since) for status in reached] == [("reached", len(witness.path.actions))]
         assert not story.violated

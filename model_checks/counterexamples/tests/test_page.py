@@ -13,26 +13,26 @@ from functools import partial
 import pytest
 
 from linearizability.report import formatting as markup
-from model_checks.counterexamples.narrative import Story, tell
+from model_checks.counterexamples.behavior import ModelInstance
+from model_checks.counterexamples.narrative import Trace, build_trace
 from model_checks.counterexamples.page import asset, render
 from model_checks.counterexamples.path_file import dumps
 from model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, LABEL_COLUMNS, Diagram
-from model_checks.counterexamples.subject import Subject
 from model_checks.counterexamples.tests import hostile, lock
 from model_checks.counterexamples.tests.documents import Document, check_harmless
-from model_checks.counterexamples.tests.test_story import STORIES, told
+from model_checks.counterexamples.tests.test_text import STORIES, told
 from model_checks.explorer.result import Path
 
 
 def page(name: str) -> str:
     constants, path, _ = STORIES[name]
-    return render(told(name), dumps(Subject("lock", lock, constants), path()))
+    return render(told(name), dumps(ModelInstance("lock", lock, constants), path()))
 
 
-def hostile_story() -> tuple[Story, str]:
-    subject = Subject(hostile.ALL, hostile, hostile.Constants())
+def hostile_story() -> tuple[Trace, str]:
+    subject = ModelInstance(hostile.ALL, hostile, hostile.Constants())
     path = hostile.path()
-    return tell(hostile, subject.constants, path, subject.profile), dumps(subject, path)
+    return build_trace(hostile, subject.constants, path, subject.profile), dumps(subject, path)
 
 
 def hostile_page() -> str:
@@ -101,13 +101,13 @@ def test_the_page_opens_where_something_is_wrong(name: str, step: str) -> None:
     document = Document(page(name))
     (steps,) = document.of("section", "steps")
     assert steps["data-opens-at"] == step
-    assert "dataset.opensAt" in asset("story.js")
+    assert "dataset.opensAt" in asset("trace.js")
 
 
 def test_the_banner_says_what_the_property_misses() -> None:
     text = page("two_holders")
     banner = text[text.index('<div class="banner violated">') : text.index("</div>", text.index('<div class="banner'))]
-    assert "It does not hold of servers 1 and 2." in banner
+    assert "It does not hold for servers 1 and 2." in banner
 
 
 def test_logs_stand_in_the_diagram_where_they_change_and_at_the_end() -> None:
@@ -131,7 +131,7 @@ def test_a_lasso_shows_where_it_returns() -> None:
     for name in ("never_served", "staying"):
         document = Document(page(name))
         assert len(document.of("path", "loop")) == 1
-        assert "for ever" in document.words()
+        assert "forever" in document.words()
     assert not Document(page("doubled")).of("path", "loop")
 
 
@@ -192,7 +192,7 @@ def test_a_state_that_is_no_record_and_a_path_of_one_state() -> None:
         def properties(self, constants: object) -> list[object]:
             return []
 
-    story = tell(Plain(), None, Path((frozenset({"b", "a"}),), ()), "plain")
+    story = build_trace(Plain(), None, Path((frozenset({"b", "a"}),), ()), "plain")
     document = Document(render(story, "{}"))
     assert "{a, b}" in document.words()
     assert "The specification states no property." in document.words()

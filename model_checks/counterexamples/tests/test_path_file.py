@@ -9,15 +9,15 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.path_file import PathFileError, dumps, loads, read, write
-from model_checks.counterexamples.subject import Subject
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.counterexamples.tests.lock import Constants
-from model_checks.counterexamples.tests.test_story import staying
+from model_checks.counterexamples.tests.test_text import staying
 from model_checks.explorer.result import Path
 from spec.language import Disabled
 
-SUBJECT = Subject("lock", lock, Constants())
+SUBJECT = ModelInstance("lock", lock, Constants())
 PATHS: dict[str, tuple[Constants, Callable[[], Path]]] = {
     "two_holders": (paths.BUGGY, paths.two_holders),
     "never_served": (paths.LOSSY, paths.never_served),
@@ -27,7 +27,7 @@ PATHS: dict[str, tuple[Constants, Callable[[], Path]]] = {
 }
 
 
-def find(name: str) -> Subject:
+def find(name: str) -> ModelInstance:
     if name != "lock":
         raise LookupError(f"no profile is named {name}: there are lock")
     return SUBJECT
@@ -179,7 +179,7 @@ def test_constants_that_the_specification_stumbles_over_are_the_fault_of_the_fil
         raise ZeroDivisionError("division by zero")
 
     monkeypatch.setattr(lock, function, stumbling)
-    words = "the specification cannot do anything with its constants (ZeroDivisionError: division by zero); take the"
+    words = "the specification fails with its constants (ZeroDivisionError: division by zero); restore the"
     assert words in str(refused(foreign))
     if function == "initial":
         with pytest.raises(ZeroDivisionError):
@@ -189,11 +189,11 @@ def test_constants_that_the_specification_stumbles_over_are_the_fault_of_the_fil
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("", "is no path of the model checker"),
-        ("{", "is no path of the model checker"),
-        ("[]", "is no path of the model checker"),
+        ("", "not a path file"),
+        ("{", "not a path file"),
+        ("[]", "not a path file"),
         ("{}", "missing required field `format`"),
-        ("[" * 100_000, "is no path of the model checker"),
+        ("[" * 100_000, "not a path file"),
         (json.dumps({**written("doubled"), "format": "x"}), "its format is 'x'"),
         (json.dumps({**written("doubled"), "more": 1}), "unknown field `more`"),
         (json.dumps({**written("doubled"), "steps": [{"action": 1, "digest": ""}]}), "$.steps[0].action"),

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.counterexamples.behavior import behaviour
-from model_checks.counterexamples.property_results import Standing, judge
+from model_checks.counterexamples.behavior import to_behavior
+from model_checks.counterexamples.property_results import Outcome, evaluate_properties
 from model_checks.counterexamples.tests import lock
 from model_checks.counterexamples.tests.lock import Ask, Constants, Drop, Duplicate
 from model_checks.counterexamples.tests.paths import (
@@ -22,54 +22,54 @@ from model_checks.counterexamples.tests.paths import (
 from model_checks.explorer.result import Path
 
 
-def standings(constants: Constants, path: Path) -> dict[str, tuple[Standing, int | None]]:
-    statuses = judge(lock, constants, behaviour(path))
+def standings(constants: Constants, path: Path) -> dict[str, tuple[Outcome, int | None]]:
+    statuses = evaluate_properties(lock, constants, to_behavior(path))
     return {status.checked.name: (status.standing, status.since) for status in statuses}
 
 
 def test_invariants_of_states_and_pairs() -> None:
     found = standings(BUGGY, two_holders())
-    assert found["MutualExclusion"] == (Standing.VIOLATED, 5)
-    assert found["OneToken"] == (Standing.VIOLATED, 2)
-    assert found["HolderHasToken"] == (Standing.HOLDS, None)
-    assert found["LogOnlyGrows"] == (Standing.HOLDS, None)
-    assert found["Server2Holds"] == (Standing.REACHED, 5)
+    assert found["MutualExclusion"] == (Outcome.VIOLATED, 5)
+    assert found["OneToken"] == (Outcome.VIOLATED, 2)
+    assert found["HolderHasToken"] == (Outcome.HOLDS, None)
+    assert found["LogOnlyGrows"] == (Outcome.HOLDS, None)
+    assert found["Server2Holds"] == (Outcome.REACHED, 5)
 
 
 def test_invariants_of_steps_and_of_steps_of_one_server() -> None:
     found = standings(FORGETFUL, overwritten())
-    assert found["LogOnlyGrows"] == (Standing.VIOLATED, 3)
-    assert found["OneWritesAtATime"] == (Standing.HOLDS, None)
+    assert found["LogOnlyGrows"] == (Outcome.VIOLATED, 3)
+    assert found["OneWritesAtATime"] == (Outcome.HOLDS, None)
     first, *_, last = overwritten().states
     assert isinstance(first, lock.State)
     assert isinstance(last, lock.State)
     both = last._replace(servers=(last.servers[0], last.servers[1]._replace(log=(lock.Entry(1, 2),))))
-    assert standings(FORGETFUL, Path((first, both), (lock.Use(1),)))["OneWritesAtATime"] == (Standing.VIOLATED, 1)
+    assert standings(FORGETFUL, Path((first, both), (lock.Use(1),)))["OneWritesAtATime"] == (Outcome.VIOLATED, 1)
 
 
 def test_invariants_of_one_server() -> None:
     start = next(lock.initial(Constants()))
     broken = start._replace(servers=(start.servers[0]._replace(role=lock.Role.HOLDING, uses=None), start.servers[1]))
-    assert standings(Constants(), Path((broken,), ()))["HolderHasToken"] == (Standing.VIOLATED, 0)
+    assert standings(Constants(), Path((broken,), ()))["HolderHasToken"] == (Outcome.VIOLATED, 0)
 
 
 def test_liveness_is_broken_only_by_a_lasso() -> None:
-    assert standings(LOSSY, never_served())["WaitingIsServed"] == (Standing.VIOLATED, 1)
+    assert standings(LOSSY, never_served())["WaitingIsServed"] == (Outcome.VIOLATED, 1)
     finite = walk(LOSSY, Ask(2, 1), Drop(REQUEST), Ask(2, 1))
-    assert standings(LOSSY, finite)["WaitingIsServed"] == (Standing.OPEN, 1)
-    assert standings(LOSSY, doubled())["WaitingIsServed"] == (Standing.OPEN, 7)
-    assert standings(LOSSY, walk(LOSSY, Ask(2, 1), Drop(REQUEST)))["Server2Holds"] == (Standing.NOT_REACHED, None)
+    assert standings(LOSSY, finite)["WaitingIsServed"] == (Outcome.OPEN, 1)
+    assert standings(LOSSY, doubled())["WaitingIsServed"] == (Outcome.OPEN, 7)
+    assert standings(LOSSY, walk(LOSSY, Ask(2, 1), Drop(REQUEST)))["Server2Holds"] == (Outcome.NOT_REACHED, None)
 
 
 def test_a_loop_that_is_not_fair_breaks_nothing() -> None:
     """Give stays enabled all around the loop, and is never taken: weak fairness forbids this behaviour."""
     unfair = walk(LOSSY, Ask(2, 1), Duplicate(REQUEST), Drop(REQUEST), Ask(2, 1), loop=2)
-    assert standings(LOSSY, unfair)["WaitingIsServed"] == (Standing.OPEN, 1)
+    assert standings(LOSSY, unfair)["WaitingIsServed"] == (Outcome.OPEN, 1)
 
 
 @pytest.mark.parametrize("taken", [False, True])
 def test_staying_for_ever_is_fair_where_nothing_fair_is_enabled(taken: bool) -> None:
     lost = walk(LOSSY, Ask(2, 1), *([] if taken else [Drop(REQUEST)]))
     staying = Path(lost.states, (*lost.actions, None), len(lost.states) - 1)
-    expected = Standing.OPEN if taken else Standing.VIOLATED  # with the request in flight, Give is enabled
+    expected = Outcome.OPEN if taken else Outcome.VIOLATED  # with the request in flight, Give is enabled
     assert standings(LOSSY, staying)["WaitingIsServed"] == (expected, 1)

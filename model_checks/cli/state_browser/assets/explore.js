@@ -1,6 +1,6 @@
 (() => {
 "use strict";
-// Keys for what the page offers as links, and the newest row of the diagram in sight. Nothing else.
+// Adds keyboard shortcuts for the links, and scrolls the last row of the diagram into view.
 document.documentElement.classList.add("scripted");
 const choices = [...document.querySelectorAll("a.choice")];
 const diagram = document.querySelector(".diagram");

@@ -12,28 +12,27 @@ import trio
 
 from model_checks.cli.state_browser import app as app_module
 from model_checks.cli.state_browser import page as page_module
-from model_checks.cli.state_browser.app import create_app
+from model_checks.cli.state_browser.app import PortInUse, create_app, serve_browser
 from model_checks.cli.state_browser.page import address
-from model_checks.cli.state_browser.server import PortInUse, serve_browser
 from model_checks.cli.state_browser.walk import StateBrowser, write_choices
+from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.path_file import loads
-from model_checks.counterexamples.subject import Subject
 from model_checks.counterexamples.tests import hostile, lock, paths
 from model_checks.counterexamples.tests.documents import Document, check_harmless
 from model_checks.counterexamples.tests.lock import Constants
 
-BUGGY = Subject("lock", lock, paths.BUGGY)
-LOSSY = Subject("lock", lock, paths.LOSSY)
-HOSTILE = Subject(hostile.ALL, hostile, hostile.Constants())
+BUGGY = ModelInstance("lock", lock, paths.BUGGY)
+LOSSY = ModelInstance("lock", lock, paths.LOSSY)
+HOSTILE = ModelInstance(hostile.ALL, hostile, hostile.Constants())
 BASE = "http://127.0.0.1:8190"
 
 
-def client(subject: Subject, base: str = BASE) -> httpx2.AsyncClient:
-    return httpx2.AsyncClient(transport=httpx2.ASGITransport(app=create_app(StateBrowser(subject))), base_url=base)
+def client(model: ModelInstance, base: str = BASE) -> httpx2.AsyncClient:
+    return httpx2.AsyncClient(transport=httpx2.ASGITransport(app=create_app(StateBrowser(model))), base_url=base)
 
 
-async def get(subject: Subject, url: str, status: int = 200) -> Document:
-    async with client(subject) as http:
+async def get(model: ModelInstance, url: str, status: int = 200) -> Document:
+    async with client(model) as http:
         response = await http.get(url)
     assert response.status_code == status, response.text
     document = Document(response.text)
@@ -42,8 +41,8 @@ async def get(subject: Subject, url: str, status: int = 200) -> Document:
     return document
 
 
-def at(subject: Subject, path: Any) -> str:
-    return address(StateBrowser(subject).choices_of(path))
+def at(model: ModelInstance, path: Any) -> str:
+    return address(StateBrowser(model).choices_of(path))
 
 
 def links(document: Document, kind: str) -> list[str]:
@@ -178,7 +177,7 @@ NO_PATHS = ["x", "0.", ".0", "-1", "0..1", "0.x", "0 1", "٠", "0.99999999", "1e
 
 @pytest.mark.parametrize("path", NO_PATHS)
 async def test_a_path_that_is_none_is_refused(path: str) -> None:
-    assert "This path leads nowhere" in (await get(BUGGY, f"/?path={quote(path)}", status=400)).words()
+    assert "Invalid path" in (await get(BUGGY, f"/?path={quote(path)}", status=400)).words()
 
 
 @pytest.mark.parametrize("page", ["/", "/story.html", "/path.json"])
@@ -266,11 +265,11 @@ class Failing:
 @pytest.mark.long
 async def test_a_specification_that_fails_is_named() -> None:
     browser = StateBrowser(BUGGY)
-    browser.subject = BUGGY._replace(specification=Failing())
+    browser.model = BUGGY._replace(specification=Failing())
     async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app=create_app(browser)), base_url=BASE) as http:
         response = await http.get("/")
     assert response.status_code == 500
-    assert "The specification ended in KeyError: " in Document(response.text).words()
+    assert "The specification raised KeyError: " in Document(response.text).words()
     assert "<b>" not in response.text
 
 
@@ -291,11 +290,11 @@ class Several:
 
 async def test_where_to_begin_is_asked_if_there_is_a_choice(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(page_module, "NEXT_MAX", 4)
-    subject = BUGGY._replace(specification=Several())
-    document = await get(subject, "/")
+    model = BUGGY._replace(specification=Several())
+    document = await get(model, "/")
     assert "2 initial states: where to begin?" in document.words()
     assert links(document, "choice") == ["/?path=0", "/?path=1"]
-    document = await get(subject, "/?path=1")
+    document = await get(model, "/?path=1")
     assert len(document.of("a", "choice")) == 4
     assert "more are not shown" in document.words()
 

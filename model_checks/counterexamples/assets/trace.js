@@ -1,13 +1,13 @@
 (() => {
 "use strict";
-// Steps through the articles of the page. Everything that is shown stands in the page already.
+// Steps through the articles of the page. All content is already in the HTML.
 const articles = [...document.querySelectorAll("article.step")];
 const rows = new Map([...document.querySelectorAll("a.row")].map((row) => [Number(row.dataset.step), row]));
 const diagram = document.querySelector(".diagram");
 const all = document.getElementById("all");
 const last = articles.length - 1;
 let now = 0;
-let whole = false;
+let expanded = false;
 
 function show(step, scroll) {
   now = Math.max(0, Math.min(last, step));
@@ -34,7 +34,7 @@ function show(step, scroll) {
 }
 
 function fold() {
-  articles.forEach((article) => { article.querySelector("details.state").open = whole; });
+  articles.forEach((article) => { article.querySelector("details.state").open = expanded; });
 }
 
 function fromAddress() {
@@ -48,7 +48,7 @@ const keys = {
 };
 document.addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey) return;
-  if (event.key === "s") { whole = !whole; fold(); return; }
+  if (event.key === "s") { expanded = !expanded; fold(); return; }
   if (!Object.hasOwn(keys, event.key)) return;
   event.preventDefault();
   show(keys[event.key](), true);
@@ -59,14 +59,14 @@ for (const [id, key] of [["first", "Home"], ["back", "k"], ["next", "j"], ["last
 rows.forEach((row, number) => row.addEventListener("click", (event) => { event.preventDefault(); show(number, false); }));
 articles.forEach((article) => article.querySelector("details.state > summary").addEventListener("click", (event) => {
   event.preventDefault();
-  whole = !article.querySelector("details.state").open;
+  expanded = !article.querySelector("details.state").open;
   fold();
 }));
 all.addEventListener("change", () => show(now, true));
 window.addEventListener("hashchange", () => { const step = fromAddress(); if (step !== null) show(step, true); });
 
 document.documentElement.classList.add("scripted");
-whole = window.innerWidth >= 1100;
+expanded = window.innerWidth >= 1100;
 fold();
 show(fromAddress() ?? Number(document.getElementById("steps").dataset.opensAt), "first");
 })();

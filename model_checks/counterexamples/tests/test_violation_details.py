@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.counterexamples.violation_details import problem
+from model_checks.counterexamples.property_results import describe_failure
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Eventually
 from spec.raft.constants import Constants, Features
 from spec.raft.correctness_properties import PROPERTIES
@@ -175,4 +175,4 @@ def test_a_violation_is_told_in_the_words_of_its_property(name: str) -> None:
     constants, checked = Constants(features=features), BY_NAME[name]
     if isinstance(checked, Eventually):
         assert checked.after(constants, state)
-    assert problem(constants, checked, before, Action("Timeout", 1), state) == words
+    assert describe_failure(constants, checked, before, Action("Timeout", 1), state) == words

@@ -10,13 +10,13 @@ from pathlib import Path as File
 
 import pytest
 
-from model_checks.counterexamples.narrative import Story, tell
+from model_checks.counterexamples.narrative import Trace, build_trace
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.counterexamples.tests.lock import Ask, Constants, Take, Token, Use
 from model_checks.counterexamples.text import as_text
 from model_checks.explorer.result import Path
 
-FOLDER = File(__file__).parent / "stories"
+FOLDER = File(__file__).parent / "golden"
 
 
 def staying() -> Path:
@@ -38,17 +38,17 @@ STORIES: dict[str, tuple[Constants, Callable[[], Path], tuple[str, ...]]] = {
     "never_served": (
         paths.LOSSY,
         paths.never_served,
-        ("It is required since step 1, and never happens.", "... and from there back to step 1, for ever."),
+        ("It is required since step 1, and never happens.", "... and from there back to step 1, forever."),
     ),
     "doubled": (paths.LOSSY, paths.doubled, ("doubled   server 2 -> server 1: Request",)),
     "overwritten": (paths.FORGETFUL, paths.overwritten, ("servers[1].log[1].use: 1 -> 2", "violates LogOnlyGrows")),
-    "staying": (paths.LOSSY, staying, ("... and so it stays for ever",)),
+    "staying": (paths.LOSSY, staying, ("... and it stutters here forever",)),
 }
 
 
-def told(name: str) -> Story:
+def told(name: str) -> Trace:
     constants, path, _ = STORIES[name]
-    return tell(lock, constants, path(), "lock")
+    return build_trace(lock, constants, path(), "lock")
 
 
 @pytest.mark.parametrize("name", STORIES)
@@ -57,10 +57,10 @@ def test_golden(name: str, request: pytest.FixtureRequest) -> None:
     for point in STORIES[name][2]:
         assert point in text
     file = FOLDER / f"{name}.txt"
-    if request.config.getoption("regenerate_stories", default=False):
+    if request.config.getoption("regenerate_golden", default=False):
         file.parent.mkdir(exist_ok=True)
         file.write_text(text, encoding="utf-8")
-    assert text == file.read_text(encoding="utf-8"), "if this is as it should be: pytest --regenerate-stories"
+    assert text == file.read_text(encoding="utf-8"), "if this is as it should be: pytest --regenerate-golden"
 
 
 def test_every_golden_file_is_a_story() -> None:
@@ -70,7 +70,7 @@ def test_every_golden_file_is_a_story() -> None:
 @pytest.mark.long
 def test_the_same_text_in_every_process() -> None:
     code = (
-        "from model_checks.counterexamples.tests.test_story import told; "
+        "from model_checks.counterexamples.tests.test_text import told; "
         "from model_checks.counterexamples.text import as_text; "
         "print(as_text(told('doubled')), end='')"
     )
@@ -98,13 +98,13 @@ def test_only_what_changed_is_told() -> None:
 
 def test_a_path_of_one_state() -> None:
     start = next(lock.initial(Constants()))
-    story = tell(lock, Constants(), Path((start,), ()), "lock")
+    story = build_trace(lock, Constants(), Path((start,), ()), "lock")
     assert as_text(story).startswith("No property is violated in these 0 steps.")
 
 
 def test_a_step_that_changes_nothing_says_so() -> None:
     start = next(lock.initial(Constants()))
-    story = tell(lock, Constants(), Path((start, start), (Use(1),)), "lock")
+    story = build_trace(lock, Constants(), Path((start, start), (Use(1),)), "lock")
     assert "(nothing changes)" in as_text(story)
 
 
@@ -118,5 +118,5 @@ def test_a_message_that_stays_in_flight_arrives_again() -> None:
     """As in specifications where a message, once sent, may arrive any number of times."""
     state = next(lock.initial(Constants()))._replace(messages=(Token(1, 2, 0),))
     path = Path((state, state, state), (Take(Token(1, 2, 0)), Take(Token(1, 2, 0))))
-    flight = tell(lock, Constants(), path, "lock").flights[0]
+    flight = build_trace(lock, Constants(), path, "lock").flights[0]
     assert (flight.sent_at, flight.readings, flight.arrived_at, flight.lost_at) == (0, [1, 2], None, None)

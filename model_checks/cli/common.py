@@ -1,0 +1,81 @@
+"""Error handling and output helpers shared by the ``telegraft model`` commands.
+
+Exit code 1 means a violation, but Python and typer also use it for exceptions and closed pipes. So an output error
+exits with 2 and an internal error with 3 (unknown). With ``--json``, a ``CommandError`` still prints an object.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import traceback
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import wraps
+from pathlib import Path as File
+
+import typer
+
+from linearizability.output import OutputLost, writing_to
+from linearizability.verdict import ExitCode
+
+
+class CommandError(typer.Exit):
+    """Ends a command that cannot produce a verdict, with a message that explains why."""
+
+    def __init__(self, message: str, exit_code: int = ExitCode.USAGE) -> None:
+        super().__init__(exit_code)
+        self.message = message
+
+
+def with_exit_codes(command: Callable[..., None]) -> Callable[..., None]:
+    """Wrap a command so that a failure never exits with the code of a verdict."""
+
+    @wraps(command)
+    def run(*arguments: object, **options: object) -> None:
+        ended = typer.Exit()
+        try:
+            with writing_to(sys.stdout):
+                try:
+                    command(*arguments, **options)
+                except CommandError as error:
+                    ended = error
+                    print_error(f"telegraft: {error.message}")
+                    if options.get("as_json"):
+                        print(json.dumps({"verdict": "unknown", "error": error.message}))
+                except typer.Exit as raised:
+                    ended = raised
+        except OutputLost as lost:
+            print_error(f"telegraft: cannot write the output: {lost}")
+            ended = typer.Exit(ExitCode.USAGE)
+        except Exception:
+            print_error(f"{traceback.format_exc()}telegraft: internal error in the checker; the verdict is unknown")
+            ended = typer.Exit(ExitCode.UNKNOWN)
+        raise ended
+
+    return run
+
+
+def write_file(file: File, text: str) -> str:
+    """Write a text file. Return an error message, or "" on success."""
+    try:
+        file.write_text(text, encoding="utf-8")
+    except OSError as error:
+        return f"{file} cannot be written: {error.strerror or error}"
+    return ""
+
+
+def print_error(message: str) -> None:
+    """Print to standard error, unless it is closed."""
+    with suppress(OutputLost), writing_to(sys.stderr):
+        print(message, file=sys.stderr)
+
+
+def print_list(about: Mapping[str, str], *, as_json: bool) -> None:
+    """Print the available choices with their descriptions."""
+    if as_json:
+        print(json.dumps(about))
+        return
+    width = max(map(len, about))
+    for name, description in about.items():
+        print(f"{name:{width}}  {description}")

@@ -1,0 +1,193 @@
+"""The commands that check the implementation against the specification: ``cover``, ``trace`` and ``contracts``."""
+
+from __future__ import annotations
+
+import importlib.util
+import json
+import os
+import sys
+import time
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from impl.cli.options import JsonOption
+from linearizability.verdict import EXIT_CODES, ExitCode
+from model_checks.cli.common import CommandError, print_list
+from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
+from model_checks.contracts.run import (
+    BUDGET_S,
+    check_contracts,
+    overall_verdict,
+    summary,
+    table_header,
+    table_rows,
+    to_json,
+)
+
+
+def cover_command(
+    model: Annotated[
+        list[str] | None, typer.Option(help="Models to cover; 'list' shows all.", show_default="by size")
+    ] = None,
+    size: Annotated[str, typer.Option(help="ci: half a minute. deep: minutes, with larger models.")] = "ci",
+    as_json: JsonOption = False,
+) -> None:
+    """Drive real cores over every edge of small models.
+
+    Exit code: 0 valid, 1 a core took a step that is not an edge, 2 usage error, 3 coverage is too low or unexplained.
+    """
+    from model_checks.conformance.edge_cover import models, report
+
+    if model == ["list"]:
+        print_list({each.name: each.about for each in models.MODELS.values()}, as_json=as_json)
+        return
+    if size not in ("ci", "deep"):
+        raise CommandError(f"invalid --size {size!r}; expected ci or deep")
+    for name in model or []:
+        if name not in models.MODELS:
+            raise CommandError(f"unknown model {name!r}; expected one of {', '.join(models.MODELS)}")
+    chosen = [models.MODELS[name] for name in model] if model else models.CI if size == "ci" else models.DEEP
+    reports = []
+    for each in chosen:
+        begun = time.perf_counter()
+        reports.append(report.cover_model(each))
+        typer.echo(f"{each.name}: {time.perf_counter() - begun:.1f} s", err=True)
+        typer.echo("\n".join(report.report_lines(reports[-1])), err=as_json)
+    typer.echo("\n".join(report.summary_lines(reports)), err=as_json)
+    if as_json:
+        typer.echo(json.dumps(report.to_json(reports)))
+    raise typer.Exit(EXIT_CODES[report.verdict(reports)])
+
+
+if TYPE_CHECKING:
+    from model_checks.conformance.traces.validation import Result
+
+
+MAX_CHARACTERS = 400
+"""Characters shown of a message or difference; ``--json`` has the full text."""
+
+
+def trace_command(
+    files: Annotated[
+        list[Path],
+        typer.Argument(help="The trace of each node (*.jsonl), or a run folder.", show_default=False),
+    ],
+    as_json: JsonOption = False,
+) -> None:
+    """Check traces of real nodes against the specification. Exit code: 0 valid, 1 invalid, 2 unreadable, 3 unknown.
+
+    Nodes record with `telegraft demo --trace`, `telegraft harness run --trace`, `telegraft cluster up --trace`, or the
+    key `trace_file` of their configuration.
+    """
+    from model_checks.conformance.traces.reader import InvalidTraceFile
+    from model_checks.conformance.traces.validation import validate
+
+    progress = _Progress()
+    try:
+        result = validate(files, progress.update)
+    except InvalidTraceFile as error:
+        progress.end()
+        raise CommandError(str(error)) from None
+    progress.end()
+    if as_json:
+        typer.echo(json.dumps(_trace_json(result)))
+    typer.echo("\n".join(_trace_lines(result)), err=as_json)
+    raise typer.Exit(EXIT_CODES[result.verdict])
+
+
+class _Progress:
+    """Shows a progress line if standard error is a terminal."""
+
+    def __init__(self) -> None:
+        self._shown = False
+
+    def update(self, explained: int, records: int) -> None:
+        if sys.stderr.isatty():
+            self._shown = True
+            sys.stderr.write(f"\r{explained:,} of {records:,} records explained ")
+            sys.stderr.flush()
+
+    def end(self) -> None:
+        if self._shown:
+            sys.stderr.write("\r\033[K")
+
+
+def _trace_json(result: Result) -> dict[str, Any]:
+    """Return the object that ``--json`` prints."""
+    fields = asdict(result)
+    for stop, one in zip(fields["frontier"], result.frontier, strict=True):
+        stop["kind"] = one.kind.value
+        stop["refusals"] = [refusal._asdict() for refusal in one.refusals]
+    fields["ended"] = {str(node): why for node, why in result.ended.items()}
+    fields["records_per_second"] = round(result.explained / result.seconds) if result.seconds else 0
+    return fields
+
+
+def _trace_lines(result: Result) -> list[str]:
+    """Return the report as lines of text."""
+    lines = [
+        f"{result.verdict}: {_short(result.why)}",
+        f"  {result.explained:,} of {result.records:,} records; nodes: {len(result.nodes)}, processes: {result.lives}; "
+        f"{result.seconds:.1f} s; {result.leaders} leaders elected, {result.committed} entries committed",
+    ]
+    if result.torn_lines:
+        lines.append(f"  skipped: {result.torn_lines} incomplete lines, at which a node was killed")
+    lines += [f"  the trace of node {node} ends before the node: {why}" for node, why in result.ended.items()]
+    if result.judged < result.explained:
+        lines.append(f"  global properties were checked {result.judged:,} times, the others at every step")
+    for stop in result.frontier:
+        lines += ["", f"node {stop.node}: {stop.explained:,} of {stop.records:,} records explained"]
+        if stop.where:
+            lines.append(f"  next, at {stop.where}: {_short(stop.record)}")
+        if stop.problem:
+            lines.append(f"  {_short(stop.problem)}")
+        if stop.refusals:
+            lines.append("  actions that it might be, and why each does not fit:")
+            lines += [f"    {_short(refusal.action)}: {_short(refusal.why)}" for refusal in stop.refusals]
+    if result.actions:
+        counts = ", ".join(f"{name} {count:,}" for name, count in result.actions.items())
+        lines += ["", f"actions: {counts}"]
+    return lines
+
+
+def _short(text: str) -> str:
+    return text if len(text) <= MAX_CHARACTERS else f"{text[:MAX_CHARACTERS]}..."
+
+
+def contracts_command(
+    target: Annotated[
+        list[str] | None, typer.Option("--target", help="Check only this contract; repeatable.", show_default="all")
+    ] = None,
+    budget: Annotated[float, typer.Option("--budget", min=1, help="CPU seconds for each exploration.")] = BUDGET_S,
+    jobs: Annotated[int, typer.Option("--jobs", min=1, help="Parallel explorations.", show_default="all cores")] = (
+        os.cpu_count() or 1
+    ),
+    as_json: JsonOption = False,
+) -> None:
+    """Verify by symbolic execution that the core matches the specification and that injected bugs are caught.
+
+    Exit code: 0 valid, 1 a contract was refuted, 2 usage error, 3 unknown.
+    """
+    if importlib.util.find_spec("crosshair") is None:
+        raise CommandError(
+            "contracts are explored with crosshair-tool, which is not installed: install the project with its extra "
+            "`dev`, as `make setup` does"
+        )
+    try:
+        chosen = [find_contract(name) for name in target] if target else list(all_contracts())
+    except NoSuchContract as error:
+        raise CommandError(f"--target: {error}") from None
+
+    width = max(len("contract"), *(len(contract.name) for contract in chosen))
+    typer.echo(table_header(width), err=as_json)
+    findings = []
+    for finding in check_contracts(chosen, budget_s=budget, jobs=jobs):
+        findings.append(finding)
+        typer.echo("\n".join(table_rows(finding, width)), err=as_json)
+    typer.echo(f"\n{summary(findings)}", err=as_json)
+    if as_json:
+        typer.echo(json.dumps(to_json(findings), ensure_ascii=False))
+    raise typer.Exit(EXIT_CODES.get(overall_verdict(findings), ExitCode.UNKNOWN))

@@ -1,0 +1,154 @@
+"""The commands for saved paths, ``replay`` and ``why``, and the loading and saving of paths for other commands."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path as File
+from typing import Annotated, Any, Literal
+
+import typer
+
+from impl.cli.options import JsonOption
+from linearizability.verdict import ExitCode
+from model_checks import profiles
+from model_checks.cli.common import CommandError, write_file
+from model_checks.counterexamples.behavior import ModelInstance, to_behavior
+from model_checks.counterexamples.disabled_actions import explain_action, vocabulary_of
+from model_checks.counterexamples.narrative import Trace, build_trace
+from model_checks.counterexamples.notation import NotationError, action_text, fields_of, text_of
+from model_checks.counterexamples.page import render
+from model_checks.counterexamples.path_file import PathFileError, dumps, read
+from model_checks.counterexamples.text import as_text, headlines
+from model_checks.explorer.result import Path
+from model_checks.explorer.transition_system import ExplorerError
+
+PathArgument = Annotated[
+    File, typer.Argument(metavar="FILE", help="A path file saved by `telegraft model check` or `explore`.")
+]
+
+OutOption = Annotated[
+    File | None, typer.Option("--out", metavar="PAGE.html", help="Also write the trace as HTML.", show_default=False)
+]
+
+
+def replay_command(file: PathArgument, out: OutOption = None, as_json: JsonOption = False) -> None:
+    """Replay a saved path and print its trace. Exit code: 0 no violation, 1 violation, 2 unusable file."""
+    model, path = read_path(file)
+    trace = build_trace(model.specification, model.constants, path, model.profile)
+    if out is not None and (problem := write_file(out, render(trace, dumps(model, path)))):
+        raise CommandError(problem)
+    if as_json:
+        print(json.dumps(_replay_json(model, trace, out)))
+        print("\n".join(headlines(trace)), file=sys.stderr)
+    else:
+        print(as_text(trace), end="")
+    if out is not None:
+        print(f"The page is in {out}.", file=sys.stderr)
+    raise typer.Exit(ExitCode.INVALID if trace.violated else ExitCode.VALID)
+
+
+def _replay_json(model: ModelInstance, trace: Trace, out: File | None) -> dict[str, Any]:
+    """Return the object that ``--json`` prints."""
+    return {
+        "verdict": "invalid" if trace.violated else "valid",
+        "profile": model.profile,
+        "specification": model.specification_name(),
+        "constants": {name: text_of(value) for name, value in (fields_of(model.constants) or {}).items()},
+        "steps": [step.text for step in trace.steps],
+        "loop": trace.path.loop,
+        "properties": [
+            {
+                "name": status.checked.name,
+                "kind": status.kind,
+                "source": status.checked.source,
+                "standing": str(status.standing),
+                "since": status.since,
+                "missed": status.missed,
+            }
+            for status in trace.statuses
+        ],
+        "page": None if out is None else str(out),
+    }
+
+
+ActionArgument = Annotated[
+    str, typer.Argument(metavar="ACTION", help="An action as traces show it: 'BecomeLeader(2)'.", show_default=False)
+]
+AtOption = Annotated[
+    int | None, typer.Option("--at", min=0, help="After this step; 0 is the initial state.", show_default="the last")
+]
+
+
+def why_command(file: PathArgument, action: ActionArgument, at: AtOption = None, as_json: JsonOption = False) -> None:
+    """Show which guard disables an action after a step of a path, or that the action is enabled.
+
+    Exit code: 0 answered, 2 unusable file or action.
+    """
+    model, path = read_path(file)
+    states = to_behavior(path).states
+    step = len(states) - 1 if at is None else at
+    if step >= len(states):
+        raise CommandError(f"{file} has {len(states) - 1} steps, and no step {step}: --at takes 0 to {len(states) - 1}")
+    try:
+        wanted = vocabulary_of(model, states, (a for a in path.actions if a is not None)).action(action)
+    except NotationError as error:
+        raise CommandError(str(error)) from None
+    found = explain_action(model, states[step], wanted)
+    message = f"At step {step}, {found.text()}."
+    if as_json:
+        fields = {"action": action_text(wanted), "at": step, "answer": str(found.answer), "reason": found.reason}
+        print(json.dumps(fields))
+    print(message, file=sys.stderr if as_json else sys.stdout)
+    raise typer.Exit(ExitCode.VALID)
+
+
+def report_counterexample(
+    profile: str,
+    specification: Any,
+    constants: Any,
+    path: Path,
+    *,
+    save: File | None = None,
+    page: File | None = None,
+) -> tuple[list[str], list[str]]:
+    """Save a counterexample as requested, and return its text lines and any write errors.
+
+    A write error does not suppress the text, because the search may have taken hours.
+    """
+    model = ModelInstance(profile, specification, constants)
+    trace = build_trace(specification, constants, path, profile)
+    lines = as_text(trace).splitlines()
+    kept = dumps(model, path)
+    problems = []
+    if page is not None:
+        if problem := write_file(page, render(trace, kept)):
+            problems.append(problem)
+        else:
+            lines.append(f"The page is in {page}.")
+    if save is None:
+        lines.append("Use --save FILE to keep the path for `telegraft model replay`, `why` and `explore --path`.")
+    elif problem := write_file(save, kept):
+        problems.append(problem)
+    else:
+        lines.append(f"The path is in {save}: telegraft model replay {save}")
+    return lines, problems
+
+
+def read_path(file: File) -> tuple[ModelInstance, Path]:
+    """Load a path file and return its model and path. Raises ``CommandError`` if it is unusable."""
+    try:
+        return read(file, find_model)
+    except PathFileError as error:
+        raise CommandError(f"{file}: {error}") from None
+    except OSError as error:
+        raise CommandError(f"{file} cannot be read: {error.strerror or error}") from None
+
+
+def find_model(profile: str, size: Literal["ci", "deep"] = "ci") -> ModelInstance:
+    """Return the model of a profile in one size. Raises ``LookupError`` with a message that lists all profiles."""
+    try:
+        found = profiles.find(profile)
+        return ModelInstance(found.name, found.specification, found.constants(size, {}))
+    except ExplorerError as error:
+        raise LookupError(str(error)) from None
