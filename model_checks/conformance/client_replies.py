@@ -79,7 +79,7 @@ class CoreStep(NamedTuple):
     effects: Effects
     before: Server
     after: Server
-    founding: Configuration
+    initial_configuration: Configuration
     heard: Collection[NodeId]  # peers whose responses counted before the step
     arrived: Sequence[Reader]  # readers that started waiting for a read index
     served: Sequence[Read]
@@ -104,7 +104,7 @@ class CoreStep(NamedTuple):
     def committed_configuration(self) -> int:
         """Return the index of the current configuration if it is final and committed, otherwise 0."""
         index = configuration_index(self.after.log)
-        in_force = configuration_of(self.after.log, self.founding)
+        in_force = configuration_of(self.after.log, self.initial_configuration)
         return index if index <= self.after.commit_index and not in_force.outgoing else 0
 
 

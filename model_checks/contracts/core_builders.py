@@ -73,7 +73,7 @@ def leader(term: int, terms: Sequence[int], match: Sequence[int], *, commit_inde
 def step(core: Core, event: Event) -> list[Message]:
     """Return the messages that the core sends for an event, including those that wait for an fsync."""
     effects = core.step(event)
-    said = list(effects.send)
+    sent = list(effects.send)
     if effects.persist is not None:
-        said += core.step(Persisted(effects.persist.sequence)).send
-    return said
+        sent += core.step(Persisted(effects.persist.sequence)).send
+    return sent

@@ -16,7 +16,7 @@ from model_checks.contracts.contract import bug, contract
 from model_checks.contracts.core_builders import GROUP, OWN, THEIRS, base, contents, entries, follower, spec_log, step
 from spec.raft import rules, state
 
-FOUNDING = state.Configuration((1, 2, 3))
+INITIAL = state.Configuration((1, 2, 3))
 
 
 def compacted(terms: tuple[int, ...], begin: int) -> RaftLog:
@@ -59,8 +59,8 @@ def slices(begin: int, first: int, last: int) -> bool:
     pre: 0 <= begin <= 4 and 1 <= first <= 5 and 0 <= last <= 5
     post: _
     """
-    whole = (1, 1, 2, 3)
-    found = [entry.index for entry in compacted(whole, begin).slice(first, last)]
+    terms = (1, 1, 2, 3)
+    found = [entry.index for entry in compacted(terms, begin).slice(first, last)]
     return found == [index for index in (1, 2, 3, 4) if begin < index and first <= index <= last]
 
 
@@ -89,12 +89,14 @@ def append(t1: int, t2: int, t3: int, prev_index: int, prev_term: int, u1: int, 
     term = t3 + u2
     core = follower(term, 0, terms)
     message = AppendEntries(GROUP, 2, 1, term, prev_index, prev_term, entries(new, prev_index + 1, THEIRS), 0, 1)
-    said = [one for one in step(core, Receive(message)) if isinstance(one, AppendEntriesResponse)]
+    responses = [one for one in step(core, Receive(message)) if isinstance(one, AppendEntriesResponse)]
     log = spec_log(terms)
     if not rules.log_is_ok(log, prev_index, prev_term):
-        return [one.success for one in said] == [False] and contents(core.log) == log
+        return [one.success for one in responses] == [False] and contents(core.log) == log
     after = rules.with_entries(log, prev_index, spec_log(new, THEIRS))
-    return [(one.success, one.index) for one in said] == [(True, prev_index + count)] and contents(core.log) == after
+    return [(one.success, one.index) for one in responses] == [(True, prev_index + count)] and contents(
+        core.log
+    ) == after
 
 
 @contract(
@@ -149,10 +151,10 @@ def configuration_in_force(c1: bool, c2: bool, c3: bool, first: int, new: bool) 
     post: _
     """
     kinds = (c1, c2, c3)
-    log = RaftLog([entry(i, 1, there) for i, there in enumerate(kinds, 1)], base(0, 0))
+    log = RaftLog([entry(i, 1, is_configuration) for i, is_configuration in enumerate(kinds, 1)], base(0, 0))
     log.append([entry(first, 2, new)])
-    spec = (*(spec_entry(1, there) for there in kinds[: first - 1]), spec_entry(2, new))
-    voters = rules.configuration_of(spec, FOUNDING).voters
+    spec = (*(spec_entry(1, is_configuration) for is_configuration in kinds[: first - 1]), spec_entry(2, new))
+    voters = rules.configuration_of(spec, INITIAL).voters
     return log.configuration_index == rules.configuration_index(spec) and log.configuration.voters == voters
 
 

@@ -17,12 +17,12 @@ JOINT_OF_FOUR = Configuration((), (2, 3, 4), (1, 2, 3))
 JOINT_OF_FIVE = Configuration((), (3, 4, 5), (1, 2, 3))
 
 
-def who(*answers: bool) -> list[int]:
+def agreeing_servers(*answers: bool) -> list[int]:
     """Return the servers, numbered from 1, whose answer is True."""
     return [server for server, yes in enumerate(answers, 1) if yes]
 
 
-def same(configuration: Configuration) -> SpecConfiguration:
+def to_spec(configuration: Configuration) -> SpecConfiguration:
     """Convert a configuration to the specification's type."""
     return SpecConfiguration(configuration.voters, configuration.outgoing)
 
@@ -43,7 +43,7 @@ def majority(voters: int, a: bool, b: bool, c: bool, d: bool, e: bool) -> bool:
     post: _
     """
     ids = [server for server in FIVE if server <= voters]
-    agreeing = who(a, b, c, d, e)
+    agreeing = agreeing_servers(a, b, c, d, e)
     return quorum.has_majority(ids, agreeing) == rules.is_majority(ids, agreeing)
 
 
@@ -53,8 +53,8 @@ def joint_quorum(a: bool, b: bool, c: bool, d: bool, e: bool) -> bool:
 
     post: _
     """
-    agreeing = who(a, b, c, d, e)
-    return quorum.has_quorum(JOINT_OF_FIVE, agreeing) == rules.is_quorum(same(JOINT_OF_FIVE), agreeing)
+    agreeing = agreeing_servers(a, b, c, d, e)
+    return quorum.has_quorum(JOINT_OF_FIVE, agreeing) == rules.is_quorum(to_spec(JOINT_OF_FIVE), agreeing)
 
 
 @contract("paper section 6", NEW_VOTERS_DECIDE)
@@ -63,7 +63,7 @@ def quorums_meet(a: bool, b: bool, c: bool, d: bool, e: bool, a2: bool, b2: bool
 
     post: _
     """
-    joint, other = who(a, b, c, d, e), who(a2, b2, c2, d2, e2)
+    joint, other = agreeing_servers(a, b, c, d, e), agreeing_servers(a2, b2, c2, d2, e2)
     old, new = Configuration((), JOINT_OF_FIVE.outgoing), Configuration((), JOINT_OF_FIVE.voters)
     if not quorum.has_quorum(JOINT_OF_FIVE, joint):
         return True
@@ -106,7 +106,7 @@ def quorum_index_of_five(a: int, b: int, c: int, d: int, e: int) -> bool:
     group = SpecConfiguration(FIVE)
     here = [here >= index for here in reached]
     beyond = [here > index for here in reached]
-    return rules.is_quorum(group, who(*here)) and not rules.is_quorum(group, who(*beyond))
+    return rules.is_quorum(group, agreeing_servers(*here)) and not rules.is_quorum(group, agreeing_servers(*beyond))
 
 
 @contract("paper section 6", bug("the-new-voters-decide", quorum, "quorum_index", by_the_new_voters))
@@ -117,4 +117,4 @@ def joint_quorum_index(a: int, b: int, c: int, d: int) -> bool:
     post: _
     """
     index = quorum.quorum_index(JOINT_OF_FOUR, {1: a, 2: b, 3: c, 4: d})
-    return index == rules.greatest_agreed(same(JOINT_OF_FOUR), (a, b, c, d))
+    return index == rules.greatest_agreed(to_spec(JOINT_OF_FOUR), (a, b, c, d))

@@ -30,17 +30,17 @@ def next_above_match(match: int, ahead: int, kind: int, index: int, hint: int, k
     """
     progress = Progress(match + ahead, window=4)
     progress.match = match
-    for happens, about in ((kind, index), (kind2, index2)):
+    for event, event_index in ((kind, index), (kind2, index2)):
         before = progress.match
-        happened(progress, happens, about, hint)
+        apply_event(progress, event, event_index, hint)
         if not (progress.next > progress.match >= before and progress.adds_up):
             return False
-        if happens == SUCCESS and progress.match < about:
+        if event == SUCCESS and progress.match < event_index:
             return False
     return True
 
 
-def happened(progress: Progress, kind: int, index: int, hint: int) -> None:
+def apply_event(progress: Progress, kind: int, index: int, hint: int) -> None:
     if kind == SUCCESS:
         progress.succeeded(index)
     elif kind == REJECTION:

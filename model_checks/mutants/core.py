@@ -1,8 +1,8 @@
-"""Historical bugs of Raft implementations, injected into the core.
+"""Bugs injected into the Raft core: historical bugs of Raft implementations, and wrong responses to clients.
 
-Each function replaces a method and receives the original as its first argument. The decorator cites the catalog entry:
-V votes and terms, P pre-vote and leader liveness, R replication and commit, D durability, N snapshots, M membership, C
-reads and clients. For each bug, a golden trace in ``impl/raft/tests/traces`` rejects it.
+Each ``@bug`` function replaces a method and receives the original as its first argument. The decorator cites the
+catalog entry: V votes and terms, P pre-vote and leader liveness, R replication and commit, D durability, N snapshots, M
+membership, C reads and clients. For each bug, a golden trace in ``impl/raft/tests/traces`` rejects it.
 """
 
 from __future__ import annotations
@@ -572,3 +572,45 @@ def refused_but_done(original: Original, self: Core, event: Event) -> Any:
     effects: Effects = original(self, event)
     effects.refused += [Refused(accepted.token, "overloaded") for accepted in effects.accepted]
     return effects
+
+
+# --- responses to clients, which other nodes cannot detect ------------------------------------------------------------
+
+
+def _effects_bug(name: str, effect: str, change: Callable[[Effects], None]) -> Bug:
+    def wrong(original: Callable[..., Effects]) -> Callable[..., Effects]:
+        def step(self: Core, event: Any) -> Effects:
+            effects = original(self, event)
+            change(effects)
+            return effects
+
+        return step
+
+    return Bug(name, effect, (Replacement(Core, "step", wrong),))
+
+
+def _read_at_0(effects: Effects) -> None:
+    effects.reads = [replace(ready, index=0) for ready in effects.reads]
+
+
+def _accepted_at_1(effects: Effects) -> None:
+    effects.accepted = [replace(accepted, index=1) for accepted in effects.accepted]
+
+
+def _completed_without_index(effects: Effects) -> None:
+    effects.completed = [replace(completed, index=0) for completed in effects.completed]
+
+
+def _drop_last_read(effects: Effects) -> None:
+    del effects.reads[-1:]
+
+
+RESPONSE_BUGS: dict[str, Bug] = {
+    bug.name: bug
+    for bug in (
+        _effects_bug("read-at-0", "A read may be served before anything is applied.", _read_at_0),
+        _effects_bug("read-not-told", "The last of several reads gets no answer.", _drop_last_read),
+        _effects_bug("accepted-at-1", "Every proposal is reported at index 1.", _accepted_at_1),
+        _effects_bug("completed-without-index", "A completed change is reported at index 0.", _completed_without_index),
+    )
+}

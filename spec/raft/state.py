@@ -56,7 +56,7 @@ Log: TypeAlias = tuple[Entry, ...]
 reader and the properties, and no action looks at them.
 
 Rules only read logs, slice them and append to them (``log[a:b]``, ``log + entries``). A long run may therefore use
-another sequence type that is faster (``model_checks.conformance.long_logs``); it needs a ``configuration_index``."""
+another sequence type that is faster (``model_checks.conformance.shadow_state``); it needs a ``configuration_index``."""
 
 
 class Machine(NamedTuple):

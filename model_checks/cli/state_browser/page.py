@@ -49,7 +49,7 @@ def address(choices: Sequence[int], path: Path | None = None, *, page: str = "/"
 
 
 def render(browser: StateBrowser, choices: Sequence[int], query: Explanation | str | None = None) -> str:
-    """Return the page for these choices. ``query`` is the result or error of an action query. Raises ``InvalidPath``."""
+    """Return the page for these choices, with the result or error of an action ``query``. Raises ``InvalidPath``."""
     model = browser.model
     path = browser.path(choices)
     trace = build_trace(model.specification, model.constants, path, model.profile)

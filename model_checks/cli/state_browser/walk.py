@@ -104,8 +104,8 @@ class StateBrowser:
 
     def disabled(self, path: Path) -> list[Explanation]:
         """Return the actions that are enabled near the initial states but not here, with their failed guards."""
-        said = (explain_action(self.model, path.states[-1], action) for action in self._known)
-        return [answer for answer in said if answer.answer is Enablement.DISABLED]
+        explanations = (explain_action(self.model, path.states[-1], action) for action in self._known)
+        return [answer for answer in explanations if answer.answer is Enablement.DISABLED]
 
     def query(self, path: Path, text: str) -> Explanation:
         """Return whether the action with this text is enabled, and why not. Raises ``InvalidPath`` if it is invalid."""

@@ -24,7 +24,7 @@ from impl.raft.observation import hidden_state, observed
 from impl.raft.tests.test_state_machine import ClusterMachine
 from impl.raft.tests.test_state_machine import run as run_machine
 from model_checks.conformance.lockstep import NotRefined
-from model_checks.mutants import client_replies, core, planted
+from model_checks.mutants import core, planted
 from spec.raft.server import RULES
 from spec.raft.state import Configuration
 
@@ -198,7 +198,7 @@ def test_cluster_longer() -> None:
 
 # --- planted bugs are not --------------------------------------------------------------------------------------------
 
-BUGS = {**core.BUGS, **client_replies.BUGS}
+BUGS = {**core.BUGS, **core.RESPONSE_BUGS}
 
 SEEN = {
     "vote-not-persisted": ("faults", 0),

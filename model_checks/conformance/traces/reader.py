@@ -50,7 +50,7 @@ class StartRecord:
 
     start: RecordedStart
     hard_state: HardState
-    founding: Configuration | None  # the initial configuration, if the log is not compacted
+    initial_configuration: Configuration | None  # the initial configuration, if the log is not compacted
     entries: tuple[Entry, ...]
     after: Observed
     hidden: HiddenState
@@ -370,9 +370,9 @@ def scan_files(paths: Sequence[Path]) -> Scan:
             if isinstance(line.body, StartRecord):
                 lives += 1
                 clusters.setdefault(line.body.start.cluster, line.where)
-                if line.body.founding is not None and line.body.founding.voters:
-                    initial_members.add(line.body.founding.voters)
-                elif line.body.founding is not None and line.body.start.incarnation == FIRST_INCARNATION:
+                if line.body.initial_configuration is not None and line.body.initial_configuration.voters:
+                    initial_members.add(line.body.initial_configuration.voters)
+                elif line.body.initial_configuration is not None and line.body.start.incarnation == FIRST_INCARNATION:
                     # Only a later incarnation may start without a configuration.
                     without_voters.setdefault(node, line.where)
             count += not isinstance(line.body, EndRecord)
@@ -400,7 +400,10 @@ def scan_files(paths: Sequence[Path]) -> Scan:
 def _members_in(body: StartRecord | StepRecord | EndRecord) -> list[NodeId]:
     """Return the cluster members that a record mentions, whether or not they have traces."""
     if isinstance(body, StartRecord):
-        return [*_members_in_entries(body.entries), *(body.founding.voters if body.founding is not None else ())]
+        return [
+            *_members_in_entries(body.entries),
+            *(body.initial_configuration.voters if body.initial_configuration is not None else ()),
+        ]
     if not isinstance(body, StepRecord):
         return []
     if isinstance(body.event, events.Reconfigure):

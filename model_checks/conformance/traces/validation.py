@@ -212,7 +212,7 @@ class Result:
     torn_lines: int
     leaders: int  # elected
     committed: int  # entries
-    judged: int  # evaluations of the properties of the whole state
+    judged: int  # evaluations of the global properties
     seconds: float
     actions: dict[str, int] = field(default_factory=dict)
     ended: dict[NodeId, str] = field(default_factory=dict)  # traces that end before their nodes, and why

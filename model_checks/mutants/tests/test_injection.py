@@ -8,7 +8,6 @@ from model_checks.mutants import (
     Bug,
     Replacement,
     chat,
-    client_replies,
     core,
     node,
     planted,
@@ -73,7 +72,7 @@ def test_a_bug_that_no_longer_fits_the_product_fails():
 
 def all_bugs():
     """Every planted bug that a module of the gallery has, alone or in a collection."""
-    for module in (client_replies, chat, core, subscriptions, node, specification, storage):
+    for module in (chat, core, subscriptions, node, specification, storage):
         for value in vars(module).values():
             several = value.values() if isinstance(value, dict) else value if isinstance(value, tuple) else (value,)
             unwrapped = (getattr(one, "bug", one) for one in several)

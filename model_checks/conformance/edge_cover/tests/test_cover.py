@@ -21,11 +21,11 @@ from model_checks.conformance.edge_cover import report as report_module
 from model_checks.conformance.edge_cover.cluster import Trial
 from model_checks.conformance.edge_cover.models import CI, DEEP, MODELS, Model
 from model_checks.conformance.edge_cover.report import Report, cover_model, never_taken, report_lines, to_json, verdict
-from model_checks.mutants import Bug, Replacement, client_replies, core, planted
+from model_checks.mutants import Bug, Replacement, core, planted
 from spec.raft.server import RULES
 from spec.raft.state import Action
 
-BUGS = {**core.BUGS, **client_replies.BUGS}
+BUGS = {**core.BUGS, **core.RESPONSE_BUGS}
 
 
 @pytest.fixture(scope="module", autouse=True)

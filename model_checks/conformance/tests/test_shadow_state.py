@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from model_checks.conformance.long_logs import LongLog, empty_log
+from model_checks.conformance.shadow_state import LongLog, empty_log
 from spec.raft.rules import configuration_index
 from spec.raft.state import Configuration, Entry, Log
 
