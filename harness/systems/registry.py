@@ -63,7 +63,7 @@ def load(system: str) -> type[System]:
     except (Exception, SystemExit) as error:
         raise SystemUnknown(f"the adapter {point.value} of {system} does not load: {describe_error(error)}") from error
     if not (isinstance(found, type) and issubclass(found, System)):
-        raise SystemUnknown(f"{point.value} is not a subclass of harness.systems.System")
+        raise SystemUnknown(f"{point.value} is not a subclass of telegraft.harness.systems.System")
     return found
 
 
@@ -98,7 +98,7 @@ def _from_file(path: Path) -> type[System]:
     ]
     if len(found) != 1:
         listed = ", ".join(one.__name__ for one in found) or "none"
-        raise SystemUnknown(f"{path} needs one subclass of harness.systems.System, and has {listed}")
+        raise SystemUnknown(f"{path} needs one subclass of telegraft.harness.systems.System, and has {listed}")
     if unfinished := sorted(found[0].__abstractmethods__):
         raise SystemUnknown(f"{path}: {found[0].__name__} lacks {', '.join(unfinished)}")
     return found[0]

@@ -103,6 +103,8 @@ def test_the_wheel_owns_one_folder_with_types_and_examples_and_without_tests(whe
     assert {name.partition("/")[0] for name in files} == {"telegraft", "telegraft.pth"}
     assert {"telegraft/py.typed", "telegraft/_bundled/linearizability/py.typed", "telegraft/examples/kv.py"} <= files
     assert [name for name in files if re.search(r"/tests/|/test_\w+\.py$|conftest", name)] == []
+    library = ROOT / "impl" / "library"
+    assert {path.relative_to(library).as_posix() for path in library.rglob("*.py")} <= files
     assert not files & files_of(build(LIBRARY, tmp_path))
 
 

@@ -1,11 +1,11 @@
-"""The public surface: everything that a program or a script of a user can name.
+"""Lists the public surface: every name, option, route and metric that a user's program can depend on.
 
-``public_surface.txt`` lists what is released, one thing a line with its parts behind the colon. ``!`` marks a part that
-has to be given. What is added to the surface is added to the list by
+``harness/tests/public_surface.txt`` records the released surface, one item per line, with its parts after the colon.
+``!`` marks a required part. To record additions, run
 
     python -m harness.tools.public_surface
 
-and nothing is ever taken out of it by the way: what users have written goes on working.
+which refuses to drop anything, because existing programs must keep working.
 """
 
 import enum
@@ -53,16 +53,17 @@ MODULES = (
     "telegraft.embedded",
     "telegraft.state_machine",
 )
-"""Those that the documents import from, and those whose values the client takes and returns."""
+"""The modules that the docs import from, and those that define the client's arguments and results. The list records
+each under its first released name."""
 
 PACKAGES = {"harness", "impl", "linearizability", "model_checks", "spec", "telegraft"}
 
 INTERNAL = {"encode_command", "decode_command", "encode_reply", "decode_reply", "pytest_runtest_call"}
-"""Functions in these modules that only the project itself calls."""
+"""Functions in these modules that are not public."""
 
 
 def surface() -> dict[str, list[str]]:
-    """Each public thing, with its parts."""
+    """Return the current public surface, as a map from each item to its parts."""
     return dict(sorted({**dict(python()), **dict(commands()), **dict(api()), **dict(files())}.items()))
 
 
@@ -84,13 +85,13 @@ def python() -> Iterator[tuple[str, list[str]]]:
 
 
 def is_ours(owner: type, member: str) -> bool:
-    """Whether this member was written in this project, and not inherited from a library."""
+    """Return whether this project defines the member, as opposed to a library base class."""
     definer = next((base for base in owner.__mro__ if member in vars(base)), object)
     return definer.__module__.partition(".")[0] in PACKAGES
 
 
 def signature(function: Any) -> list[str]:
-    """Its arguments: ``!`` if one has to be given, ``*`` if it goes by name only."""
+    """Return the parameter names, prefixed with ``!`` if required and ``*`` if keyword-only."""
     if isinstance(function, enum.EnumType):  # Python's own signature differs between its versions
         return ["!value"]
     try:
@@ -160,7 +161,7 @@ def files() -> Iterator[tuple[str, list[str]]]:
 
 
 def broken(released: dict[str, list[str]], now: dict[str, list[str]]) -> list[str]:
-    """What a program written against ``released`` would stumble over."""
+    """Return a message for each change that would break a program written against ``released``."""
     found = []
     for thing, parts in released.items():
         if thing not in now:
@@ -192,7 +193,7 @@ def load() -> dict[str, list[str]]:
 
 
 def merged(released: dict[str, list[str]], now: dict[str, list[str]]) -> dict[str, list[str]]:
-    """``released`` with all that is new."""
+    """Return ``released`` updated with all additions."""
     return dict(sorted({**now, **{thing: now.get(thing, parts) for thing, parts in released.items()}}.items()))
 
 

@@ -49,7 +49,7 @@ from impl.node.service import NotDone
 from impl.node.state_machine import Application, StateMachine
 from impl.raft.events import Token
 from impl.raft.messages import Base, Entry
-from impl.runtime.event_loop import Bell
+from impl.runtime.event_loop import Wakeup
 
 MAX_APPLY_ENTRIES = 64
 """Entries applied at once: a few milliseconds, less than a tick. The rest of the node goes on in between."""
@@ -127,7 +127,7 @@ class Applying(Generic[M]):
         self._queries: list[_WaitingQuery] = []  # a heap by read index
         self._jobs: deque[tuple[Callable[[M], Any], Callable[[Any], None], Slot[tuple[Any]]]] = deque()
         self._job_slots: Slots[tuple[Any]] = Slots(tokens)
-        self._wake = Bell()
+        self._wake = Wakeup()
         self._left = trio.Event()  # entries wait for a batch
         self._applied = trio.Event()  # something is applied, and not committed yet
         self._commit_is_due = False
@@ -157,7 +157,7 @@ class Applying(Generic[M]):
                 return
         self._entries.extend(entries)
         if not at_leisure or self._queries or len(self._entries) >= MAX_APPLY_ENTRIES:
-            self._wake.ring()
+            self._wake.notify()
         else:
             self._left.set()
 
@@ -166,7 +166,7 @@ class Applying(Generic[M]):
         self._entries.clear()
         self._last_index = base.index
         self._snapshot = base
-        self._wake.ring()
+        self._wake.notify()
 
     async def query(self, query: Any, index: int, deadline: float = math.inf) -> Any:
         """Answer from the first state that has applied ``index``; 0 for the present state. Raises ``NotDone``, and
@@ -178,7 +178,7 @@ class Applying(Generic[M]):
                 return reply
         with self._slots.open(deadline) as slot:
             heapq.heappush(self._queries, _WaitingQuery(index, slot.token, query, slot))
-            self._wake.ring()
+            self._wake.notify()
             try:
                 return await slot.wait()
             except (trio.Cancelled, TimeIsUp):  # it may wait for an index that never comes
@@ -191,7 +191,7 @@ class Applying(Generic[M]):
         the job's result goes to ``release`` instead, which closes what the job has opened."""
         with self._job_slots.open() as slot:
             self._jobs.append((job, release, slot))
-            self._wake.ring()
+            self._wake.notify()
             try:
                 (result,) = await slot.wait()
             except trio.Cancelled:
@@ -216,7 +216,7 @@ class Applying(Generic[M]):
             await trio.sleep(COMMIT_PERIOD_S)
             self._applied = trio.Event()
             self._commit_is_due = True
-            self._wake.ring()
+            self._wake.notify()
 
     async def wait_for_commit(self) -> None:
         """Wait until the state machine has committed since the last call returned. For one task only."""
@@ -229,18 +229,18 @@ class Applying(Generic[M]):
             await self._left.wait()
             await trio.sleep(MAX_BATCH_DELAY_S)
             self._left = trio.Event()
-            self._wake.ring()
+            self._wake.notify()
 
     async def _take_turn(self) -> None:
         if self._snapshot is not None:
             base, self._snapshot = self._snapshot, None
-            self._wake.ring()
+            self._wake.notify()
             await self._replace(base)
             return
         sizes_bytes = [len(entry.payload) for entry in islice(self._entries, MAX_APPLY_ENTRIES)]
         entries = [self._entries.popleft() for _ in range(within_bytes(sizes_bytes, MAX_APPLY_BYTES))]
         if self._entries:
-            self._wake.ring()
+            self._wake.notify()
         await self._apply(entries)
         if self.machine.uncommitted and (self._commit_is_due or self._jobs):
             await self._when_there_is_room(lambda: self._run_blocking(self.machine.commit))
@@ -268,7 +268,7 @@ class Applying(Generic[M]):
         self._applied.set()
         if self.machine.uncommitted >= COMMIT_ENTRIES:
             self._commit_is_due = True
-            self._wake.ring()
+            self._wake.notify()
         self._tell_applied(entries, replies)
 
     async def _try_to_apply(
@@ -327,7 +327,7 @@ class Applying(Generic[M]):
             self._give(queries, (await self._run_blocking(self._apply_and_query, (), queries))[1])
             with trio.move_on_at(time_s):
                 await self._wake.wait()
-        self._wake.ring()  # for entries and jobs that have come meanwhile
+        self._wake.notify()  # for entries and jobs that have come meanwhile
 
     def _is_due(self, index: int) -> bool:
         return bool(self._queries) and self._queries[0].index <= index

@@ -31,7 +31,7 @@ from impl.node.driver import Driver
 from impl.node.futures import Slots, TimeIsUp, Tokens
 from impl.node.service import Consistency, NotDone
 from impl.raft.events import ReadReady, Refused
-from impl.runtime.event_loop import Bell
+from impl.runtime.event_loop import Wakeup
 
 POLL_PAUSES_S: Final = (0.001, 0.004, 0.016)
 """Delays before each commit poll. The first may come before the commit; after the last, a heartbeat is due."""
@@ -56,7 +56,7 @@ class Reads:
     """The reads in progress on this node."""
 
     def __init__(self, driver: Driver, applying: Applying[Any], tokens: Tokens) -> None:
-        self._stored = Bell()
+        self._stored = Wakeup()
         self._driver = driver
         self._applying = applying
         self._slots: Slots[int] = Slots(tokens)
@@ -92,7 +92,7 @@ class Reads:
 
     def poll_soon(self) -> None:
         """Start commit polling: this follower has stored entries that subscribers wait for."""
-        self._stored.ring()
+        self._stored.notify()
 
     async def poll_commits(self) -> None:
         """Background task: after ``poll_soon``, request read indexes until the stored entries are committed."""

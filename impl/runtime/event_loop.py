@@ -16,8 +16,8 @@ The tasks are ordinary trio tasks, which may use all of trio and be cancelled: `
 ``trio._core._run.unrolled_run``. These are private APIs, so the loop is enabled only for the trio releases it was
 tested with. With any other release, without epoll, and in simulations, this module falls back to trio's own primitives.
 
-*Batching.* Responses to clients are sent immediately. Tasks that serve many clients wait for a ``Bell`` and resume only
-after all pending input is read, so the requests that arrived in the meantime enter the log as one batch.
+*Batching.* Responses to clients are sent immediately. Tasks that serve many clients wait for a ``Wakeup`` and resume
+only after all pending input is read, so the requests that arrived in the meantime enter the log as one batch.
 """
 
 from __future__ import annotations
@@ -137,9 +137,9 @@ class Waiter(Generic[T]):
         return trio.lowlevel.Abort.SUCCEEDED
 
 
-class Bell(Waiter[bool]):
-    """An auto-resetting event for one task, which resumes after all pending input is read. Calls of ``ring`` until then
-    coalesce into one wakeup."""
+class Wakeup(Waiter[bool]):
+    """An auto-resetting event for one task, which resumes after all pending input is read. Calls of ``notify`` until
+    then coalesce into one wakeup."""
 
     __slots__ = ()
 
@@ -148,7 +148,7 @@ class Bell(Waiter[bool]):
         """Whether a task is waiting and has not been woken yet."""
         return self.task is not None
 
-    def ring(self) -> None:
+    def notify(self) -> None:
         if not self.value:
             self.wake(True, last=True)
 

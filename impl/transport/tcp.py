@@ -51,7 +51,7 @@ import structlog
 import trio
 
 from impl.raft.messages import NodeId
-from impl.runtime.event_loop import Bell, Readable
+from impl.runtime.event_loop import Readable, Wakeup
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.ports import holder
 from impl.transport.framing import WIRE_VERSION, BadFrame, FrameReader, Hello, WireMessage, encode
@@ -173,7 +173,7 @@ class _Link:
         self._security = security
         self._frames: deque[bytes] = deque()
         self._queued_bytes = 0
-        self._wake = Bell()
+        self._wake = Wakeup()
         self._idle: trio.SocketStream | None = None  # a stream that is up, while nothing waits to be sent on it
         self._up = False
         self._lookup = trio.CapacityLimiter(1)
@@ -184,7 +184,7 @@ class _Link:
         """Send a message soon, with others that come until then. False if it was dropped, certainly unsent."""
         queued = self.queue(message)
         if queued:
-            self._wake.ring()
+            self._wake.notify()
         return queued
 
     def queue(self, message: WireMessage) -> bool:
@@ -207,7 +207,7 @@ class _Link:
         """Send the queued messages at once, as far as the kernel takes them without waiting. The link's task sends the
         rest, which costs a turn of the scheduler, and handles any error of the stream."""
         if not self._write_at_once():
-            self._wake.ring()
+            self._wake.notify()
 
     def _write_at_once(self) -> bool:
         """Write as much of the queue as the kernel takes, if the stream is idle. Returns whether the queue is empty."""
@@ -287,7 +287,7 @@ class _Link:
             self._up = True
             self._connections += 1
             self._frames.append(encode(self._introduce(self._peer)))
-            self._wake.ring()
+            self._wake.notify()
             nursery.start_soon(self._notice_close, stream, nursery.cancel_scope)
             try:
                 await self._pump(stream)

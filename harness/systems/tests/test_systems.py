@@ -145,7 +145,7 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
     ("text", "said"),
     [
         ("import nothing_of_the_kind", "does not load: ModuleNotFoundError"),
-        ("x = 1", "needs one subclass of harness.systems.System, and has none"),
+        ("x = 1", "needs one subclass of telegraft.harness.systems.System, and has none"),
         ("from harness.systems import System\nclass Half(System): ...", "Half lacks ask, commands, connect, is_whole"),
     ],
 )

@@ -12,7 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from impl.node.futures import Slots, Tokens
 from impl.runtime import event_loop
-from impl.runtime.event_loop import AT_ONCE, Alarm, Bell, Readable
+from impl.runtime.event_loop import AT_ONCE, Alarm, Readable, Wakeup
 
 
 class Steps(trio.abc.Instrument):
@@ -71,7 +71,7 @@ class Echo:
 async def test_trio_runs_no_task_while_messages_come_and_go(quick, nursery, pipe):
     """One task answers what another one sends; a third has the outcome."""
     back = os.pipe()
-    slots, steps, bell = Slots(Tokens()), Steps(), Bell()
+    slots, steps, wakeup = Slots(Tokens()), Steps(), Wakeup()
     slot, answers = slots.open(), []
 
     async def there():
@@ -87,11 +87,11 @@ async def test_trio_runs_no_task_while_messages_come_and_go(quick, nursery, pipe
             await readable.wait()
             answers.append(os.read(back[0], 1))
         slot.put("done")
-        await bell.wait()
+        await wakeup.wait()
 
     async def client():
         answers.append(await slot.outcome())
-        bell.ring()
+        wakeup.notify()
 
     for task in (there, client, here):
         nursery.start_soon(task)
@@ -261,34 +261,34 @@ async def test_what_arrives_while_nobody_waits_is_seen_by_the_next_wait(either_l
 
 
 async def test_a_bell_rings_once_for_all_that_happened_before_its_task_looked(either_loop, nursery):
-    bell, rounds = Bell(), []
+    wakeup, rounds = Wakeup(), []
 
     async def listen():
         while True:
-            await bell.wait()
+            await wakeup.wait()
             rounds.append("round")
 
-    bell.ring()
+    wakeup.notify()
     nursery.start_soon(listen)
     await wait_all_tasks_blocked()
     assert rounds == ["round"]
-    assert bell.is_awaited
-    bell.ring()
-    assert not bell.is_awaited
-    bell.ring()
+    assert wakeup.is_awaited
+    wakeup.notify()
+    assert not wakeup.is_awaited
+    wakeup.notify()
     await wait_all_tasks_blocked()
     assert rounds == ["round"] * 2
 
 
 async def test_an_answer_is_not_held_up_by_requests_that_are_read_together(quick, nursery):
-    """More than the kernel reports together: the answer goes out before the rest is read, and the bell rings last."""
-    bell, slots, seen = Bell(), Slots(Tokens()), []
+    """More than the kernel reports together: the answer goes out before the rest is read, and the wakeup rings last."""
+    wakeup, slots, seen = Wakeup(), Slots(Tokens()), []
     pipes = [os.pipe() for _ in range(AT_ONCE + 1)]
 
     async def request(number, file):
         await Readable(file).wait()
         seen.append(number)
-        bell.ring()
+        wakeup.notify()
         for slot in slots.values():
             slot.put("answer")
 
@@ -297,7 +297,7 @@ async def test_an_answer_is_not_held_up_by_requests_that_are_read_together(quick
             seen.append(await slot.outcome())
 
     async def driver():
-        await bell.wait()
+        await wakeup.wait()
         seen.append("batch")
 
     nursery.start_soon(client)
