@@ -34,13 +34,15 @@ def missed_names(source: str) -> Iterator[str]:
     package = f"(?:{'|'.join(PACKAGES)})"
     nodes = list(ast.walk(ast.parse(source)))
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    casts = {node.args[0] for node in nodes if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "cast"}
+    never_evaluated = docstrings | casts
     for node in nodes:
         match node:
             case ast.Import(names=names):
                 yield from (alias.name for alias in names if alias.name.partition(".")[0] in PACKAGES)
             case ast.ImportFrom(module=str(module)) if module.partition(".")[0] in PACKAGES:
                 yield module
-            case ast.Constant(value=str(text)) if node not in docstrings and text not in NOT_MODULES:
+            case ast.Constant(value=str(text)) if node not in never_evaluated and text not in NOT_MODULES:
                 if re.search(rf"^{package}\.[\w.:]*$|(-m |\bfrom (?=\S+ import)|(^|[;\n] *)import ){package}\b", text):
                     yield text
             case ast.Call(args=[ast.Constant(value=name), *_]) if name in PACKAGES:

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+import msgspec
 import typer.main
 
 from impl.api import metrics, openapi
@@ -72,7 +73,10 @@ def python() -> Iterator[tuple[str, list[str]]]:
         module = import_module(module_name)
         for name in getattr(module, "__all__", vars(module)):
             value = getattr(module, name)
-            listed = hasattr(module, "__all__") or getattr(value, "__module__", "") == module.__name__
+            origin = getattr(value, "__module__", "")
+            # The package of the chat's commands re-exports the structs of its submodules.
+            is_struct = isinstance(value, msgspec.StructMeta) and origin.startswith(f"{module.__name__}.")
+            listed = hasattr(module, "__all__") or origin == module.__name__ or is_struct
             if name.startswith("_") or name in INTERNAL or not listed or not callable(value):
                 continue
             # Nobody makes the results of the model checker but itself: they may get new fields.
