@@ -79,7 +79,7 @@ def python() -> Iterator[tuple[str, list[str]]]:
             listed = hasattr(module, "__all__") or origin == module.__name__ or is_struct
             if name.startswith("_") or name in INTERNAL or not listed or not callable(value):
                 continue
-            # Nobody makes the results of the model checker but itself: they may get new fields.
+            # Only the model checker constructs its results, so they may gain required fields.
             is_result = inspect.isclass(value) and module_name.startswith("model_checks")
             yield f"python {module_name}.{name}", [] if is_result else signature(value)
             for member in dir(value) if inspect.isclass(value) else ():

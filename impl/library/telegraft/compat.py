@@ -40,6 +40,9 @@ MOVED = {
 }
 """The compatibility table: the released name of each public module that has moved, and its name in the checkout."""
 
+MERGED = {"impl.client.sync"}
+"""The keys of ``MOVED`` that were merged into a module that was already released under its own name."""
+
 _HERE = os.path.dirname(__file__)
 _IS_WHEEL = os.path.isdir(os.path.join(_HERE, "spec"))
 _PREFIX = "telegraft." if _IS_WHEEL else ""
@@ -51,7 +54,7 @@ def released_name(module: str) -> str:
     name = module.removeprefix("telegraft.")
     if name.partition(".")[0] not in PACKAGES:
         return module
-    return next((old for old, new in MOVED.items() if new == name), name)
+    return next((old for old, new in MOVED.items() if new == name and old not in MERGED), name)
 
 
 def install() -> None:
