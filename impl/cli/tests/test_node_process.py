@@ -107,9 +107,9 @@ def test_a_node_whose_parent_has_ended_does_not_start(parent_id, parent_now, end
 CHILD = """
 import os
 from types import SimpleNamespace
-from impl import ending
-ending.sys = SimpleNamespace(platform="{platform}")
-ending.end_with_parent()
+from impl.runtime import shutdown
+shutdown.sys = SimpleNamespace(platform="{platform}")
+shutdown.end_with_parent()
 print(os.getpid(), flush=True)
 while True: pass
 """
@@ -168,4 +168,4 @@ def test_the_log_says_where_an_unexpected_error_came_from(logging_as_before, cap
     assert said["request_id"] == "r1"
     assert said["exception"].startswith("Traceback")
     assert said["exception"].endswith("KeyError: 'what nobody planned for'")
-    assert "test_process.py" in said["exception"]
+    assert "test_node_process.py" in said["exception"]

@@ -218,10 +218,10 @@ def test_a_changed_bit_in_a_text_is_found_by_comparing_with_the_log(node, capsys
 
 KILLED = """
 import os, sys
-from impl.chat import verify
+from impl.chat.store import log_comparison
 from impl.cli.app import app
 
-verify._compare = lambda ours, second: os.kill(os.getpid(), int(sys.argv[2]))
+log_comparison._compare = lambda ours, second: os.kill(os.getpid(), int(sys.argv[2]))
 app(["doctor", sys.argv[1], "--compare-state"])
 """
 
