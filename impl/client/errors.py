@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from impl.chat import service
 from impl.chat.commands import Rejected
+from impl.node import service
 
 
 class NotDone(service.NotDone):
