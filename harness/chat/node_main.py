@@ -26,7 +26,7 @@ with quick_imports():
     from impl.chat.store.applied_progress import Progress
     from impl.cli import node_process
     from impl.storage.wal import Wal
-    from model_checks.mutants import Bug, Replacement, planted
+    from model_checks.mutants import Bug, Replacement, injected
     from model_checks.mutants.demo_bugs import DEMONSTRATED
     from model_checks.mutants.node import BUGS
 
@@ -81,11 +81,11 @@ def main(arguments: list[str]) -> int:
     if given.end_with_parent:
         end_with_parent(given.parent_id)
     with ExitStack() as changes:
-        changes.enter_context(planted(on_faulty_disk(given.disk)))
+        changes.enter_context(injected(on_faulty_disk(given.disk)))
         if given.segment_bytes:
-            changes.enter_context(planted(with_segments(given.segment_bytes)))
+            changes.enter_context(injected(with_segments(given.segment_bytes)))
         if given.bug:
-            changes.enter_context(planted(BUGS[given.bug]))
+            changes.enter_context(injected(BUGS[given.bug]))
         return node_process.main(given.config)
 
 

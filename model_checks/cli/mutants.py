@@ -19,7 +19,7 @@ from model_checks.counterexamples.page import render
 from model_checks.counterexamples.text import as_text
 from model_checks.explorer.explore import explore
 from model_checks.explorer.result import Path, Result
-from model_checks.mutants import planted
+from model_checks.mutants import injected
 from model_checks.mutants.specification import SPECIFICATION_BUGS, SpecificationBug
 from spec import raft
 from spec.raft.constants import Constants
@@ -86,11 +86,11 @@ def model_of(bug: SpecificationBug) -> Constants:
 
 def check_mutant(bug: SpecificationBug) -> Result:
     """Model-check the specification with the bug injected."""
-    with planted(bug.bug):
+    with injected(bug.bug):
         return explore(raft, model_of(bug))
 
 
 def trace_of(bug: SpecificationBug, path: Path) -> Trace:
     """Return the trace of a counterexample, evaluated with the bug injected."""
-    with planted(bug.bug):
+    with injected(bug.bug):
         return build_trace(raft, model_of(bug), path, f"{bug.profile} (injected bug: {bug.name})")

@@ -26,7 +26,7 @@ from model_checks.contracts.contract import (
     Exploration,
     format_arguments,
 )
-from model_checks.mutants import planted
+from model_checks.mutants import injected
 
 try:
     import crosshair.core_and_libs as crosshair  # registers CrossHair's models of the standard library
@@ -58,7 +58,7 @@ def explore(contract: Contract, budget_s: float, bug: str = "") -> Exploration:
     if not bug:
         return _explore(contract.predicate, budget_s)
     (wrong,) = (one for one in contract.bugs if one.name == bug)
-    with planted(wrong):
+    with injected(wrong):
         exploration = _explore(contract.predicate, budget_s)
     return exploration if exploration.counterexample is None else _confirm_without_bug(contract, exploration)
 

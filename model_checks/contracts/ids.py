@@ -1,4 +1,4 @@
-"""Snowflake ids and log time."""
+"""Contracts for Snowflake ids and log time."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from impl.chat.rules import accounts, dispatch, idempotency
 from impl.chat.snowflake import EPOCH_MS, ID_MAX, SEQUENCE_MAX, TIME_SHIFT, Snowflakes
 from impl.chat.store.applied_progress import Progress
 from model_checks.contracts.contract import bug, contract
-from model_checks.mutants.injection import Bug, Replacement, planted
+from model_checks.mutants.injection import Bug, Replacement, injected
 from spec import chat
 
 
 @contract(
     "Twitter's Snowflake, 2010",
-    bug("sequence-lost", snowflake, "decode", lambda right: lambda made: right(made)._replace(sequence=0)),
+    bug("sequence-lost", snowflake, "decode", lambda original: lambda made: original(made)._replace(sequence=0)),
 )
 def id_taken_apart(time_ms: int, group: int, sequence: int) -> bool:
-    """Every id is taken apart into what it was made of, and lies in 63 bits.
+    """Every id decodes to the parts that it was encoded from, and fits in 63 bits.
 
     pre: 0 <= time_ms <= snowflake.TIME_MAX_MS and 0 <= group <= snowflake.GROUP_MAX and 0 <= sequence <= SEQUENCE_MAX
     post: _
@@ -34,11 +34,11 @@ def id_taken_apart(time_ms: int, group: int, sequence: int) -> bool:
         "sequence-first",
         snowflake,
         "encode",
-        lambda right: lambda time_ms, group, sequence: right(time_ms, sequence, group),
+        lambda original: lambda time_ms, group, sequence: original(time_ms, sequence, group),
     ),
 )
 def ids_sort_by_time(time1: int, group1: int, seq1: int, time2: int, group2: int, seq2: int) -> bool:
-    """Ids sort as the triples of their parts do, and nothing outside of the bits is let in.
+    """Ids sort like their (time, group, sequence) triples, and an out-of-range sequence is rejected.
 
     pre: 0 <= time1 <= snowflake.TIME_MAX_MS and 0 <= group1 <= snowflake.GROUP_MAX and 0 <= seq1 <= SEQUENCE_MAX + 1
     pre: 0 <= time2 <= snowflake.TIME_MAX_MS and 0 <= group2 <= snowflake.GROUP_MAX and 0 <= seq2 <= SEQUENCE_MAX
@@ -55,10 +55,10 @@ def ids_sort_by_time(time1: int, group1: int, seq1: int, time2: int, group2: int
 
 @contract(
     "spec.chat, Stamps",
-    bug("forgets-what-came-before", Snowflakes, "next", lambda right: lambda ids, after: right(ids)),
+    bug("forgets-what-came-before", Snowflakes, "next", lambda original: lambda ids, after: original(ids)),
 )
 def ids_follow(clock: int, group: int, after_ms: int, after_group: int, after_seq: int) -> bool:
-    """However far a leader's clock is behind, before the epoch too, its first id is of its group and the greatest.
+    """However far a leader's clock lags, even before the epoch, its first id has its group and is the greatest.
 
     pre: -EPOCH_MS <= clock <= snowflake.TIME_MAX_MS and 0 <= group <= snowflake.GROUP_MAX
     pre: 0 <= after_ms <= snowflake.TIME_MAX_MS - 1
@@ -71,10 +71,10 @@ def ids_follow(clock: int, group: int, after_ms: int, after_group: int, after_se
 
 
 @contract(
-    "spec.chat, Stamps", bug("trusts-the-clock", Snowflakes, "_following", lambda right: lambda ids, floor: floor)
+    "spec.chat, Stamps", bug("trusts-the-clock", Snowflakes, "_following", lambda original: lambda ids, floor: floor)
 )
 def ids_grow(clock1: int, clock2: int, group: int) -> bool:
-    """Whether the clock goes on, stands still or steps back, the next id of a source is above the one before.
+    """Ids from one generator increase whether the clock advances, stands still or steps back.
 
     pre: 0 <= clock1 <= snowflake.TIME_MAX_MS - 1 and 0 <= clock2 <= snowflake.TIME_MAX_MS
     pre: 0 <= group <= snowflake.GROUP_MAX
@@ -114,11 +114,11 @@ WITHOUT_DATABASE = Bug(
         "clock-too-fast",
         dispatch,
         "advance_time",
-        lambda right: lambda progress, stamp: right(progress, stamp + (1 << TIME_SHIFT)),
+        lambda original: lambda progress, stamp: original(progress, stamp + (1 << TIME_SHIFT)),
     ),
 )
 def stamps(last_id: int, time_ms: int, stamp_ms: int, proposed: int, answered_ms: int) -> bool:
-    """A command gets the id and moves log time as the specification says, and the same older answers are forgotten.
+    """A command gets the specified id, advances log time as specified, and expires the same stored responses.
 
     pre: 0 <= last_id < ID_MAX and 0 <= time_ms and 0 <= stamp_ms and 0 <= proposed <= ID_MAX
     pre: 0 <= answered_ms <= time_ms
@@ -127,7 +127,7 @@ def stamps(last_id: int, time_ms: int, stamp_ms: int, proposed: int, answered_ms
     machine: Any = SimpleNamespace(given=0, horizon_ms=0, needs_sessions=False)
     progress = Progress(applied_index=1, applied_term=1, last_id=last_id, time_ms=time_ms, users=0, stamp_ms=stamp_ms)
     dispatch.advance_time(progress, proposed)
-    with planted(WITHOUT_DATABASE):
+    with injected(WITHOUT_DATABASE):
         dispatch.execute(machine, progress, commands.CreateUser("txn", "name", proposed), b"scope", proposed)
     earlier = chat.Answer(("earlier",), chat.CreateUser("", ""), chat.UserCreated(1, 1), answered_ms)
     state = chat.State(answers=(earlier,), last_id=last_id, time_ms=time_ms, stamp_ms=stamp_ms)

@@ -1,4 +1,4 @@
-"""Pages of messages: which messages the two bounds of a query select."""
+"""Contract for message pagination."""
 
 from __future__ import annotations
 
@@ -15,37 +15,37 @@ LENGTH = 3
 FAR = 2**62
 
 
-class Paged:
-    """A state machine over one chat of ``LENGTH`` messages, which answers the one query in the place of SQLite."""
+class FakeStateMachine:
+    """A fake state machine and database with one chat of ``LENGTH`` messages."""
 
     def __init__(self) -> None:
         self.database: Any = SimpleNamespace(conn=self)
         self.cache: Any = SimpleNamespace(pages={}, remember_page=lambda place, messages: None)
 
     def execute(self, statement: str, parameters: tuple[int, int, int]) -> list[tuple[object, ...]]:
-        """``seq > after ORDER BY seq LIMIT limit``"""
+        """Emulate ``seq > after ORDER BY seq LIMIT limit``."""
         _, after, limit = parameters
-        assert limit >= 0  # to SQLite a negative limit is no limit
+        assert limit >= 0  # SQLite treats a negative limit as no limit
         rows = [(seq, seq, "text", 1, "txn", "") for seq in range(1, LENGTH + 1) if after < seq]
         return [row for position, row in enumerate(rows) if position < limit]
 
 
-def begins_one_earlier(right: Any) -> Any:
-    def read_messages(machine: Paged, query: commands.ReadMessages, membership: Membership) -> Any:
-        return right(machine, commands.ReadMessages(1, 1, query.after - 1, query.limit), membership)
+def begins_one_earlier(original: Any) -> Any:
+    def read_messages(machine: FakeStateMachine, query: commands.ReadMessages, membership: Membership) -> Any:
+        return original(machine, commands.ReadMessages(1, 1, query.after - 1, query.limit), membership)
 
     return read_messages
 
 
 @contract("spec.chat, ReadMessages", bug("one-message-too-many", chats, "read_messages", begins_one_earlier))
 def page(after: int, limit: int, far_after: bool, far_limit: bool) -> bool:
-    """Any two bounds, negative and huge ones too, select the messages that the specification selects.
+    """Any ``after`` and ``limit``, even negative or huge, select the same messages as the specification.
 
     pre: -2 <= after <= 5 and -2 <= limit <= 5
     post: _
     """
     after, limit = after + FAR * far_after, limit + FAR * far_limit
-    machine: Any = Paged()
+    machine: Any = FakeStateMachine()
     found = chats.read_messages(machine, commands.ReadMessages(1, 1, after, limit), Membership(True, LENGTH, True))
     messages = tuple(chat.Message(seq, seq, "text", 1, "txn", "") for seq in range(1, LENGTH + 1))
     state = chat.State((chat.User(1, "name"),), (chat.Chat(1, "", messages, frozenset({1})),))

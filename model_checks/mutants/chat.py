@@ -1,4 +1,4 @@
-"""Planted bugs of the chat service, as mistakes of its specification ``spec.chat``."""
+"""Bugs injected into the chat specification, ``spec.chat``."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ def _moderators_first(original: Callable[[spec.Chat, int], int]) -> Callable[[sp
 
 ANSWERS_LOST = Bug(
     "answers-lost",
-    "First answers to transactions are lost, as after a restore without them: a retry is carried out again.",
+    "Stored responses are lost, as after a restore without them, so a retry is executed again.",
     source="C8",
     replaces=(Replacement(spec, "advance", _without_answers),),
 )
 
 CLOCK_EXPIRES_ANSWERS = Bug(
     "clock-expires-answers",
-    "One command of a leader whose clock is a day ahead makes the service forget every first answer.",
+    "One command from a leader whose clock is a day ahead expires every stored response.",
     replaces=(Replacement(spec, "LOG_TIME_STEP_MS", lambda original: 1 << 62),),
 )
 

@@ -37,7 +37,7 @@ class Bug:
 
 
 @contextmanager
-def planted(bug: Bug) -> Iterator[None]:
+def injected(bug: Bug) -> Iterator[None]:
     """Inject a bug for the duration of a ``with`` block. Raises ``AttributeError`` if its target no longer exists."""
     undo: list[tuple[Any, str, bool, Any]] = []
     try:

@@ -1,13 +1,13 @@
-"""Bugs of whole nodes: those of the demonstrations (with those of the feed), and one that takes clients to show.
+"""Bugs injected into running nodes and their subscriptions, most of them for ``telegraft demo --bug``.
 
-``impl/node/tests/test_campaign.py`` shows what each does.
+``impl/node/tests/test_campaign.py`` and ``harness/chat/workloads/tests/test_subscribers.py`` show their effects.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from typing import Any
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 import msgspec
 
@@ -17,20 +17,89 @@ from impl.chat.node.node import ChatNode
 from impl.chat.rules import accounts, chats, dispatch, idempotency
 from impl.chat.state_machine import ChatStateMachine, Replied
 from impl.chat.store.cache import TableCache
+from impl.chat.store.snapshot_export import StateSnapshot
+from impl.chat.subscriptions.change_log import Change
+from impl.chat.subscriptions.dispatcher import Feed
+from impl.chat.subscriptions.subscriber import Gap, Listener, Live
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.writes import Writes
 from impl.raft import Core
 from impl.raft.events import Accepted
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.wal import Recovered, Wal
-from model_checks.mutants import subscriptions
 from model_checks.mutants.demo_bugs import DEMONSTRATED
 from model_checks.mutants.injection import Bug, Replacement
 
+Read = Callable[..., Any]
+
+
+def _from_one_later(catch_up: Read) -> Read:
+    """Skip the first message after a reconnecting subscriber's position."""
+
+    async def wrong(self: Listener, limit: int) -> Sequence[Live] | Gap:
+        reconnects = self.position > 0 and not self._has_begun
+        found: Sequence[Live] | Gap = await catch_up(self, limit)
+        return found[1:] if reconnects and not isinstance(found, Gap) else found
+
+    return wrong
+
+
+_snapshotted: WeakSet[ChatStateMachine] = WeakSet()
+"""State machines of which a snapshot was taken."""
+
+
+def _recording_snapshots(
+    open_snapshot: Callable[[ChatStateMachine], StateSnapshot],
+) -> Callable[[ChatStateMachine], StateSnapshot]:
+    def wrong(self: ChatStateMachine) -> StateSnapshot:
+        _snapshotted.add(self)
+        return open_snapshot(self)
+
+    return wrong
+
+
+def _from_one_earlier(listen: Callable[..., Listener]) -> Callable[..., Listener]:
+    def wrong(self: Feed, user_id: int, *, position: int, **options: Any) -> Listener:
+        return listen(self, user_id, position=max(position - (self._machine in _snapshotted), 0), **options)
+
+    return wrong
+
+
+def _ignoring_limit(read: Read) -> Read:
+    async def wrong(self: Listener, limit: int = 0) -> Sequence[Live] | Gap:
+        found: Sequence[Live] | Gap = await read(self)
+        return found
+
+    return wrong
+
+
+def _without_logouts(dispatch_change: Callable[..., None]) -> Callable[..., None]:
+    def wrong(self: Feed, change: Change, to_wake: dict[Listener, None]) -> None:
+        dispatch_change(self, msgspec.structs.replace(change, logged_out=[]), to_wake)
+
+    return wrong
+
+
+SUBSCRIPTION_BUGS: dict[str, Bug] = {
+    name: Bug(name, DEMONSTRATED[name], replaces=replaces)
+    for name, replaces in (
+        ("lost-at-reconnect", (Replacement(Listener, "_catch_up", _from_one_later),)),
+        (
+            "doubled-after-snapshot",
+            (
+                Replacement(ChatStateMachine, "open_snapshot", _recording_snapshots),
+                Replacement(Feed, "listen", _from_one_earlier),
+            ),
+        ),
+        ("shown-after-removal", (Replacement(Feed, "_leave", lambda _: lambda self, listener, chat_id: None),)),
+        ("heard-after-log-out", (Replacement(Feed, "_tell", _without_logouts),)),
+        ("credits-ignored", (Replacement(Listener, "read", _ignoring_limit),)),
+    )
+}
+
 
 def _without_confirmation(execute: Callable[..., Any]) -> Callable[..., Any]:
-    """A node answers a query from what it has applied. Followers lag behind, and an old leader that is cut off stays in
-    the past."""
+    """Serve every query from local state, which is stale on followers and on a partitioned leader."""
 
     async def wrong(self: ChatNode, command: Command, **options: Any) -> Reply:
         reply: Reply = await execute(self, command, **options | {"consistency": "stale"})
@@ -39,15 +108,15 @@ def _without_confirmation(execute: Callable[..., Any]) -> Callable[..., Any]:
     return wrong
 
 
-class _Ahead:
-    """A state machine that has applied all that is in the log, committed or not: it knows what the answers will be."""
+class _SpeculativeStateMachine:
+    """A state machine that applies uncommitted entries too, to predict their responses."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
         self._machine = ChatStateMachine.open(":memory:")
 
     def catch_up(self) -> tuple[Sequence[Entry], Sequence[Replied]]:
-        """The new entries, and their answers; none if a snapshot has replaced some of them."""
+        """Apply the new entries and return them with their responses, or nothing if a snapshot replaced some."""
         log, machine = self._core.log, self._machine
         if log.base.index > machine.applied_index:
             return (), ()
@@ -60,28 +129,30 @@ class _Ahead:
 
 
 def _answered_when_accepted(accepted: Callable[..., None]) -> Callable[..., None]:
-    """The leader answers a write that is in its own log. If it is never committed, an acknowledged message is lost."""
-    ahead: WeakKeyDictionary[Writes, _Ahead] = WeakKeyDictionary()
+    """Acknowledge a write once it is in the leader's log, so that it is lost if it never commits."""
+    ahead: WeakKeyDictionary[Writes, _SpeculativeStateMachine] = WeakKeyDictionary()
 
     def wrong(self: Writes, write: Accepted) -> None:
         accepted(self, write)
         if self not in ahead:
-            ahead[self] = _Ahead(self._driver.core)
+            ahead[self] = _SpeculativeStateMachine(self._driver.core)
         self.applied(*ahead[self].catch_up())
 
     return wrong
 
 
-def _never_written(append: Callable[..., None]) -> Callable[..., None]:
+def _without_hard_state(append: Callable[..., None]) -> Callable[..., None]:
     def wrong(self: Wal, hard_state: HardState | None, entries: Sequence[Entry], base: Base | None = None) -> None:
         append(self, None, entries, base)
 
     return wrong
 
 
-def _as_of_the_last_entry(open_log: Any) -> Any:
-    """After a restart the node knows the term of its last entry, and no vote, so it may vote twice in a term. That
-    takes a restart between the requests of two candidates, which the schedule of faults does not aim for."""
+def _without_recovered_vote(open_log: Any) -> Any:
+    """Recover the last entry's term and no vote, so that a node may vote twice in a term.
+
+    This needs a restart between two candidates' requests, which the fault schedule does not aim for.
+    """
 
     def wrong(wal_class: type[Wal], *arguments: Any, **options: Any) -> tuple[Wal, Recovered]:
         wal, found = open_log.__func__(wal_class, *arguments, **options)
@@ -91,8 +162,8 @@ def _as_of_the_last_entry(open_log: Any) -> Any:
     return classmethod(wrong)
 
 
-def _believed_without_session(check_caller: Callable[..., Rejected | None]) -> Callable[..., Rejected | None]:
-    """Where everybody has to log in, commands of nodes that leave out the session would be refused."""
+def _session_optional(check_caller: Callable[..., Rejected | None]) -> Callable[..., Rejected | None]:
+    """Accept commands without a session, which a cluster that requires login would reject."""
 
     def wrong(state: ChatStateMachine, now_ms: int, session_id: int, *asked: Any) -> Rejected | None:
         return check_caller(state, now_ms, session_id, *asked) if session_id else None
@@ -100,7 +171,7 @@ def _believed_without_session(check_caller: Callable[..., Rejected | None]) -> C
     return wrong
 
 
-def _certainly_not_done(late: Callable[..., Reply | Exception]) -> Callable[..., Reply | Exception]:
+def _timeout_as_failure(late: Callable[..., Reply | Exception]) -> Callable[..., Reply | Exception]:
     def wrong(self: Writes, *arguments: Any) -> Reply | Exception:
         answer = late(self, *arguments)
         return NotDone("overloaded", answer.detail) if isinstance(answer, OutcomeUnknown) else answer
@@ -108,7 +179,7 @@ def _certainly_not_done(late: Callable[..., Reply | Exception]) -> Callable[...,
     return wrong
 
 
-BUGS: dict[str, Bug] = subscriptions.BUGS | {
+BUGS: dict[str, Bug] = SUBSCRIPTION_BUGS | {
     bug.name: bug
     for bug in (
         Bug(
@@ -133,7 +204,10 @@ BUGS: dict[str, Bug] = subscriptions.BUGS | {
             "lost-vote",
             DEMONSTRATED["lost-vote"],
             source="V1",
-            replaces=(Replacement(Wal, "append", _never_written), Replacement(Wal, "open", _as_of_the_last_entry)),
+            replaces=(
+                Replacement(Wal, "append", _without_hard_state),
+                Replacement(Wal, "open", _without_recovered_vote),
+            ),
         ),
         Bug(
             "open-door",
@@ -150,7 +224,7 @@ BUGS: dict[str, Bug] = subscriptions.BUGS | {
             DEMONSTRATED["late-log-out"],
             replaces=(
                 Replacement(WithinSession, "_asked", lambda _: lambda self, command: command),
-                Replacement(accounts, "check_caller", _believed_without_session),
+                Replacement(accounts, "check_caller", _session_optional),
             ),
         ),
         Bug(
@@ -160,9 +234,9 @@ BUGS: dict[str, Bug] = subscriptions.BUGS | {
         ),
         Bug(
             "definite-failure-of-a-write-in-the-log",
-            "a write that is called not done is committed later",
+            "a write reported as definitely failed is committed later",
             source="C6",
-            replaces=(Replacement(Writes, "_late", _certainly_not_done),),
+            replaces=(Replacement(Writes, "_late", _timeout_as_failure),),
         ),
     )
 }

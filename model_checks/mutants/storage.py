@@ -1,6 +1,6 @@
-"""Bugs of logs, snapshots and state machines on disk.
+"""Bugs injected into the write-ahead log, snapshots and the on-disk state machine.
 
-Crashes at every operation, and damage, find each of them (``model_checks/mutants/tests/test_storage.py``).
+``model_checks/mutants/tests/test_storage.py`` finds each by crashing at every operation or corrupting files.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ def _index_saved_after(apply: Callable[..., Any]) -> Callable[..., Any]:
 
 NEVER_SYNCED = Bug(
     "log-never-synced",
-    "What is acknowledged is in the system's cache only.",
+    "Acknowledged writes are only in the page cache.",
     (Replacement(Wal, "sync", _nothing),),
     source="D3, D10",
 )
@@ -95,7 +95,7 @@ IN_TWO_FRAMES = Bug(
 )
 VOTE_GOES_WITH_SEGMENTS = Bug(
     "vote-lost-with-compaction",
-    "When old segments are removed, term and vote go with them.",
+    "When old segments are removed, the term and vote are lost.",
     (Replacement(wal, "segment_header", _without_hard_state),),
     source="V4",
 )
@@ -113,7 +113,7 @@ SNAPSHOT_NOT_CHECKED = Bug(
 )
 INDEX_APART = Bug(
     "applied-index-apart",
-    "The applied index is committed after the effects: a crash in between has entries applied twice.",
+    "The applied index is committed after the effects: after a crash in between, entries are applied twice.",
     (Replacement(ChatStateMachine, "apply", _index_saved_after),),
     source="D2",
 )

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from model_checks.mutants import Bug, planted
+from model_checks.mutants import Bug, injected
 from model_checks.mutants.chat import CHAT_BUGS
 from spec import chat as spec
 from spec.chat import (
@@ -67,7 +67,7 @@ def test_a_planted_bug_breaks_a_promise(bug: Bug) -> None:
     def keeps_them(program: list[Symbol]) -> None:
         run((*OPENING, *program), PROMISES)
 
-    with planted(bug), pytest.raises(AssertionError):
+    with injected(bug), pytest.raises(AssertionError):
         keeps_them()
 
 

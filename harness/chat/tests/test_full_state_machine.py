@@ -13,14 +13,14 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.node.disk_io import is_full
 from impl.raft.messages import NORMAL, Entry
 from impl.tests.cleanup import closed_after_test
-from model_checks.mutants import planted
+from model_checks.mutants import injected
 
 
 def test_it_applies_nothing_answers_from_what_it_has_and_goes_on(tmp_path):
     control, now_s = DiskControl(tmp_path / "1.disk"), [0.0]
     ann = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)), NORMAL)
     control.hold("test", DiskState(full=True))
-    with planted(on_faulty_disk(tmp_path / "1.disk", clock_s=lambda: now_s[0])):
+    with injected(on_faulty_disk(tmp_path / "1.disk", clock_s=lambda: now_s[0])):
         machine = closed_after_test(ChatStateMachine.open(":memory:"))
         with pytest.raises(sqlite3.OperationalError) as full:
             machine.apply([ann])

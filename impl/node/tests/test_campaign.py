@@ -14,7 +14,7 @@ from harness.simulation.seed_search import first_found, seeds_from
 from impl.node.tests.campaign import Violation, run
 from impl.node.tests.chatting import chatting
 from impl.raft.messages import RequestVote, RequestVoteResponse
-from model_checks.mutants import planted
+from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
 from model_checks.mutants.storage import NEVER_SYNCED
 
@@ -73,14 +73,14 @@ def test_a_planted_bug_is_found(bug, known, words):
             return violation if re.search(words, str(violation)) else None
         return None
 
-    with planted(bug):
+    with injected(bug):
         replay, actions = first_found(seeds_from(known), given_away).__notes__
     assert replay.startswith("replay: .venv/bin/python -m impl.node.tests.campaign ")
     assert actions.count("\n") >= 1
 
 
 @pytest.mark.parametrize(
-    ("bug", "times"), [(nullcontext(), 1), (planted(BUGS["lost-vote"]), 2)], ids=["real", "lost-vote"]
+    ("bug", "times"), [(nullcontext(), 1), (injected(BUGS["lost-vote"]), 2)], ids=["real", "lost-vote"]
 )
 async def test_a_node_votes_once_in_a_term_unless_it_forgets_its_vote_at_a_restart(
     bug, times, tmp_path, autojump_clock

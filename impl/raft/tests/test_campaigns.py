@@ -14,7 +14,7 @@ import pytest
 from harness.simulation.campaigns import CAMPAIGNS, Campaign
 from harness.simulation.seed_search import first_found, seeds_from
 from impl.raft.invariants import CheckedCore
-from model_checks.mutants import planted
+from model_checks.mutants import injected
 from model_checks.mutants.core import BUGS
 
 CHUNK = 25
@@ -145,7 +145,7 @@ def test_failure_names_its_replay() -> None:
             return violation if "committed_is_durable" in str(violation) else None
         return None
 
-    with planted(BUGS["leader-counts-before-fsync"]):
+    with injected(BUGS["leader-counts-before-fsync"]):
         replay, actions = first_found(seeds_from(3), not_durable).__notes__
     assert replay.startswith("replay: .venv/bin/python -m harness.simulation.campaigns ")
     assert "--nodes 5 --kind faults" in replay

@@ -20,7 +20,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from harness.simulation.world import Violation, World
 from impl.raft.configuration import configuration_of as named
 from impl.raft.core import Core
-from model_checks.mutants import planted
+from model_checks.mutants import injected
 from model_checks.mutants.core import BUGS
 
 SMALL = st.integers(0, 63)
@@ -328,5 +328,5 @@ def test_cluster_longer() -> None:
 )
 def test_planted_bug_is_found(name: str, invariant: str) -> None:
     machine = type("Machine", (ClusterMachine,), {"seen": Counter()})
-    with planted(BUGS[name]), pytest.raises(Violation, match=invariant):
+    with injected(BUGS[name]), pytest.raises(Violation, match=invariant):
         run(machine, examples=1000, steps=50, shrink=False)  # it ends with the first that shows the bug

@@ -10,7 +10,7 @@ from harness.simulation.world import Violation
 from impl.raft.tests.trace_index import PAGE, THEMES, load, page
 from impl.raft.tests.trace_language import FORMS, Trace, TraceError, parse
 from impl.raft.tests.trace_runner import Runner, difference
-from model_checks.mutants import Bug, planted
+from model_checks.mutants import Bug, injected
 from model_checks.mutants.core import BUGS
 
 TRACES = load()
@@ -66,7 +66,7 @@ def test_index(request: pytest.FixtureRequest) -> None:
 def test_planted_bug_is_rejected(bug: Bug) -> None:
     rejecting = [trace for trace in TRACES if bug.name in trace.rejects]
     assert rejecting, f"no trace names {bug.name} in its header"
-    with planted(bug):
+    with injected(bug):
         wrong = [name(trace) for trace in rejecting if accepted(trace)]
     assert not wrong, f"with {bug.name} planted, at most the text of {wrong} differs: an expectation is missing"
 
@@ -77,7 +77,7 @@ def test_named_bugs_are_in_the_gallery() -> None:
 
 def test_a_text_that_differs_is_no_rejection() -> None:
     """``SMALL`` reads otherwise without pre-votes, but does not expect them, so that it would be regenerated."""
-    with planted(BUGS["no-pre-vote"]):
+    with injected(BUGS["no-pre-vote"]):
         assert accepted(parse(Path("small.txt"), SMALL))
         assert not accepted(parse(Path("small.txt"), SMALL.replace("expect no leader", "expect 1 pre-candidate")))
 

@@ -24,7 +24,7 @@ from impl.raft.observation import hidden_state, observed
 from impl.raft.tests.test_state_machine import ClusterMachine
 from impl.raft.tests.test_state_machine import run as run_machine
 from model_checks.conformance.lockstep import NotRefined
-from model_checks.mutants import core, planted
+from model_checks.mutants import core, injected
 from spec.raft.server import RULES
 from spec.raft.state import Configuration
 
@@ -239,7 +239,7 @@ ONLY_SEEN = (
 @cache
 def objection(name: str, seed: int) -> str | None:
     """The line that replays the run with this bug, if lockstep is the first to object in it."""
-    with planted(BUGS[name]):
+    with injected(BUGS[name]):
         try:
             taken(SEEN[name][0], 3, [seed])
         except AssertionError as violation:  # also one of the core itself
@@ -257,7 +257,7 @@ def test_lockstep_is_the_first_to_see(name: str) -> None:
 
 @pytest.mark.parametrize(
     ("bug", "problem"),
-    [(nullcontext(), "stood for election in vain"), (planted(BUGS["up-to-date-by-length-first"]), "refinement")],
+    [(nullcontext(), "stood for election in vain"), (injected(BUGS["up-to-date-by-length-first"]), "refinement")],
     ids=["real", "up-to-date-by-length-first"],
 )
 def test_a_longer_log_of_an_earlier_term_wins_no_vote(bug: AbstractContextManager[None], problem: str) -> None:
@@ -283,7 +283,7 @@ def test_nobody_else_sees(name: str) -> None:
     def ends_well(seed: int) -> bool | None:
         if objection(name, seed) is None:
             return None
-        with planted(BUGS[name]):
+        with injected(BUGS[name]):
             try:
                 CAMPAIGNS[kind](seed, 3).run()
             except AssertionError:
@@ -294,5 +294,5 @@ def test_nobody_else_sees(name: str) -> None:
 
 
 def test_the_state_machine_sees_a_planted_bug() -> None:
-    with planted(BUGS["vote-cleared-in-same-term"]), pytest.raises(Violation, match="refinement"):
+    with injected(BUGS["vote-cleared-in-same-term"]), pytest.raises(Violation, match="refinement"):
         run_machine(machine(), examples=400, steps=40, shrink=False)  # it ends with the first that shows the bug

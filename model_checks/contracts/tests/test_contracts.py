@@ -21,7 +21,7 @@ from model_checks.cli import model_app
 from model_checks.contracts.contract import Contract, all_contracts, contracts_of, find_contract
 from model_checks.contracts.run import Exploration, Finding, check_contracts, explore_in_worker, overall_verdict
 from model_checks.contracts.tests import specimens
-from model_checks.mutants import planted
+from model_checks.mutants import injected
 
 DOCS = Path(__file__).parents[3] / "docs" / "contracts.md"
 CONTRACTS = all_contracts()
@@ -219,7 +219,7 @@ def test_random_numbers_refute_the_injected_bug_and_nothing_else(contract):
     for numbers in islice(drawn(contract), 100):
         assert contract.predicate(**numbers), numbers
     for bug in contract.bugs:
-        with planted(bug):
+        with injected(bug):
             assert any(refutes(contract, numbers) for numbers in islice(drawn(contract), 2000)), bug.name
 
 

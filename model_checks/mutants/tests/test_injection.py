@@ -9,11 +9,10 @@ from model_checks.mutants import (
     Replacement,
     chat,
     core,
+    injected,
     node,
-    planted,
     specification,
     storage,
-    subscriptions,
 )
 
 
@@ -51,28 +50,28 @@ def seen():
 
 def test_a_bug_is_there_inside_the_block_only():
     before = dict(vars(Base)), dict(vars(Derived))
-    with planted(BUG):
+    with injected(BUG):
         assert seen() == ("hello!", "hello", 4, 9)
     assert seen() == ("hello", "hello", 3, 8)
     assert (dict(vars(Base)), dict(vars(Derived))) == before
 
 
 def test_a_failure_inside_the_block_takes_the_bug_out():
-    with pytest.raises(ZeroDivisionError), planted(BUG):
+    with pytest.raises(ZeroDivisionError), injected(BUG):
         _ = 1 / 0
     assert seen() == ("hello", "hello", 3, 8)
 
 
 def test_a_bug_that_no_longer_fits_the_product_fails():
     gone = Bug("gone", "", (*BUG.replaces, Replacement(Base, "renamed", lambda original: original)))
-    with pytest.raises(AttributeError, match="bug gone does not fit"), planted(gone):
+    with pytest.raises(AttributeError, match="bug gone does not fit"), injected(gone):
         pytest.fail("planted")
     assert seen() == ("hello", "hello", 3, 8)
 
 
 def all_bugs():
-    """Every planted bug that a module of the gallery has, alone or in a collection."""
-    for module in (chat, core, subscriptions, node, specification, storage):
+    """Every bug that a mutants module defines, alone or in a collection."""
+    for module in (chat, core, node, specification, storage):
         for value in vars(module).values():
             several = value.values() if isinstance(value, dict) else value if isinstance(value, tuple) else (value,)
             unwrapped = (getattr(one, "bug", one) for one in several)
@@ -80,9 +79,9 @@ def all_bugs():
 
 
 def test_every_bug_fits_the_product():
-    """Most are planted in tests that take long, and seldom run."""
+    """Most are injected in tests that take long, and seldom run."""
     fitting = []
     for bug in all_bugs():
-        with planted(bug):
+        with injected(bug):
             fitting.append(bug.name)
     assert len(set(fitting)) > 40

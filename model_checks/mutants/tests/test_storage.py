@@ -7,7 +7,7 @@ import pytest
 from impl.chat.tests.test_database import check_every_transaction
 from impl.storage.tests import test_damage, test_snapshots
 from impl.storage.tests.crash_checks import BASE_SCRIPT, after_failures, after_power_losses, check_recovery
-from model_checks.mutants import Bug, planted, storage
+from model_checks.mutants import Bug, injected, storage
 
 
 def power_losses():
@@ -28,10 +28,10 @@ def power_losses():
     ids=lambda value: value.name if isinstance(value, Bug) else "",
 )
 def test_a_bug_of_log_or_snapshots_is_found(bug, check):
-    with planted(bug), pytest.raises((AssertionError, ValueError, pytest.fail.Exception)):
+    with injected(bug), pytest.raises((AssertionError, ValueError, pytest.fail.Exception)):
         check()
 
 
 def test_an_applied_index_apart_from_the_effects_is_found(tmp_path: Path):
-    with planted(storage.INDEX_APART), pytest.raises(AssertionError):
+    with injected(storage.INDEX_APART), pytest.raises(AssertionError):
         check_every_transaction(tmp_path)

@@ -20,7 +20,7 @@ from harness.run.checker_process import check_history
 from harness.run.params import RunParams
 from harness.run.recorded_calls import Completion
 from harness.simulation.seed_search import seeds_from
-from model_checks.mutants import Bug, planted
+from model_checks.mutants import Bug, injected
 from model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
 
 PARAMS = RunParams(seed=5, duration_s=20, clients=4)
@@ -45,7 +45,7 @@ async def contradiction(folder: Path, params: RunParams, bug: Bug | None = None,
     the specification, so it is gone when the history is judged."""
     path = folder / "history.jsonl"
     for seed in seeds_from(params.seed):
-        with nullcontext() if bug is None else planted(bug):
+        with nullcontext() if bug is None else injected(bug):
             _, history, _ = await recorded(SpecifiedService(**service), params.model_copy(update={"seed": seed}))
         path.write_bytes(history)
         judgement = check_history(path, 60)

@@ -37,8 +37,8 @@ from impl.http.tests.talking import talking
 from impl.http.tokens import token_of
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
-from model_checks.mutants import Bug, Replacement, planted
-from model_checks.mutants.subscriptions import BUGS
+from model_checks.mutants import Bug, Replacement, injected
+from model_checks.mutants.node import SUBSCRIPTION_BUGS as BUGS
 
 LOG = [
     Message(1, 10, "create", 1, "t", "tea"),
@@ -244,7 +244,7 @@ ANSWERS_FROM_THE_PAST = Bug(
 )
 async def test_a_planted_bug_is_found_and_named(bug, what, tmp_path, small_bounds, autojump_clock):
     found = []
-    with planted(bug):
+    with injected(bug):
         for seed in range(1, MOST_SEEDS + 1):
             if not found:
                 (folder := tmp_path / str(seed)).mkdir()
@@ -270,7 +270,7 @@ async def on_a_socket(seconds):
 async def test_a_web_socket_brings_no_message_without_a_credit(autojump_clock):
     texts, wrong = await on_a_socket(60)
     assert (texts[1:], wrong) == ([str(number) for number in range(30)], "")
-    with planted(BUGS["credits-ignored"]):
+    with injected(BUGS["credits-ignored"]):
         _, wrong = await on_a_socket(60)
     assert re.fullmatch("user [0-9]+ was told of message [0-9]+ of chat [0-9]+ without a credit for it", wrong)
 
@@ -320,7 +320,7 @@ async def in_sessions(seed):
 async def test_a_session_that_has_ended_brings_no_later_message(monkeypatch, autojump_clock):
     monkeypatch.setattr("harness.chat.workloads.subscribers.WAYS", ("socket",))  # the others need a network
     assert await in_sessions(1) == ("", "")
-    with planted(BUGS["heard-after-log-out"]):
+    with injected(BUGS["heard-after-log-out"]):
         for seed in seeds_from(1, MOST_SEEDS):
             violation, _ = await in_sessions(seed)
             if violation:

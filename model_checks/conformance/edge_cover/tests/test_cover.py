@@ -21,7 +21,7 @@ from model_checks.conformance.edge_cover import report as report_module
 from model_checks.conformance.edge_cover.cluster import Trial
 from model_checks.conformance.edge_cover.models import CI, DEEP, MODELS, Model
 from model_checks.conformance.edge_cover.report import Report, cover_model, never_taken, report_lines, to_json, verdict
-from model_checks.mutants import Bug, Replacement, core, planted
+from model_checks.mutants import Bug, Replacement, core, injected
 from spec.raft.server import RULES
 from spec.raft.state import Action
 
@@ -104,7 +104,7 @@ SEEN = {
 
 @pytest.mark.parametrize(("name", "model"), SEEN.items())
 def test_a_injected_bug_is_no_edge(name: str, model: str) -> None:
-    with planted(BUGS[name]):
+    with injected(BUGS[name]):
         report = cover_model(MODELS[model])
     assert report.verdict == "invalid"
     assert report.failure is not None
@@ -130,7 +130,7 @@ def refuses_proposals(reason: str) -> Replacement:
 
 def test_a_core_that_does_less_is_unexplained() -> None:
     """Not an edge too many, but edges too few: that is seen, too."""
-    with planted(Bug("", "", (refuses_proposals("overloaded"),))):
+    with injected(Bug("", "", (refuses_proposals("overloaded"),))):
         report = cover_model(MODELS["replication"])
     assert report.verdict == "unknown"
     assert report.unexplained == (("ClientRequest", "refused: overloaded"),)
@@ -164,7 +164,7 @@ LAZY: dict[str, tuple[Replacement, str, tuple[str, str]]] = {
 @pytest.mark.parametrize("name", LAZY)
 def test_an_excuse_holds_only_where_it_is_one(name: str) -> None:
     replacement, model, excuse = LAZY[name]
-    with planted(Bug(name, "", (replacement,))):
+    with injected(Bug(name, "", (replacement,))):
         report = cover_model(MODELS[model])
     assert report.failure is None
     assert report.verdict == "unknown"
@@ -230,7 +230,7 @@ def test_bad_input_is_named(arguments: list[str]) -> None:
 
 
 def test_a_violation_is_exit_code_1() -> None:
-    with planted(BUGS["no-pre-vote"]):
+    with injected(BUGS["no-pre-vote"]):
         result = CliRunner().invoke(model_app, ["cover", "--model", "elections-of-3"])
     assert result.exit_code == 1
     assert "A step of the core is not an edge." in result.stdout

@@ -21,7 +21,7 @@ from model_checks.conformance.traces.tests.corruption import (
 )
 from model_checks.conformance.traces.tests.recorded_world import RecordedWorld, eventful, recorded
 from model_checks.conformance.traces.validation import Result, StopKind, validate
-from model_checks.mutants import planted
+from model_checks.mutants import injected
 from model_checks.mutants.core import BUGS
 
 SHOWING = (
@@ -474,7 +474,7 @@ def test_a_node_that_lost_its_disk_leaves_doubt(tmp_path: Path) -> None:
 def test_a_planted_bug_shows_in_a_trace(name: str, tmp_path: Path) -> None:
 
     def shown(seed: int) -> bool | None:
-        with planted(BUGS[name]):
+        with injected(BUGS[name]):
             world, _ = recorded("faults", seed, 3)
         return validate(world.write(tmp_path)).verdict == "invalid" or None
 
