@@ -111,7 +111,7 @@ class NodeApi:
                     hint = "use the client port, not the peer port"
                     raise OperatorError(f"{self.url} answers, but not in HTTP ({error}): {hint}") from error
                 unclear = method != "GET" and not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
-                more = "; the request may have been carried out, or may still be: see `telegraft member list`"
+                more = "; the request may have been applied, or may still be: see `telegraft member list`"
                 raise OperatorError(
                     f"{self.url} does not answer ({type(error).__name__}): start the node there, or use another node "
                     f"of the cluster{more if unclear else ''}",

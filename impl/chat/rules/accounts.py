@@ -10,18 +10,8 @@ from collections.abc import Iterable
 from typing import Final, get_args
 
 from impl.chat import commands
-from impl.chat.commands import (
-    Done,
-    Rejected,
-    Session,
-    SessionOpened,
-    Transaction,
-)
-from impl.chat.rules.context import (
-    Handlers,
-    State,
-    user_exists,
-)
+from impl.chat.commands import Done, Rejected, Session, SessionOpened, Transaction
+from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.store.applied_progress import Progress, storable
 from impl.chat.store.database import mark_format_2
 
@@ -73,20 +63,20 @@ SELECT_SESSION: Final = """
 
 
 def check_caller(
-    state: State, now_ms: int, session_id: int, asked: commands.PlainWrite | commands.PlainQuery
+    state: State, now_ms: int, session_id: int, request: commands.PlainWrite | commands.PlainQuery
 ) -> Rejected | None:
     """Return the rejection for an unauthorized request, or None. ``session_id`` is 0 without a session."""
     if not session_id:
-        needed = state.needs_sessions and type(asked) not in SESSIONLESS
+        needed = state.needs_sessions and type(request) not in SESSIONLESS
         return Rejected("session-needed", 0) if needed else None
     session = load_session(state, session_id)
     if (
         session is None
         or not is_unexpired(session, now_ms)
-        or getattr(asked, "actor", session.user_id) != session.user_id
+        or getattr(request, "actor", session.user_id) != session.user_id
     ):
         return Rejected("session-ended", 0)
-    return None if permits(session, asked) else Rejected("out-of-scope", 0)
+    return None if permits(session, request) else Rejected("out-of-scope", 0)
 
 
 def is_unexpired(session: Session, now_ms: int) -> bool:
@@ -96,21 +86,21 @@ def is_unexpired(session: Session, now_ms: int) -> bool:
     return now_ms - session.used_ms <= IDLE_MS and now_ms - session.opened_ms <= LIFETIME_MS
 
 
-def permits(session: Session, asked: commands.PlainWrite | commands.PlainQuery) -> bool:
+def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery) -> bool:
     """Return whether the session's scope covers the request. Only API tokens have a limited scope."""
     if not session.scope:
         return True
-    if type(asked) in DENIED_TO_TOKENS:
+    if type(request) in DENIED_TO_TOKENS:
         return False
-    if type(asked) in NEED_WRITE_SCOPE and session.scope != "write":
+    if type(request) in NEED_WRITE_SCOPE and session.scope != "write":
         return False
     if isinstance(
-        asked, commands.LookUpUsers | commands.FindUser
+        request, commands.LookUpUsers | commands.FindUser
     ):  # needed to display the authors of a chat's messages
         return True
     return session.only_chat in (
         0,
-        asked.only_chat if isinstance(asked, commands.CatchUp) else getattr(asked, "chat_id", 0),
+        request.only_chat if isinstance(request, commands.CatchUp) else getattr(request, "chat_id", 0),
     )
 
 
@@ -168,11 +158,13 @@ def save_password(state: State, user_id: int, password: str) -> None:
 def log_in(state: State, progress: Progress, command: commands.LogIn, _session_id: int) -> Rejected | SessionOpened:
     if not command.password or password_hash(state, command.user_id) != command.password:
         return Rejected("password-changed", 0)
-    known = _existing_session(state, command.secret)
-    if known is not None:
-        return known
-    living = _drop_expired(state, progress.time_ms, command.user_id)
-    mine = sorted((session for session in living if not session.scope), key=lambda one: (one.used_ms, one.session_id))
+    existing = _existing_session(state, command.secret)
+    if existing is not None:
+        return existing
+    unexpired = _drop_expired(state, progress.time_ms, command.user_id)
+    mine = sorted(
+        (session for session in unexpired if not session.scope), key=lambda one: (one.used_ms, one.session_id)
+    )
     for session in mine[: -(MAX_SESSIONS - 1)]:
         delete_sessions(state, "session_id = :session_id", {"session_id": session.session_id})
     now_ms = progress.time_ms
@@ -185,11 +177,11 @@ def make_token(
 ) -> Rejected | SessionOpened:
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", 0)
-    known = _existing_session(state, command.secret)
-    if known is not None:
-        return known
-    living = _drop_expired(state, progress.time_ms, command.actor)
-    if sum(1 for session in living if session.scope) >= MAX_TOKENS:
+    existing = _existing_session(state, command.secret)
+    if existing is not None:
+        return existing
+    unexpired = _drop_expired(state, progress.time_ms, command.actor)
+    if sum(1 for session in unexpired if session.scope) >= MAX_TOKENS:
         return Rejected("too-many-tokens", 0)
     now_ms = progress.time_ms
     new = Session(

@@ -10,19 +10,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from impl.chat import commands
-from impl.chat.commands import (
-    Message,
-    Posted,
-    Rejected,
-    Reply,
-    Unchanged,
-)
-from impl.chat.rules.context import (
-    Handlers,
-    Membership,
-    State,
-    user_exists,
-)
+from impl.chat.commands import Message, Posted, Rejected, Reply, Unchanged
+from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.secrets import digest_of
 from impl.chat.store.applied_progress import Progress, bounds_of, storable
 from impl.chat.store.cache import IS_EMPTY
@@ -88,7 +77,7 @@ def send_about(
 ) -> Reply:
     if not membership.is_member:
         return Rejected("not-a-member", membership.as_of)
-    state.cache.write()
+    state.cache.flush()
     about = state.database.conn.execute(
         f"""
         SELECT author, {IS_EMPTY} FROM messages WHERE chat_id = ? AND seq = ? AND kind IN ('text', 'reply')
@@ -106,7 +95,7 @@ def send_about(
     if command.kind == "delete" and not is_own and not _rank_of(state, command.chat_id, command.actor):
         return Rejected("not-allowed", membership.as_of)
     if command.kind == "delete":
-        state.cache.empty(command.chat_id, command.seq)
+        state.cache.erase_text(command.chat_id, command.seq)
     return _post(state, progress, command, membership, new_id, command.kind, command.text)
 
 
@@ -279,7 +268,7 @@ def _rank_of(state: State, chat_id: int, user_id: int) -> int:
 
 def owner_of(state: State, chat_id: int) -> int:
     """Return the owner of an existing chat; 0 for a direct chat."""
-    state.cache.write()
+    state.cache.flush()
     (owner,) = state.database.conn.execute(
         """
         SELECT coalesce(

@@ -8,12 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeAlias, TypeGuard, get_arg
 import msgspec
 from sqlite_utils import Database
 
-from impl.chat.commands import (
-    Command,
-    Reply,
-    Transaction,
-    Write,
-)
+from impl.chat.commands import Command, Reply, Transaction, Write
 from impl.chat.store.applied_progress import Progress, storable
 from impl.chat.store.cache import TableCache
 from impl.chat.subscriptions.change_log import News
@@ -83,7 +78,7 @@ def membership_of(state: State, user_id: int, chat_id: int) -> Membership:
     length = state.cache.length_for(chat_id, user_id)
     if length:
         return Membership(True, length, True)
-    state.cache.write()
+    state.cache.flush()
     row = state.database.conn.execute(
         """
         SELECT EXISTS (SELECT 1 FROM users WHERE user_id = :user),

@@ -9,12 +9,12 @@ in which its command is declared::
     PersonalWrite, queries  (state, command)
 
 Except for an ``AccountWrite``, the handler of a command with a ``chat_id`` also receives the actor's ``Membership``. It
-runs only if the user and the chat exist and, in the last group, only for members.
+runs only if the user and the chat exist and, in the last row, only for members.
 
 *Determinism.* All replicas must reach the same state and give the same replies, so no handler reads a clock, draws a
 random number or depends on the order of a set. Time and ids come from the leader's stamp, ``proposed_id``.
 
-*Cache.* ``state.cache`` buffers new rows. A handler calls its ``write`` before SQL that reads ``messages`` or
+*Cache.* ``state.cache`` buffers new rows. A handler calls its ``flush`` before SQL that reads ``messages`` or
 ``answers``, and its ``forget_member`` when a membership ends. A new table goes into ``store.database`` and
 ``store.logical_state``.
 
@@ -47,14 +47,7 @@ from impl.chat.commands import (
     in_session,
 )
 from impl.chat.rules import accounts, chats, erasure, idempotency, plugin, user_views
-from impl.chat.rules.context import (
-    Handlers,
-    Membership,
-    State,
-    is_on_chat,
-    is_transaction,
-    membership_of,
-)
+from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_transaction, membership_of
 from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
 from impl.chat.snowflake import ID_MAX, TIME_SHIFT
 from impl.chat.store.applied_progress import Progress, storable
@@ -79,21 +72,21 @@ def advance_time(progress: Progress, proposed_id: int) -> None:
 
 def execute(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Reply:
     """Authorize and apply one write. ``proposed_id`` is the stamp of its entry."""
-    session_id, asked = in_session(command)
-    reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, asked)
+    session_id, request = in_session(command)
+    reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, request)
     if reply is None:
         if session_id:
             accounts.record_use(state, progress.time_ms, session_id)
-        if isinstance(asked, REGISTRATIONS) and _rejects_registration(state, progress, asked, session_id):
+        if isinstance(request, REGISTRATIONS) and _rejects_registration(state, progress, request, session_id):
             progress.rejections += 1
             return Rejected("registration-closed", 0)
-        if is_transaction(asked):
-            return _execute_once(state, progress, asked, scope, proposed_id)
-        if isinstance(asked, commands.PersonalWrite):
-            reply = _run_unstored(state, asked)
+        if is_transaction(request):
+            return _execute_once(state, progress, request, scope, proposed_id)
+        if isinstance(request, commands.PersonalWrite):
+            reply = _run_unstored(state, request)
         else:
-            handler = HANDLERS[type(asked)]
-            reply = handler(state, progress, asked, session_id)
+            handler = HANDLERS[type(request)]
+            reply = handler(state, progress, request, session_id)
     if isinstance(reply, Rejected):
         progress.rejections += 1
     return reply
@@ -112,13 +105,13 @@ def _rejects_registration(
 def _execute_once(state: State, progress: Progress, command: Transaction, scope: bytes, proposed_id: int) -> Reply:
     """Return the response stored in this scope, or else apply the command and store its response."""
     body = body_of(command)
-    first = idempotency.stored_response(state, scope, idempotency.horizon_ms(progress))
-    if first is not None:
-        if first.body != body:
+    stored = idempotency.stored_response(state, scope, idempotency.horizon_ms(progress))
+    if stored is not None:
+        if stored.body != body:
             progress.rejections += 1
             return Rejected("transaction-reused", _subject_length(state, progress, command))
         progress.repeated_answers += 1
-        return decode_reply(first.reply)
+        return decode_reply(stored.reply)
 
     new_id = progress.next_id(proposed_id)
     reply = run_transaction(state, progress, command, new_id)
@@ -147,7 +140,7 @@ def register(state: State, progress: Progress, command: commands.Register, _sess
     create = commands.CreateUser(command.txn_id, command.username, command.proposed_id)
     last_id = progress.last_id
     reply = _execute_once(state, progress, create, scope_of(create), command.proposed_id)
-    if isinstance(reply, commands.UserCreated) and progress.last_id > last_id:  # no repetition
+    if isinstance(reply, commands.UserCreated) and progress.last_id > last_id:  # not a retry
         accounts.save_password(state, reply.user_id, command.password)
     return reply
 
@@ -166,9 +159,9 @@ HANDLERS: Final[Handlers] = {
 def query(state: State, query: commands.Query) -> Reply:
     """Authorize a query and answer it from the applied state. The API, not this function, bounds
     ``ReadMessages.limit``."""
-    session_id, asked = in_session(query)
-    rejection = accounts.check_caller(state, state.progress.time_ms, session_id, asked)
-    return rejection or redact(state, asked, _run_unstored(state, asked))
+    session_id, request = in_session(query)
+    rejection = accounts.check_caller(state, state.progress.time_ms, session_id, request)
+    return rejection or redact(state, request, _run_unstored(state, request))
 
 
 def _run_unstored(state: State, query: commands.PlainQuery | commands.PersonalWrite) -> Reply:
@@ -198,16 +191,16 @@ def redact(state: State, command: Command, reply: Reply) -> Reply:
     """
     if not isinstance(reply, REVEAL_LENGTH):
         return reply
-    _, asked = in_session(command)
-    if not is_on_chat(asked):
+    _, request = in_session(command)
+    if not is_on_chat(request):
         return reply
-    return msgspec.structs.replace(reply, as_of=_visible_length(state, asked.chat_id, asked.actor, reply.as_of))
+    return msgspec.structs.replace(reply, as_of=_visible_length(state, request.chat_id, request.actor, reply.as_of))
 
 
 def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> int:
     """Return how much of a chat's ``length`` a user may see: all for a member, the length at departure for a former
     member, and otherwise 0."""
-    state.cache.write()
+    state.cache.flush()
     row = state.database.conn.execute(
         """
         SELECT * FROM (
@@ -243,7 +236,7 @@ def send_one(state: State, progress: Progress, command: Write, scope: bytes, pro
     progress.last_id = new_id = progress.next_id(proposed_id)
     reply = Posted(length + 1, new_id, length + 1)
     state.cache.add_message((new_id, send.chat_id, length + 1, "text", send.actor, send.txn_id, send.text))
-    state.cache.add_new_answer(scope, body_of_send(send.text), encode_reply(reply), progress.time_ms)
+    state.cache.add_new_response(scope, body_of_send(send.text), encode_reply(reply), progress.time_ms)
     return reply
 
 
@@ -273,7 +266,7 @@ def send_all(
         ]
     )
     bodies = [body_of_send(send.text) for send in sends]
-    state.cache.add_new_answers(scopes, bodies, [encode_reply(reply) for reply in replies], progress.time_ms)
+    state.cache.add_new_responses(scopes, bodies, [encode_reply(reply) for reply in replies], progress.time_ms)
     progress.last_id = last_id
     return replies
 
@@ -283,14 +276,14 @@ def _uniform_sends(writes: Sequence[Write], session_id: int) -> list[commands.Se
     None."""
     sends: list[commands.Send] = []
     for command in writes:
-        asked: object = command
+        request: object = command
         if session_id:
             if type(command) is not commands.WriteInSession or command.session_id != session_id:
                 return None
-            asked = command.command
-        if type(asked) is not commands.Send:
+            request = command.command
+        if type(request) is not commands.Send:
             return None
-        if sends and (asked.chat_id != sends[0].chat_id or asked.actor != sends[0].actor):
+        if sends and (request.chat_id != sends[0].chat_id or request.actor != sends[0].actor):
             return None
-        sends.append(asked)
+        sends.append(request)
     return sends

@@ -13,17 +13,9 @@ from __future__ import annotations
 from typing import Final
 
 from impl.chat import commands
-from impl.chat.commands import (
-    Done,
-    Rejected,
-)
+from impl.chat.commands import Done, Rejected
 from impl.chat.rules import accounts, chats
-from impl.chat.rules.context import (
-    Handlers,
-    State,
-    membership_of,
-    user_exists,
-)
+from impl.chat.rules.context import Handlers, State, membership_of, user_exists
 from impl.chat.rules.idempotency import scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
@@ -100,10 +92,10 @@ def delete_user(state: State, user_id: int) -> None:
         connection.execute(f"DELETE FROM {table} WHERE user_id = ?", (user_id,))
     state.cache.administrators = None
 
-    state.cache.write()
+    state.cache.flush()
     beginning = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
     connection.execute("DELETE FROM answers WHERE scope BETWEEN ? AND ?", (beginning, beginning + b"\xff"))
-    state.cache.forget_answers()
+    state.cache.forget_responses()
 
 
 def delete_chat(
@@ -112,7 +104,7 @@ def delete_chat(
     connection, chat_id = state.database.conn, storable(command.chat_id)
     if not user_exists(state, command.actor):
         return Rejected("unknown-user", 0)
-    state.cache.write()
+    state.cache.flush()
     (length,) = connection.execute("SELECT max(seq) FROM messages WHERE chat_id = ?", (chat_id,)).fetchone()
     if length is None:
         return Done()
@@ -144,7 +136,7 @@ def forget_texts(
         return Rejected("unknown-user", 0)
     if command.actor != command.user_id and command.actor not in accounts.load_administrators(state):
         return Rejected("not-an-administrator", 0)
-    state.cache.write()
+    state.cache.flush()
     after = min(max(command.after, 0), ID_MAX)
     following = connection.execute(
         "SELECT message_id FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?",

@@ -18,18 +18,8 @@ from typing import Any, Final, get_args
 import msgspec
 
 from impl.chat import commands
-from impl.chat.commands import (
-    Command,
-    Reply,
-    Transaction,
-    Write,
-    encode_reply,
-)
-from impl.chat.rules.context import (
-    ON_CHAT,
-    TRANSACTIONS,
-    State,
-)
+from impl.chat.commands import Command, Reply, Transaction, Write, encode_reply
+from impl.chat.rules.context import ON_CHAT, TRANSACTIONS, State
 from impl.chat.store.applied_progress import Progress
 from impl.chat.store.cache import BATCH_INDEX_BASE, StoredResponse
 from impl.chat.store.logical_state import DIGEST_BYTES, RETENTION_MS
@@ -106,8 +96,8 @@ def body_of_send(text: str) -> bytes:
 
 def stored_response(state: State, scope: bytes, horizon_ms: int) -> StoredResponse | None:
     """Return the response stored in this scope at or after the log time ``horizon_ms``, or None."""
-    answer = state.cache.answer(scope)
-    return None if answer is None or answer.time_ms < horizon_ms else answer
+    response = state.cache.response(scope)
+    return None if response is None or response.time_ms < horizon_ms else response
 
 
 def horizon_ms(progress: Progress) -> int:
@@ -116,7 +106,7 @@ def horizon_ms(progress: Progress) -> int:
 
 
 def store_response(state: State, progress: Progress, scope: bytes, body: bytes, reply: Reply) -> None:
-    state.cache.add_answer(scope, StoredResponse(body, encode_reply(reply), progress.time_ms))
+    state.cache.add_response(scope, StoredResponse(body, encode_reply(reply), progress.time_ms))
 
 
 def purge_expired(state: State, progress: Progress, rows_max: int) -> None:

@@ -19,14 +19,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from impl.chat import commands
-from impl.chat.commands import (
-    Rejected,
-)
-from impl.chat.rules.context import (
-    Handlers,
-    State,
-    user_exists,
-)
+from impl.chat.commands import Rejected
+from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.snowflake import EPOCH_MS
 from impl.chat.store.applied_progress import Progress, UnusableEntry
 from impl.chat.store.database import mark_format_2
@@ -130,10 +124,10 @@ def _abbreviate(command: str) -> str:
     return command if len(command) <= ABBREVIATED_CHARACTERS else command[:ABBREVIATED_CHARACTERS] + "..."
 
 
-def _request_line(kind: str, asked: str, progress: Progress, actor: int) -> bytes:
+def _request_line(kind: str, request: str, progress: Progress, actor: int) -> bytes:
     """Return the JSON request to send to the plug-in."""
     line = {
-        kind: msgspec.Raw(asked.encode()),
+        kind: msgspec.Raw(request.encode()),
         "index": progress.applied_index,
         "time_ms": EPOCH_MS + progress.stamp_ms,
         "user": str(actor) if actor else None,

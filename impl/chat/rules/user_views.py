@@ -12,16 +12,8 @@ from typing import Final
 import msgspec
 
 from impl.chat import commands
-from impl.chat.commands import (
-    Message,
-    Rejected,
-)
-from impl.chat.rules.context import (
-    Handlers,
-    Membership,
-    State,
-    user_exists,
-)
+from impl.chat.commands import Message, Rejected
+from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.applied_progress import bounds_of
 from impl.chat.store.cache import IS_EMPTY

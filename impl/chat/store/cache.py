@@ -39,7 +39,7 @@ MAX_CACHED_SESSIONS: Final = 20_000
 SCOPES_AT_ONCE: Final = 32
 """The most scopes that one statement looks up. SQLite prepares a statement for each count."""
 
-LOOK_UP_ANSWERS: Final = tuple(
+SELECT_RESPONSES: Final = tuple(
     f"SELECT scope, body, reply, time_ms FROM answers WHERE scope IN ({', '.join('?' * number)})"
     for number in range(SCOPES_AT_ONCE + 1)
 )
@@ -76,7 +76,7 @@ class Insert:
 
 insert_messages: Final = Insert("messages (message_id, chat_id, seq, kind, author, txn_id, text)", 7)
 
-insert_answers: Final = Insert("answers (log_index, scope, body, reply, time_ms)", 5)
+insert_responses: Final = Insert("answers (log_index, scope, body, reply, time_ms)", 5)
 WITHOUT_TEXT: Final = "CASE kind WHEN 'text' THEN '' ELSE substr(text, 1, instr(text, ' ')) END"
 """SQL for the text of a deleted message: only the sequence number that it refers to, if any."""
 
@@ -121,13 +121,13 @@ class TableCache:
         self.administrators: frozenset[int] | None = None  # None: not looked up yet
         self.pages: dict[tuple[int, int, int], tuple[Message, ...]] = {}  # by (chat, after, limit)
         self._pages_characters = 0
-        self._answers: dict[bytes, StoredResponse | None] = {}  # by scope, for the transactions of this batch
-        self._next_answer = 0  # the ``log_index`` of the next response
+        self._responses: dict[bytes, StoredResponse | None] = {}  # by scope, for the transactions of this batch
+        self._next_response = 0  # the ``log_index`` of the next response
         self._new_messages: list[MessageRow] = []
         self._new_mentions: list[tuple[str, int, int, int]] = []
         self._unwritten_bytes = 0
-        self._new_scopes: set[bytes] = set()  # those of ``_new_answers``
-        self._new_answers: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
+        self._new_scopes: set[bytes] = set()  # those of ``_new_responses``
+        self._new_responses: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
 
     # --- members and lengths -----------------------------------------------------------------------------------
 
@@ -161,73 +161,75 @@ class TableCache:
             self.sessions.clear()
         self.sessions[session.session_id] = session
 
-    # --- first answers -----------------------------------------------------------------------------------------
+    # --- stored responses --------------------------------------------------------------------------------------
 
-    def look_up_answers(self, scopes: Iterable[bytes]) -> None:
+    def load_responses(self, scopes: Iterable[bytes]) -> None:
         """Load the stored responses of these scopes, including expired ones, for the rest of the batch."""
         remaining = iter(scopes)
         while some := tuple(islice(remaining, SCOPES_AT_ONCE)):
             if not self._new_scopes.isdisjoint(some):
-                self.write()
-            self._answers.update(dict.fromkeys(some))
-            for scope, *answer in self._connection.execute(LOOK_UP_ANSWERS[len(some)], tuple(map(bytearray, some))):
-                self._answers[scope] = StoredResponse(*answer)
+                self.flush()
+            self._responses.update(dict.fromkeys(some))
+            for scope, *response in self._connection.execute(SELECT_RESPONSES[len(some)], tuple(map(bytearray, some))):
+                self._responses[scope] = StoredResponse(*response)
 
-    def answer(self, scope: bytes) -> StoredResponse | None:
+    def response(self, scope: bytes) -> StoredResponse | None:
         """Return the response stored in this scope, even if it has expired, or None."""
-        if scope not in self._answers:
-            self.look_up_answers((scope,))
-        return self._answers[scope]
+        if scope not in self._responses:
+            self.load_responses((scope,))
+        return self._responses[scope]
 
     def begin_entry(self, index: int, *, together: bool) -> None:
         """Number the following responses for this log entry. A single command's response gets the entry's index.
         Responses of a batch entry get numbers from ``BATCH_INDEX_BASE`` on, which also increase with the log."""
-        self._next_answer = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT) if together else index
+        self._next_response = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT) if together else index
 
-    def add_answer(self, scope: bytes, answer: StoredResponse) -> None:
+    def add_response(self, scope: bytes, response: StoredResponse) -> None:
         """Buffer a response, replacing an expired one that has not been purged yet."""
-        if self._answers.get(scope, UNKNOWN) is not None and self.answer(scope) is not None:
-            self.write()
+        if self._responses.get(scope, UNKNOWN) is not None and self.response(scope) is not None:
+            self.flush()
             self._connection.execute("DELETE FROM answers WHERE scope = ?", (scope,))
-        self._answers[scope] = answer
-        blobs = bytearray(scope), bytearray(answer.body), bytearray(answer.reply)
-        self._new_answers.append((self._next_answer, *blobs, answer.time_ms))
+        self._responses[scope] = response
+        blobs = bytearray(scope), bytearray(response.body), bytearray(response.reply)
+        self._new_responses.append((self._next_response, *blobs, response.time_ms))
         self._new_scopes.add(scope)
-        self._next_answer += 1
+        self._next_response += 1
 
     def is_new(self, scope: bytes) -> bool:
         """Return whether this scope was looked up in this batch and has no response, not even an expired one."""
-        return self._answers.get(scope, UNKNOWN) is None
+        return self._responses.get(scope, UNKNOWN) is None
 
     def are_new(self, scopes: Sequence[bytes]) -> bool:
         """Return whether these scopes are distinct and ``is_new`` holds for each."""
-        found = [self._answers.get(scope, UNKNOWN) for scope in scopes]
+        found = [self._responses.get(scope, UNKNOWN) for scope in scopes]
         return found.count(None) == len(scopes) == len(set(scopes))
 
-    def add_new_answer(self, scope: bytes, body: bytes, reply: bytes, time_ms: int) -> None:
+    def add_new_response(self, scope: bytes, body: bytes, reply: bytes, time_ms: int) -> None:
         """Buffer the response for a scope that ``is_new``."""
-        self._new_answers.append((self._next_answer, bytearray(scope), bytearray(body), bytearray(reply), time_ms))
+        self._new_responses.append((self._next_response, bytearray(scope), bytearray(body), bytearray(reply), time_ms))
         self._new_scopes.add(scope)
-        self._next_answer += 1
-        del self._answers[scope]  # a retry within this batch, which is rare, looks it up again
+        self._next_response += 1
+        del self._responses[scope]  # a retry within this batch, which is rare, looks it up again
 
-    def add_new_answers(
+    def add_new_responses(
         self, scopes: Sequence[bytes], bodies: Sequence[bytes], replies: Sequence[bytes], time_ms: int
     ) -> None:
         """Buffer a response for each of these scopes, which ``are_new``."""
-        first = self._next_answer
-        self._next_answer += len(scopes)
-        self._new_answers += [
+        first = self._next_response
+        self._next_response += len(scopes)
+        self._new_responses += [
             (number, bytearray(scope), bytearray(body), bytearray(reply), time_ms)
-            for number, scope, body, reply in zip(range(first, self._next_answer), scopes, bodies, replies, strict=True)
+            for number, scope, body, reply in zip(
+                range(first, self._next_response), scopes, bodies, replies, strict=True
+            )
         ]
         self._new_scopes.update(scopes)
         for scope in scopes:
-            del self._answers[scope]  # as above
+            del self._responses[scope]  # as above
 
-    def forget_answers(self) -> None:
+    def forget_responses(self) -> None:
         """Discard the loaded responses, after some were deleted from the table."""
-        self._answers = {}
+        self._responses = {}
 
     # --- rows --------------------------------------------------------------------------------------------------
 
@@ -252,9 +254,9 @@ class TableCache:
         self._lengths[chat_id] = seq
         self._new_messages += rows
 
-    def empty(self, chat_id: int, seq: int) -> None:
+    def erase_text(self, chat_id: int, seq: int) -> None:
         """Erase the text of a message and of its edits, keeping the sequence number that each refers to."""
-        self.write()
+        self.flush()
         self._connection.execute(EMPTY_MESSAGE, (chat_id, seq))
         self._connection.execute(EMPTY_EDITS, (chat_id, seq))
         self.forget_pages()
@@ -264,7 +266,7 @@ class TableCache:
         self.pages.clear()
         self._pages_characters = 0
 
-    def write(self) -> None:
+    def flush(self) -> None:
         """Insert the buffered rows into their tables. Raises ``sqlite3.Error``."""
         if self._new_messages:
             insert_messages(self._connection, self._new_messages)
@@ -272,21 +274,21 @@ class TableCache:
         if self._new_mentions:
             self._connection.executemany(INSERT_MENTION, self._new_mentions)
             self._new_mentions = []
-        if self._new_answers:
-            insert_answers(self._connection, self._new_answers)
-            self._new_answers = []
+        if self._new_responses:
+            insert_responses(self._connection, self._new_responses)
+            self._new_responses = []
             self._new_scopes.clear()
         self._unwritten_bytes = 0
 
     @property
     def has_new_rows(self) -> bool:
         """Whether any rows are buffered."""
-        return bool(self._new_messages or self._new_answers)
+        return bool(self._new_messages or self._new_responses)
 
     def end_batch(self, size_bytes: int) -> None:
         """Discard the loaded responses, and write the buffer if it is full. ``size_bytes`` is the batch's payload size.
         Raises ``sqlite3.Error``."""
         self._unwritten_bytes += size_bytes
-        if len(self._new_answers) >= MAX_UNWRITTEN or self._unwritten_bytes >= MAX_UNWRITTEN_BYTES:
-            self.write()
-        self._answers = {}
+        if len(self._new_responses) >= MAX_UNWRITTEN or self._unwritten_bytes >= MAX_UNWRITTEN_BYTES:
+            self.flush()
+        self._responses = {}

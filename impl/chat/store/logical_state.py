@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import sqlite3
 from collections.abc import Iterator
+from types import GenericAlias
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -67,69 +68,37 @@ class LogicalTable(NamedTuple):
         return f"INSERT INTO {self.name} ({', '.join(self.columns)}) VALUES ({', '.join('?' * len(self.columns))})"
 
 
+def _table(name: str, key_columns: int = 1, condition: str = "1", /, **columns: type) -> LogicalTable:
+    """Describe a table by its columns and their types. The first ``key_columns`` of them are its sort key."""
+    names = tuple(columns)
+    rows = GenericAlias(list, GenericAlias(tuple, tuple(columns.values())))
+    return LogicalTable(name, ", ".join(names[:key_columns]), names, msgspec.msgpack.Decoder(rows), condition)
+
+
 LOGICAL_TABLES: Final = (
-    LogicalTable("users", "user_id", ("user_id", "username"), msgspec.msgpack.Decoder(list[tuple[int, str]])),
-    LogicalTable("chats", "chat_id", ("chat_id", "name"), msgspec.msgpack.Decoder(list[tuple[int, str]])),
-    LogicalTable("members", "chat_id, user_id", ("chat_id", "user_id"), msgspec.msgpack.Decoder(list[tuple[int, int]])),
-    LogicalTable(
-        "messages",
-        "message_id",
-        ("message_id", "chat_id", "seq", "kind", "author", "txn_id", "text"),
-        msgspec.msgpack.Decoder(list[tuple[int, int, int, str, int, str, str]]),
-    ),
-    LogicalTable(
-        "answers",
-        "log_index",
-        ("log_index", "scope", "body", "reply", "time_ms"),
-        msgspec.msgpack.Decoder(list[tuple[int, bytes, bytes, bytes, int]]),
-        "time_ms >= :horizon_ms",
-    ),
+    _table("users", user_id=int, username=str),
+    _table("chats", chat_id=int, name=str),
+    _table("members", 2, chat_id=int, user_id=int),
+    _table("messages", message_id=int, chat_id=int, seq=int, kind=str, author=int, txn_id=str, text=str),
+    _table("answers", 1, "time_ms >= :horizon_ms", log_index=int, scope=bytes, body=bytes, reply=bytes, time_ms=int),
 )
 
-
 FORMAT_2_TABLES: Final = (
-    LogicalTable("passwords", "user_id", ("user_id", "password"), msgspec.msgpack.Decoder(list[tuple[int, str]])),
-    LogicalTable(
-        "sessions",
-        "session_id",
-        ("session_id", "user_id", "secret", "label", "opened_ms", "used_ms"),
-        msgspec.msgpack.Decoder(list[tuple[int, int, str, str, int, int]]),
-    ),
-    LogicalTable("administrators", "user_id", ("user_id",), msgspec.msgpack.Decoder(list[tuple[int]])),
-    LogicalTable("claims", "claim", ("claim",), msgspec.msgpack.Decoder(list[tuple[str]])),
-    LogicalTable("private_chats", "chat_id", ("chat_id",), msgspec.msgpack.Decoder(list[tuple[int]])),
-    LogicalTable("guests", "chat_id, user_id", ("chat_id", "user_id"), msgspec.msgpack.Decoder(list[tuple[int, int]])),
-    LogicalTable(
-        "markers",
-        "user_id, chat_id",
-        ("user_id", "chat_id", "seq"),
-        msgspec.msgpack.Decoder(list[tuple[int, int, int]]),
-    ),
-    LogicalTable(
-        "programs",
-        "session_id",
-        ("session_id", "scope", "only_chat", "ends_ms"),
-        msgspec.msgpack.Decoder(list[tuple[int, str, int, int]]),
-    ),
-    LogicalTable("closed_names", "name", ("name",), msgspec.msgpack.Decoder(list[tuple[str]])),
-    LogicalTable(
-        "profiles",
-        "user_id",
-        ("user_id", "name", "about"),
-        msgspec.msgpack.Decoder(list[tuple[int, str, str]]),
-    ),
-    LogicalTable(
-        "roles",
-        "chat_id, user_id",
-        ("chat_id", "user_id", "role"),
-        msgspec.msgpack.Decoder(list[tuple[int, int, str]]),
-    ),
-    LogicalTable(
-        "direct_chats", "chat_id", ("chat_id", "one", "other"), msgspec.msgpack.Decoder(list[tuple[int, int, int]])
-    ),
-    LogicalTable("topics", "chat_id", ("chat_id", "topic"), msgspec.msgpack.Decoder(list[tuple[int, str]])),
-    LogicalTable("forgotten", "log_index", ("log_index",), msgspec.msgpack.Decoder(list[tuple[int]])),
-    LogicalTable("custom_rows", "key", ("key", "value"), msgspec.msgpack.Decoder(list[tuple[str, str]])),
+    _table("passwords", user_id=int, password=str),
+    _table("sessions", session_id=int, user_id=int, secret=str, label=str, opened_ms=int, used_ms=int),
+    _table("administrators", user_id=int),
+    _table("claims", claim=str),
+    _table("private_chats", chat_id=int),
+    _table("guests", 2, chat_id=int, user_id=int),
+    _table("markers", 2, user_id=int, chat_id=int, seq=int),
+    _table("programs", session_id=int, scope=str, only_chat=int, ends_ms=int),
+    _table("closed_names", name=str),
+    _table("profiles", user_id=int, name=str, about=str),
+    _table("roles", 2, chat_id=int, user_id=int, role=str),
+    _table("direct_chats", chat_id=int, one=int, other=int),
+    _table("topics", chat_id=int, topic=str),
+    _table("forgotten", log_index=int),
+    _table("custom_rows", key=str, value=str),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""

@@ -7,6 +7,6 @@ CHAT = Path(__file__).parents[1]
 
 
 def test_no_statement_has_numbered_placeholders() -> None:
-    files = sorted(CHAT.glob("*.py"))
+    files = sorted(file for file in CHAT.rglob("*.py") if "tests" not in file.relative_to(CHAT).parts)
     assert files
     assert [file.name for file in files if re.search(r"\?[0-9]", file.read_text(encoding="utf-8"))] == []

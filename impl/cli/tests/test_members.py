@@ -127,7 +127,7 @@ async def test_after_an_unclear_end_the_group_is_looked_at(played, end, then, au
         await group.remove(1)
         assert played.roles == {2: "voter", 3: "voter"}
         return
-    with pytest.raises(OperatorError, match=r"may have succeeded|has changed|may have been carried out, or may still"):
+    with pytest.raises(OperatorError, match=r"may have succeeded|has changed|may have been applied, or may still"):
         await group.remove(1)
 
 
