@@ -23,7 +23,7 @@ from impl.runtime.shutdown import end_with_parent
 with quick_imports():
     from harness.chat.faulty_disk import Faults, FaultyDisk
     from impl.chat.state_machine import ChatStateMachine
-    from impl.chat.store.applied_progress import Progress
+    from impl.chat.store.logical_state import Progress
     from impl.cli import node_process
     from impl.storage.wal import Wal
     from model_checks.mutants import Bug, Replacement, injected

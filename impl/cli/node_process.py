@@ -28,8 +28,8 @@ from impl.api.auth.sessions import Callers
 from impl.api.fast_path import QuickWay
 from impl.api.rate_limiter import Attempts, writes_of_users
 from impl.chat.node.node import ChatNode
-from impl.chat.store.applied_progress import UnusableEntry
 from impl.chat.store.database import StateUnusable
+from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshot_format import SnapshotUnusable
 from impl.http.counters import Traffic
 from impl.http.https import Https

@@ -26,8 +26,7 @@ from impl.chat.rules.accounts import EVERY_NAME, SELECT_SESSION
 from impl.chat.rules.idempotency import body_of, scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.applied_progress import storable
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS, storable
 from impl.raft.messages import Entry
 from spec import chat as spec
 from spec.chat import accounts, user_views

@@ -8,7 +8,7 @@ from typing import Any
 from impl.chat import commands, snowflake
 from impl.chat.rules import accounts, dispatch, idempotency
 from impl.chat.snowflake import EPOCH_MS, ID_MAX, SEQUENCE_MAX, TIME_SHIFT, Snowflakes
-from impl.chat.store.applied_progress import Progress
+from impl.chat.store.logical_state import Progress
 from model_checks.contracts.contract import bug, contract
 from model_checks.mutants.injection import Bug, Replacement, injected
 from spec import chat

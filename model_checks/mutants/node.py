@@ -15,10 +15,10 @@ from impl.api.auth.sessions import WithinSession
 from impl.chat.commands import Command, DeleteChat, Done, Rejected, Reply
 from impl.chat.node.node import ChatNode
 from impl.chat.rules import accounts, chats, dispatch, idempotency
-from impl.chat.state_machine import ChatStateMachine, Replied
+from impl.chat.state_machine import ChatStateMachine, EntryReply
 from impl.chat.store.cache import TableCache
+from impl.chat.store.change_log import Change
 from impl.chat.store.snapshot_export import StateSnapshot
-from impl.chat.subscriptions.change_log import Change
 from impl.chat.subscriptions.dispatcher import Feed
 from impl.chat.subscriptions.subscriber import Gap, Listener, Live
 from impl.node.service import NotDone, OutcomeUnknown
@@ -115,7 +115,7 @@ class _SpeculativeStateMachine:
         self._core = core
         self._machine = ChatStateMachine.open(":memory:")
 
-    def catch_up(self) -> tuple[Sequence[Entry], Sequence[Replied]]:
+    def catch_up(self) -> tuple[Sequence[Entry], Sequence[EntryReply]]:
         """Apply the new entries and return them with their responses, or nothing if a snapshot replaced some."""
         log, machine = self._core.log, self._machine
         if log.base.index > machine.applied_index:

@@ -31,7 +31,7 @@ class OneMachine:
         return reply
 
     async def search(self, question, *, timeout_s):
-        with closing(self.machine.read_beside()) as state:
+        with closing(self.machine.open_reader()) as state:
             return self.index.answer(state, question)
 
     def status(self):

@@ -17,43 +17,43 @@ import msgspec
 
 from impl.chat.commands import Reply, Write, schema_of
 
-TOGETHER_SCHEMA: Final = 3
+BATCH_SCHEMA: Final = 3
 """The schema version of batch entries."""
 
-_MARK: Final = bytes((TOGETHER_SCHEMA,))
+_MARK: Final = bytes((BATCH_SCHEMA,))
 """The first byte of a batch entry. No single command has this schema version."""
 
 
-class Together(msgspec.Struct, frozen=True, array_like=True):
+class BatchEntry(msgspec.Struct, frozen=True, array_like=True):
     """A batch entry: several writes, in order."""
 
     commands: tuple[Write, ...]
     proposed_id: int = 0
 
 
-def may_share(commands: Iterable[Write]) -> bool:
+def can_batch(commands: Iterable[Write]) -> bool:
     """Return whether every node that can read a batch entry also knows these commands."""
-    return max(map(schema_of, commands), default=0) <= TOGETHER_SCHEMA
+    return max(map(schema_of, commands), default=0) <= BATCH_SCHEMA
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_together: msgspec.msgpack.Decoder[Together] = msgspec.msgpack.Decoder(Together)
+_decoder: msgspec.msgpack.Decoder[BatchEntry] = msgspec.msgpack.Decoder(BatchEntry)
 _replies: msgspec.msgpack.Decoder[tuple[Reply, ...]] = msgspec.msgpack.Decoder(tuple[Reply, ...])
 
 
-def encode_together(together: Together) -> bytes:
+def encode_batch(batch: BatchEntry) -> bytes:
     """Encode a batch as the payload of a log entry or of a forwarded request."""
-    return _MARK + _encode(together)
+    return _MARK + _encode(batch)
 
 
-def decode_together(payload: bytes) -> Together:
+def decode_batch(payload: bytes) -> BatchEntry:
     """Decode a batch entry. Raises ``msgspec.DecodeError``, or ``ValueError`` for another kind of payload."""
-    if not is_together(payload):
-        raise ValueError("the payload is not that of writes together")
-    return _together.decode(memoryview(payload)[1:])
+    if not is_batch_entry(payload):
+        raise ValueError("the payload is not a batch entry")
+    return _decoder.decode(memoryview(payload)[1:])
 
 
-def is_together(payload: bytes) -> bool:
+def is_batch_entry(payload: bytes) -> bool:
     """Return whether the payload is a batch entry rather than a single command."""
     return payload[:1] == _MARK
 

@@ -107,11 +107,11 @@ class Rejected(msgspec.Struct, frozen=True, array_like=True, tag=8):
     as_of: int
 
 
-def hides_first_answer(reply: object) -> bool:
+def masks_stored_response(reply: object) -> bool:
     """Return whether a reply, or any in a tuple, rejects the session before stored responses are consulted. If an
     earlier attempt may have been applied, the outcome is then unknown."""
     if isinstance(reply, tuple):
-        return any(map(hides_first_answer, reply))
+        return any(map(masks_stored_response, reply))
     return isinstance(reply, Rejected) and reply.reason in ("session-ended", "session-needed")
 
 

@@ -30,7 +30,7 @@ import structlog
 import trio
 
 from impl.chat.commands import AskForSessions, Write
-from impl.chat.commands.batch_entry import Together
+from impl.chat.commands.batch_entry import BatchEntry
 from impl.chat.secrets import digest_of, new_secret
 from impl.node.node import Node
 from impl.node.reads import AS_IT_IS
@@ -96,7 +96,7 @@ class AuthBootstrap:
                 raise NotDone(refusal.reason, problem) from None
         return self._recent[0]
 
-    def check(self, command: Write | Together) -> None:
+    def check(self, command: Write | BatchEntry) -> None:
         """Raises ``NotDone`` for a write that comes too early."""
         if self._may_be_new and self._is_new and not isinstance(command, AskForSessions):
             raise NotDone("not-ready", "the group is being founded")

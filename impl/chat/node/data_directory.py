@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, cast
 import msgspec
 import structlog
 
+from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin
-from impl.chat.store.rebuild import LogExtent, applied_in, open_or_rebuild
 from impl.node.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig

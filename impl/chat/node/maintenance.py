@@ -13,8 +13,7 @@ import trio
 from impl.chat.commands import UseSession
 from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
 from impl.chat.state_machine import writes_of
-from impl.chat.store.applied_progress import NEVER_AN_ID
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS, NEVER_AN_ID
 from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import NORMAL

@@ -38,15 +38,15 @@ from impl.chat.commands import (
     stamped,
 )
 from impl.chat.commands.batch_entry import (
-    TOGETHER_SCHEMA,
-    Together,
+    BATCH_SCHEMA,
+    BatchEntry,
+    can_batch,
+    decode_batch,
     decode_replies,
-    decode_together,
+    encode_batch,
     encode_replies,
-    encode_together,
-    may_share,
 )
-from impl.chat.commands.replies import hides_first_answer
+from impl.chat.commands.replies import masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, open_configured
 from impl.chat.node.maintenance import Erasure, advance_log_time, make_checkpoints
@@ -56,7 +56,7 @@ from impl.chat.search_index import Question, SearchIndex
 from impl.chat.service import Outcome, execute_each
 from impl.chat.snowflake import SnowflakeOutOfRange, Snowflakes
 from impl.chat.state_machine import StateMachineStatistics
-from impl.chat.store.database import is_about_content
+from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Feed, FeedStatistics
 from impl.node.admission_control import MAX_GROUP_BYTES
 from impl.node.applier import Applying
@@ -130,7 +130,7 @@ class ChatNode:
             decode_command=self._decode_forwarded,
             encode_response=encode_reply,
             decode_response=decode_reply,
-            hides_outcome=hides_first_answer,
+            hides_outcome=masks_stored_response,
             may_block=machine.custom is not None,
             is_short=is_short,
             state_file=machine.path,
@@ -160,12 +160,12 @@ class ChatNode:
         self._batches = RequestKind(
             BATCH_KIND,
             self.write_together,
-            encode_together,
-            decode_together,
+            encode_batch,
+            decode_batch,
             encode_replies,
             decode_replies,
             count=lambda batch: len(batch.commands),
-            hides_outcome=hides_first_answer,
+            hides_outcome=masks_stored_response,
         )
         raft.requests.register(self._batches)
         raft.on_broadcast[PRESENCE_KIND] = self.feed.presence.hear
@@ -193,7 +193,7 @@ class ChatNode:
         try:
             await raft.run(network, tasks, task_status=task_status)
         except* sqlite3.DatabaseError as errors:
-            if errors.subgroup(is_about_content) is not None:
+            if errors.subgroup(is_corruption) is not None:
                 log.error("the state cannot be read: the next start makes it anew from snapshot and log")
                 raft.machine.condemn()
             raise
@@ -227,18 +227,18 @@ class ChatNode:
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
         """Execute writes in one log entry if all members support that; see ``impl.chat.service.execute_many``."""
-        if not may_share(commands):
+        if not can_batch(commands):
             return await execute_each(self, commands, timeout_s=timeout_s)
         deadline = trio.current_time() + timeout_s
         try:
-            self._versions.check_schema(TOGETHER_SCHEMA)
-            return [*await self.raft.requests.at_leader(self._batches, Together(tuple(commands)), deadline)]
+            self._versions.check_schema(BATCH_SCHEMA)
+            return [*await self.raft.requests.at_leader(self._batches, BatchEntry(tuple(commands)), deadline)]
         except (NotDone, OutcomeUnknown) as error:
             if isinstance(error, NotDone) and error.reason == EARLIER_RELEASE:
                 return await execute_each(self, commands, timeout_s=timeout_s)
             return [error] * len(commands)
 
-    def write_together(self, batch: Together, deadline: float) -> Awaitable[tuple[Reply, ...]]:
+    def write_together(self, batch: BatchEntry, deadline: float) -> Awaitable[tuple[Reply, ...]]:
         """On the leader, make one attempt to commit a batch entry."""
         return self.raft.writes.write(batch, deadline, len(batch.commands))
 
@@ -260,7 +260,7 @@ class ChatNode:
         common = msgspec.structs.asdict(self.raft.statistics())
         return ChatStatistics(**common, machine=self.raft.machine.statistics(), feed=self.feed.statistics())
 
-    def _to_entry(self, command: Write | Together) -> bytes:
+    def _to_entry(self, command: Write | BatchEntry) -> bytes:
         """Stamp a command with a new id and encode it. Raises ``NotDone`` if it must not be proposed now."""
         self._auth.check(command)
         self._versions.check(command)
@@ -268,9 +268,9 @@ class ChatNode:
             proposed_id = self._snowflakes.next()
         except SnowflakeOutOfRange as error:
             raise NotDone("wrong-clock", f"the leader can make no id: {error}") from error
-        if not isinstance(command, Together):
+        if not isinstance(command, BatchEntry):
             return encode_command(stamped(command, proposed_id))
-        payload = encode_together(Together(command.commands, proposed_id))
+        payload = encode_batch(BatchEntry(command.commands, proposed_id))
         if len(payload) > MAX_GROUP_BYTES:
             raise NotDone("too-large", f"{len(payload)} bytes are too many for one entry of the log: send less at once")
         return payload
@@ -355,7 +355,7 @@ class SearchWorker:
 def _read_beside(machine: AnyMachine) -> sqlite3.Connection | StateBeside | sqlite3.Error:
     """Open a reader on the current state. An error is returned, because raising it here would stop the node."""
     try:
-        return machine.read_beside()
+        return machine.open_reader()
     except sqlite3.Error as error:
         return error
 

@@ -8,7 +8,7 @@ since this process started is ignored: it is assumed to be down for its upgrade.
 from __future__ import annotations
 
 from impl.chat.commands import SCHEMA_VERSION, CustomCommand, Send, Write, in_session, schema_of
-from impl.chat.commands.batch_entry import TOGETHER_SCHEMA, Together
+from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry
 from impl.node.driver import Driver
 from impl.node.service import EARLIER_RELEASE, NotDone
 from impl.raft.messages import NodeId
@@ -31,13 +31,13 @@ class VersionGate:
         else:
             self._earlier.pop(hello.source, None)
 
-    def check(self, command: Write | Together) -> None:
+    def check(self, command: Write | BatchEntry) -> None:
         """Raises ``NotDone`` for a command that a member does not know."""
         if type(command) is Send:
             return  # every release knows it
-        if isinstance(command, Together):
+        if isinstance(command, BatchEntry):
             if self._earlier:
-                self.check_schema(max([TOGETHER_SCHEMA, *map(schema_of, command.commands)]))
+                self.check_schema(max([BATCH_SCHEMA, *map(schema_of, command.commands)]))
             return
         schema = schema_of(command)
         if self._earlier or schema > SCHEMA_VERSION:

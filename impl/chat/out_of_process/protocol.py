@@ -22,9 +22,9 @@ import msgspec
 from impl.chat.commands import FoundMessages, Query, Reply
 from impl.chat.search_index import Question
 from impl.chat.state_machine import OutOfOrder, StateMachineStatistics
-from impl.chat.store.applied_progress import UnusableEntry
+from impl.chat.store.change_log import Change
 from impl.chat.store.database import Origin, StateDamaged, StateUnusable
-from impl.chat.subscriptions.change_log import Change
+from impl.chat.store.logical_state import UnusableEntry
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 

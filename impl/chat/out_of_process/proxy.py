@@ -31,7 +31,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import structlog
 
 from impl.chat.commands import FoundMessages, Query, Reply
-from impl.chat.commands.batch_entry import is_together
+from impl.chat.commands.batch_entry import is_batch_entry
 from impl.chat.out_of_process.protocol import (
     VERSION,
     Answer,
@@ -56,11 +56,11 @@ from impl.chat.out_of_process.protocol import (
 )
 from impl.chat.out_of_process.server import address_of
 from impl.chat.search_index import Question
-from impl.chat.state_machine import ChatStateMachine, OutOfOrder, Replied, StateMachineStatistics
+from impl.chat.state_machine import ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
+from impl.chat.store.change_log import News
 from impl.chat.store.database import Origin, StateUnusable
 from impl.chat.store.snapshot_format import decode_footer, read_blocks
 from impl.chat.store.snapshot_import import PreparedState, place_database, prepare_state
-from impl.chat.subscriptions.change_log import News
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 from impl.storage.disk import RealDisk
@@ -154,7 +154,7 @@ class MachineApart:
         self._entries: list[Entry] = []  # since then
         self._applied = 0  # of these, by the process since it opened the file
         self._replied = 0  # of these, ever
-        self._replies: list[Replied] = []  # to the present call of ``apply``
+        self._replies: list[EntryReply] = []  # to the present call of ``apply``
         self._end: threading.Timer | None = None  # the node ends
 
     # --- the connection ------------------------------------------------------------------------------------------
@@ -244,7 +244,7 @@ class MachineApart:
 
     # --- entries and queries -------------------------------------------------------------------------------------
 
-    def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[Replied]:
+    def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[EntryReply]:
         """As ``ChatStateMachine.apply``. After an error, the next call has to begin with the same entries: some of them
         may have been applied."""
         self._entries += entries[len(self._replies) :]
@@ -297,7 +297,7 @@ class MachineApart:
             if self._applied == self._replied:  # otherwise the reply was given before
                 payload = self._entries[self._applied].payload
                 one = replies[0] if replies else None
-                self._replies.append(tuple(replies) if payload and is_together(payload) else one)
+                self._replies.append(tuple(replies) if payload and is_batch_entry(payload) else one)
                 self._replied += 1
             self._applied += 1
         self.news.add(applied.news)
@@ -359,7 +359,7 @@ class MachineApart:
         fixed = self._until_done(lambda channel: channel.ask(Fix(is_snapshot=True)))
         return SnapshotApart(self._look(fixed.number), fixed.applied_index)
 
-    def read_beside(self) -> StateBeside:
+    def open_reader(self) -> StateBeside:
         """The present state, to be searched. Close it soon."""
         fixed = self._until_done(lambda channel: channel.ask(Fix(is_snapshot=False)))
         return StateBeside(self._look(fixed.number))

@@ -147,7 +147,7 @@ class Serving:
                 return Done()
             case Fix(is_snapshot):
                 number = secrets.randbits(NUMBER_BITS)  # another process may have been asked before this one
-                self._fixed[number] = machine.open_snapshot() if is_snapshot else machine.read_beside()
+                self._fixed[number] = machine.open_snapshot() if is_snapshot else machine.open_reader()
                 return Fixed(number, machine.applied_index)
         raise ValueError(f"{type(request).__name__} is out of place")
 

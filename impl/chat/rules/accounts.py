@@ -12,8 +12,8 @@ from typing import Final, get_args
 from impl.chat import commands
 from impl.chat.commands import Done, Rejected, Session, SessionOpened, Transaction
 from impl.chat.rules.context import Handlers, State, user_exists
-from impl.chat.store.applied_progress import Progress, storable
 from impl.chat.store.database import mark_format_2
+from impl.chat.store.logical_state import Progress, storable
 
 IDLE_MS: Final = 30 * 24 * 60 * 60 * 1000
 """The log time after which an unused session expires."""

@@ -13,10 +13,10 @@ from impl.chat import commands
 from impl.chat.commands import Message, Posted, Rejected, Reply, Unchanged
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.secrets import digest_of
-from impl.chat.store.applied_progress import Progress, bounds_of, storable
 from impl.chat.store.cache import IS_EMPTY
+from impl.chat.store.change_log import missed
 from impl.chat.store.database import mark_format_2
-from impl.chat.subscriptions.change_log import missed
+from impl.chat.store.logical_state import Progress, bounds_of, storable
 
 # --- users, chats and messages ----------------------------------------------------------------------------------
 

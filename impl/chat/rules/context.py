@@ -9,9 +9,9 @@ import msgspec
 from sqlite_utils import Database
 
 from impl.chat.commands import Command, Reply, Transaction, Write
-from impl.chat.store.applied_progress import Progress, storable
 from impl.chat.store.cache import TableCache
-from impl.chat.subscriptions.change_log import News
+from impl.chat.store.change_log import News
+from impl.chat.store.logical_state import Progress, storable
 
 if TYPE_CHECKING:
     from impl.plugin.process import CustomProcess  # few nodes have a plug-in

@@ -50,8 +50,7 @@ from impl.chat.rules import accounts, chats, erasure, idempotency, plugin, user_
 from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_transaction, membership_of
 from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
 from impl.chat.snowflake import ID_MAX, TIME_SHIFT
-from impl.chat.store.applied_progress import Progress, storable
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS, Progress, storable
 
 REGISTRATIONS: Final = (commands.CreateUser, commands.Register)
 """Commands that create a user."""

@@ -19,9 +19,9 @@ from impl.chat.rules.context import Handlers, State, membership_of, user_exists
 from impl.chat.rules.idempotency import scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store.applied_progress import Progress, storable
 from impl.chat.store.cache import WITHOUT_TEXT
 from impl.chat.store.database import mark_format_2
+from impl.chat.store.logical_state import Progress, storable
 
 DELETED_AT_ONCE: Final = 1000
 """The number of messages that one ``DeleteChat`` deletes: about 10 ms of work."""

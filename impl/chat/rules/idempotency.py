@@ -20,9 +20,8 @@ import msgspec
 from impl.chat import commands
 from impl.chat.commands import Command, Reply, Transaction, Write, encode_reply
 from impl.chat.rules.context import ON_CHAT, TRANSACTIONS, State
-from impl.chat.store.applied_progress import Progress
 from impl.chat.store.cache import BATCH_INDEX_BASE, StoredResponse
-from impl.chat.store.logical_state import DIGEST_BYTES, RETENTION_MS
+from impl.chat.store.logical_state import DIGEST_BYTES, RETENTION_MS, Progress
 
 NAMES: Final = {kind: re.sub(r"(?<!^)(?=[A-Z])", "_", kind.__name__).lower() for kind in get_args(Command)}
 """The snake-case name of each command. Stored digests include it, so a renamed struct must keep its old name here."""

@@ -22,8 +22,8 @@ from impl.chat import commands
 from impl.chat.commands import Rejected
 from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.snowflake import EPOCH_MS
-from impl.chat.store.applied_progress import Progress, UnusableEntry
 from impl.chat.store.database import mark_format_2
+from impl.chat.store.logical_state import Progress, UnusableEntry
 from impl.plugin.rows import Rows
 
 if TYPE_CHECKING:

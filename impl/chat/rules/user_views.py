@@ -15,9 +15,9 @@ from impl.chat import commands
 from impl.chat.commands import Message, Rejected
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store.applied_progress import bounds_of
 from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.database import mark_format_2
+from impl.chat.store.logical_state import bounds_of
 
 COUNTED: Final = 100
 """The number of a chat's newest messages among which unread ones are counted."""

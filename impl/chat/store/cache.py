@@ -21,8 +21,8 @@ from typing import Final
 import msgspec
 
 from impl.chat.commands import Message, Session
+from impl.chat.store.change_log import MessageRow, News
 from impl.chat.store.mentions import INSERT_MENTION, WITH_MENTIONS, names_in
-from impl.chat.subscriptions.change_log import MessageRow, News
 
 MAX_CACHED: Final = 100_000
 """The limit on cached memberships and chat lengths: about 20 MB. A full cache is cleared."""
@@ -179,10 +179,10 @@ class TableCache:
             self.load_responses((scope,))
         return self._responses[scope]
 
-    def begin_entry(self, index: int, *, together: bool) -> None:
+    def begin_entry(self, index: int, *, is_batch: bool) -> None:
         """Number the following responses for this log entry. A single command's response gets the entry's index.
         Responses of a batch entry get numbers from ``BATCH_INDEX_BASE`` on, which also increase with the log."""
-        self._next_response = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT) if together else index
+        self._next_response = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT) if is_batch else index
 
     def add_response(self, scope: bytes, response: StoredResponse) -> None:
         """Buffer a response, replacing an expired one that has not been purged yet."""

@@ -389,7 +389,7 @@ def open_reader(path: Path) -> sqlite3.Connection:
 
 
 @contextmanager
-def reading_unchanged(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Connection]:
+def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Connection]:
     """Read a database that no process has open, without modifying any file. Raises ``sqlite3.Error``.
 
     ``journal=False`` ignores the -wal file, which cannot be read on read-only media; the state may then be older.
@@ -494,7 +494,7 @@ def _header_field(connection: sqlite3.Connection, name: str) -> int:
     return int(value)
 
 
-def is_about_content(error: BaseException) -> bool:
+def is_corruption(error: BaseException) -> bool:
     """Return whether the error means corrupt content, which needs a rebuild, rather than a disk, permission or lock
     problem."""
     if type(error) not in (sqlite3.DatabaseError, sqlite3.OperationalError):
@@ -512,7 +512,7 @@ def refusal(path: str | Path, error: sqlite3.Error) -> StateUnusable:
         )
     if "unable to open" in str(error):
         return StateUnusable(f"{path} cannot be opened ({error}): check that its directory exists and is writable")
-    if not is_about_content(error):
+    if not is_corruption(error):
         return StateUnusable(
             f"{path} cannot be opened ({error}): check the disk, its free space and the file permissions"
         )

@@ -52,7 +52,7 @@ from impl.node.state_machine import SnapshotAbandoned
 __all__ = [
     "SnapshotAbandoned",
     "StateSnapshot",
-    "read_beside",
+    "snapshot_connection",
     # Of ``prepared_state``, and importable from here, too.
     "PreparedState",
     "place_database",
@@ -88,7 +88,7 @@ class StateSnapshot:
     @classmethod
     def of(cls, database: Database, path: Path | None, origin: Origin, horizon_ms: int) -> StateSnapshot:
         """Pin the current state of a database; ``path`` is None in memory."""
-        return cls(read_beside(database, path), origin, horizon_ms)
+        return cls(snapshot_connection(database, path), origin, horizon_ms)
 
     @property
     def applied_index(self) -> int:
@@ -191,7 +191,7 @@ class StateSnapshot:
             yield encode_rows(fetched)
 
 
-def read_beside(database: Database, path: Path | None) -> sqlite3.Connection:
+def snapshot_connection(database: Database, path: Path | None) -> sqlite3.Connection:
     """Return a connection for another thread that sees the committed state; a copy if ``path`` is None. Close it
     soon, because it pins disk space."""
     if path is not None:

@@ -5,7 +5,7 @@ Theory of operation
 A ``Listener`` has a *position*, the id of the last message that it has read. Ids grow in the order of the log, so a
 position is valid at every node. While a listener is *live*, the feed puts new messages into its queue. A listener that
 is new, or whose queue is full, is *behind*: it reads the messages that it has missed from the state machine
-(``impl.chat.subscriptions.change_log``), at its own pace, and is live again when it has read all. So nobody waits for a
+(``impl.chat.store.change_log``), at its own pace, and is live again when it has read all. So nobody waits for a
 slow reader, and a slow reader loses nothing.
 
 *The first read* of a listener is linearizable: it shows all that was acknowledged before. So a client that comes from
@@ -33,7 +33,7 @@ import msgspec
 import trio
 
 from impl.chat.commands import Event, Missed
-from impl.chat.subscriptions.change_log import Change
+from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.presence import Presence
 from impl.chat.subscriptions.subscriber import QUIET_S, Ask, Listener, Live
 

@@ -23,7 +23,7 @@ import msgspec
 import trio
 
 from impl.chat.commands import ListMembers, Members, Page
-from impl.chat.subscriptions.change_log import Change
+from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.subscriber import InChat as InChat
 from impl.chat.subscriptions.subscriber import Listener, Subscriptions
 from impl.node.service import NotDone

@@ -20,6 +20,7 @@ from impl.chat.commands import (
     Write,
     encode_command,
 )
+from impl.chat.recovery import applied_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import database
 from impl.chat.store.database import (
@@ -28,9 +29,8 @@ from impl.chat.store.database import (
     Origin,
     StateDamaged,
     StateUnusable,
-    is_about_content,
+    is_corruption,
 )
-from impl.chat.store.rebuild import applied_in
 from impl.chat.store.snapshot_import import prepare_state
 from impl.chat.tests.logs import LENGTH, applied, digest_after, the_log
 from impl.raft.messages import Entry
@@ -228,7 +228,7 @@ def test_damage_in_a_file_that_is_too_large_for_a_check_is_found_by_the_next_sna
     machine = ChatStateMachine.open(path)
     with pytest.raises(sqlite3.DatabaseError) as found:
         machine.export_snapshot(lambda block: None)
-    assert is_about_content(found.value)
+    assert is_corruption(found.value)
     machine.close()
 
 

@@ -18,7 +18,7 @@ from impl.chat.commands import (
     Rejected,
 )
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.applied_progress import UnusableEntry
+from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshot_import import prepare_state
 from impl.chat.tests.custom import KV, entry, program
 from impl.cli.tests.test_node_process import require_end

@@ -5,10 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from impl.chat.recovery import LogExtent, open_or_rebuild, rebuild, verify
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.log_comparison import verify
-from impl.chat.store.rebuild import LogExtent, open_or_rebuild, rebuild
 from impl.chat.tests.logs import LENGTH, MIDDLE, applied, digest_after, exported, snapshot_of, the_log
 from impl.chat.tests.power import crash_points
 from impl.storage.disk import RealDisk

@@ -41,8 +41,7 @@ from impl.chat.rules import dispatch
 from impl.chat.rules.idempotency import body_of, scope_of
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import PURGED_PER_WRITE, ChatStateMachine, OutOfOrder, StateMachineStatistics
-from impl.chat.store.applied_progress import UnusableEntry
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS
+from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS, UnusableEntry
 from impl.chat.tests.logs import entries_of, quiet_day, stamp
 from impl.raft.messages import Entry
 

@@ -26,7 +26,7 @@ from impl.chat.commands import (
     encode_command,
     schema_of,
 )
-from impl.chat.commands.batch_entry import TOGETHER_SCHEMA, may_share
+from impl.chat.commands.batch_entry import BATCH_SCHEMA, can_batch
 from impl.chat.commands.declarations import DECLARATIONS, SCHEMA_VERSION, UNKNOWN, Values
 
 LIST = Path(__file__).with_name("released_commands.txt")
@@ -124,6 +124,6 @@ def test_the_version_of_a_command_in_a_session():
 
 def test_commands_that_some_readers_of_shared_entries_do_not_know_have_their_own():
     plain = WriteInSession(7, Send(1, 2, "t", "x"))
-    assert may_share([plain, plain])
-    assert not may_share([plain, WriteInSession(7, SetRegistration(1, True))])
-    assert TOGETHER_SCHEMA == 3
+    assert can_batch([plain, plain])
+    assert not can_batch([plain, WriteInSession(7, SetRegistration(1, True))])
+    assert BATCH_SCHEMA == 3

@@ -21,7 +21,7 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from impl.chat.store.database import reading_unchanged
+from impl.chat.store.database import open_read_only
 from impl.raft.messages import Base
 from impl.storage.codec import Record
 from impl.storage.disk import DiskLock, RealDisk
@@ -322,7 +322,7 @@ def _examine_snapshots(disk: RealDisk, directory: Path, report: Report) -> None:
 def _needs_sessions(database: Path) -> bool | None:
     """Whether everybody has to log in, by the state of this node; None if it cannot be read."""
     try:
-        with reading_unchanged(database, journal=True) as connection:
+        with open_read_only(database, journal=True) as connection:
             row = connection.execute(
                 "SELECT EXISTS (SELECT 1 FROM claims) OR EXISTS (SELECT 1 FROM administrators)"
             ).fetchone()
@@ -350,7 +350,7 @@ def _applied_index(database: Path) -> tuple[int | None, str]:
     problem = ""
     for journal in (True, False):
         try:
-            with reading_unchanged(database, journal=journal) as connection:
+            with open_read_only(database, journal=journal) as connection:
                 row = connection.execute("SELECT applied_index FROM progress").fetchone()
         except sqlite3.Error as error:
             problem = str(error)

@@ -11,10 +11,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from impl.chat.store.applied_progress import UnusableEntry
-from impl.chat.store.database import Origin, reading_unchanged
-from impl.chat.store.log_comparison import verify
-from impl.chat.store.logical_state import progress_of
+from impl.chat.recovery import verify
+from impl.chat.store.database import Origin, open_read_only
+from impl.chat.store.logical_state import UnusableEntry, progress_of
 from impl.chat.store.snapshot_format import SnapshotUnusable
 from impl.cli.doctor.inspection import NotComparable
 from impl.plugin.process import CustomProcess, ProcessFailed
@@ -38,7 +37,7 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
         raise NotComparable("there is no chat.db: the next start makes it from snapshot and log")
     origin = Origin(identity.cluster, identity.group, identity.incarnation)
     try:
-        with reading_unchanged(database) as ours, _running(program) as custom:
+        with open_read_only(database) as ours, _running(program) as custom:
             applied_index = progress_of(ours).applied_index
             if log.base is not None and applied_index < log.base.index:
                 raise NotComparable(

@@ -31,7 +31,7 @@ from impl.chat.commands import (
 from impl.chat.node.node import MAX_ITEMS_IN_PLACE, is_short
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.applied_progress import Progress
+from impl.chat.store.logical_state import Progress
 from impl.node import disk_io
 from impl.node.applier import (
     COMMIT_ENTRIES,

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from impl.chat.commands import Posted, Rejected
-from impl.chat.commands.replies import hides_first_answer
+from impl.chat.commands.replies import masks_stored_response
 from impl.node.futures import Overtaken, Tokens
 from impl.node.request_routing import LEADER_WAIT_S, RETRY_PAUSE_S, RequestKind, Requests
 from impl.node.service import NotDone, OutcomeUnknown
@@ -33,7 +33,7 @@ class Place:
         if leader_id != NOBODY:
             self.driver.leader_known.set()
         self.alone = RequestKind(
-            4, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, hides_outcome=hides_first_answer
+            4, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, hides_outcome=masks_stored_response
         )
         self.asking = RequestKind(
             5, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, has_effect=False

@@ -88,7 +88,7 @@ class Program:
         """Page by page what a plain search finds at once."""
         found, before = [], EVER
         while before:
-            state = self.lockstep.machine.read_beside()
+            state = self.lockstep.machine.open_reader()
             page = self.index.answer(state, Question(actor, words_in(text), before, limit))
             state.close()
             if page is not None:
@@ -192,7 +192,7 @@ def test_a_search_ends_in_time_though_it_has_found_nothing(program, monkeypatch)
     monkeypatch.setattr(search, "FIND_S", 0.0)
     for number in range(9):
         program.step("text", True, True, 0, number % 8)
-    state = program.lockstep.machine.read_beside()
+    state = program.lockstep.machine.open_reader()
     page = program.index.answer(state, Question(program.user(0), words_in("tea"), EVER, 9))
     state.close()
     assert page.items == ()

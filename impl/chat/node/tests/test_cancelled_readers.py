@@ -27,13 +27,13 @@ async def search(chat, timeout_s):
 
 @pytest.mark.parametrize("request_", [backup, search])
 async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path, autojump_clock, monkeypatch):
-    opened, open_snapshot, read_beside = [], ChatStateMachine.open_snapshot, ChatStateMachine.read_beside
+    opened, open_snapshot, open_reader = [], ChatStateMachine.open_snapshot, ChatStateMachine.open_reader
 
     def recorded(method):
         return lambda machine: opened.append(method(machine)) or opened[-1]
 
     monkeypatch.setattr(ChatStateMachine, "open_snapshot", recorded(open_snapshot))
-    monkeypatch.setattr(ChatStateMachine, "read_beside", recorded(read_beside))
+    monkeypatch.setattr(ChatStateMachine, "open_reader", recorded(open_reader))
     async with chatting(tmp_path, 1) as chat:
         chat.cluster.disk_speeds[1].delay_s = 0.1
         for step in range(8):

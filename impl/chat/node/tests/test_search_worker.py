@@ -39,7 +39,7 @@ async def test_what_cannot_be_searched_now_is_not_done(tmp_path, autojump_clock,
         def fail(*_):
             raise sqlite3.OperationalError("unable to open database file")
 
-        for of, name in ((search_index.SearchIndex, "answer"), (ChatStateMachine, "read_beside")):
+        for of, name in ((search_index.SearchIndex, "answer"), (ChatStateMachine, "open_reader")):
             with monkeypatch.context() as broken:
                 broken.setattr(of, name, fail)
                 with pytest.raises(NotDone, match="unable to open"):

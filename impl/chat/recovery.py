@@ -22,10 +22,13 @@ next comparison or node start removes it.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+
+from sqlite_utils import Database
 
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import (
@@ -34,19 +37,38 @@ from impl.chat.store.database import (
     Origin,
     StateDamaged,
     StateUnusable,
-    is_about_content,
+    is_corruption,
     lock_database,
-    reading_unchanged,
+    open_database,
+    open_read_only,
     refusal,
 )
+from impl.chat.store.logical_state import (
+    FORMAT_2_TABLES,
+    LOGICAL_TABLES,
+    RETENTION_MS,
+    Digest,
+    LogicalTable,
+    ProgressRow,
+    progress_of,
+    rows_of,
+)
 from impl.chat.store.snapshot_import import (
+    SCRATCH_SUFFIX,
     PreparedState,
     place_database,
     prepare_state,
     remove_database,
     remove_leftovers,
 )
+from impl.raft.messages import Entry
 from impl.storage.disk import Disk, RealDisk
+
+if TYPE_CHECKING:
+    from impl.plugin.process import CustomProcess  # few nodes have one
+
+
+# --- replacing the database -------------------------------------------------------------------------------------
 
 SET_ASIDE_SUFFIX: Final = ".set-aside"
 """The suffix under which the last replaced database is kept."""
@@ -71,11 +93,11 @@ def applied_in(path: str | Path, origin: Origin) -> int:
     if str(path) == IN_MEMORY or not Path(path).exists():
         return 0
     try:
-        with reading_unchanged(Path(path)) as reader:
+        with open_read_only(Path(path)) as reader:
             stored_origin = reader.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone()
             progress = reader.execute("SELECT applied_index FROM progress").fetchone()
     except sqlite3.Error as error:
-        if is_about_content(error):
+        if is_corruption(error):
             return 0
         raise refusal(path, error) from error
     return int(progress[0]) if stored_origin == origin and progress is not None else 0
@@ -172,3 +194,96 @@ def _set_aside(disk: Disk, file: Path) -> None:
     for suffix in ("", *COMPANIONS):
         with suppress(FileNotFoundError):
             disk.rename(file.with_name(file.name + suffix), aside.with_name(aside.name + suffix))
+
+
+# --- verifying the database -------------------------------------------------------------------------------------
+
+ENTRIES_AT_ONCE: Final = 512
+"""The number of entries that ``verify`` applies in one transaction."""
+
+NO_PROGRESS: Final = ProgressRow(*[0] * len(ProgressRow._fields))
+
+NO_ROWS: Final = Digest(NO_PROGRESS).hexdigest()
+"""The digest of an empty table."""
+
+
+def verify(
+    ours: sqlite3.Connection,
+    origin: Origin,
+    blocks: Iterable[bytes] | None,
+    entries: Iterable[Entry],
+    path: Path | None = None,
+    custom: CustomProcess | None = None,
+) -> list[str]:
+    """Rebuild the state from a snapshot and the log, compare it with the database ``ours``, and describe each
+    difference.
+
+    ``blocks`` is a snapshot at or before the applied index of ``ours``, or None for the initial state, and ``entries``
+    follow it. The copy is built next to ``path``, or in memory if that is None. ``custom`` applies plug-in commands.
+    Nothing may write to ``ours`` meanwhile.
+
+    Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of the state or ``entries`` do not
+    reach the state, ``UnusableEntry`` for a plug-in command without ``custom``, and ``sqlite3.Error`` or ``OSError`` if
+    the copy cannot be written.
+    """
+    wanted = progress_of(ours).applied_index
+    scratch = IN_MEMORY if path is None else path.with_name(path.name + SCRATCH_SUFFIX)
+    prepared = prepare_state(scratch, blocks, origin)
+    try:
+        if prepared.applied_index > wanted:
+            raise ValueError(
+                f"the snapshot ends at entry {prepared.applied_index}, and the state at {wanted}: take an older one"
+            )
+        if prepared.path is None:
+            assert prepared.database is not None
+            copy = ChatStateMachine(Database(prepared.database, execute_plugins=False), None, origin)
+        else:
+            copy = ChatStateMachine(open_database(prepared.path, origin), prepared.path, origin)
+        copy.custom = custom
+        try:
+            for batch in _batches(entries, prepared.applied_index, wanted):
+                copy.apply(batch)
+            if copy.applied_index != wanted:
+                raise ValueError(
+                    f"the entries end at {copy.applied_index}, and the state at {wanted}: pass all entries between"
+                )
+            return _compare(ours, copy)
+        finally:
+            copy.custom = None  # it belongs to the caller
+            copy.close()
+    finally:
+        prepared.discard()
+
+
+def _batches(entries: Iterable[Entry], after: int, up_to: int) -> Iterator[list[Entry]]:
+    wanted = (entry for entry in entries if after < entry.index <= up_to)
+    while batch := list(islice(wanted, ENTRIES_AT_ONCE)):
+        yield batch
+
+
+def _compare(ours: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
+    theirs = copy.database.conn
+    problems = []
+    horizon_ms = copy.statistics().time_ms - RETENTION_MS
+    try:
+        if progress_of(ours) != progress_of(theirs):
+            problems.append(f"its progress is {progress_of(ours)}, but the log gives {progress_of(theirs)}")
+        known = {name for (name,) in ours.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
+        for table in (*LOGICAL_TABLES, *FORMAT_2_TABLES):
+            expected = _digest_of_table(theirs, table, horizon_ms)
+            # A file of an earlier release lacks the newer tables.
+            found = _digest_of_table(ours, table, horizon_ms) if table.name in known else NO_ROWS
+            if found != expected:
+                problems.append(f"the rows of its table {table.name} differ from the log")
+        broken = ours.execute("PRAGMA integrity_check(10)").fetchall()
+        problems += [f"SQLite reports {line}" for (line,) in broken if line != "ok"]
+    except sqlite3.DatabaseError as error:
+        problems.append(f"it cannot be read to its end: {error}")
+    return problems
+
+
+def _digest_of_table(connection: sqlite3.Connection, table: LogicalTable, horizon_ms: int) -> str:
+    digest = Digest(NO_PROGRESS)
+    for rows in rows_of(connection, table, horizon_ms):
+        digest.add(rows.data)
+    return digest.hexdigest()

@@ -21,7 +21,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from impl.chat.commands import CatchUp, Event, Message, Missed
-from impl.chat.store.applied_progress import Progress, storable
+from impl.chat.store.logical_state import Progress, storable
 
 MessageRow: TypeAlias = tuple[int, int, int, str, int, str, str]
 """The columns of the table ``messages``."""
