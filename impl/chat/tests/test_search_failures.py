@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 
 from impl.chat.search_index import SearchIndex
+from impl.chat.store.tests.test_read_transactions import pinned_pages
 from impl.chat.tests.logs import applied, the_log
-from impl.chat.tests.test_read_transactions import pinned_pages
 
 
 def test_an_index_that_fails_while_it_is_compared_with_the_state_releases_the_wal(tmp_path):
