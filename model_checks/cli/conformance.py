@@ -174,7 +174,7 @@ def contracts_command(
     if importlib.util.find_spec("crosshair") is None:
         raise CommandError(
             "contracts are explored with crosshair-tool, which is not installed: install the project with its extra "
-            "`dev`, as `make setup` does"
+            "`verify`, or run `make setup`"
         )
     try:
         chosen = [find_contract(name) for name in target] if target else list(all_contracts())

@@ -39,7 +39,7 @@ try:
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(
         f"contracts are explored with crosshair-tool, which is not installed ({error}): "
-        "install the project with its extra `dev`, as `make setup` does",
+        "install the project with its extra `verify`, or run `make setup`",
         name=error.name,
     ) from error
 

@@ -312,7 +312,7 @@ def test_without_crosshair_the_command_says_what_to_install(monkeypatch: pytest.
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
     result = invoke()
     assert result.exit_code == 2
-    assert "extra `dev`" in " ".join(result.stderr.split())
+    assert "extra `verify`" in " ".join(result.stderr.split())
 
 
 def test_the_worst_verdict_is_the_verdict() -> None:
@@ -335,4 +335,4 @@ def test_without_crosshair_everything_but_the_exploration_can_be_imported() -> N
     )
     done = subprocess.run([sys.executable, "-P", "-c", program], capture_output=True, text=True, check=False)
     assert done.returncode == 1
-    assert "install the project with its extra `dev`" in done.stderr.splitlines()[-1]
+    assert "install the project with its extra `verify`" in done.stderr.splitlines()[-1]
