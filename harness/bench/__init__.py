@@ -1,1 +1,1 @@
-"""Benchmarks: figures per operation and as ratios, each beside the bound that it has to keep."""
+"""Benchmarks of the Raft core, storage, the explorer, the checker and a cluster under load, with their targets."""

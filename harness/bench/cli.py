@@ -1,6 +1,7 @@
-"""``telegraft bench``: thin over the modules that measure.
+"""The ``telegraft bench`` commands.
 
-Exit codes: 0 the figures were measured, whether or not they keep their bounds; 2 usage; 1 a measurement broke.
+Exit codes: 0 if the results were measured, whether or not they meet their targets; 1 if a measurement failed; 2 for
+usage errors. The benchmarks are imported on demand, so that ``--help`` is fast.
 """
 
 from __future__ import annotations
@@ -9,24 +10,47 @@ import enum
 import sqlite3
 import sys
 import tempfile
-from collections.abc import Sequence
-from contextlib import suppress
+import time
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import msgspec
 import typer
 
-from harness.bench import load_cli
+from harness.bench.measurement import BenchmarkError, InputError
+from harness.bench.results import Figure, Table, figure_table, summary
 from impl.cli.options import JsonOption
 from impl.cli.plain_help import PlainGroup
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE
 from impl.runtime.shutdown import ended_in_order
+from linearizability.verdict import EXIT_CODES, ExitCode
 
-if TYPE_CHECKING:  # ``--help`` does without the modules that measure
-    from harness.bench.figures import Figure
+if TYPE_CHECKING:
+    from harness.bench.load.generator import Stats
+    from harness.bench.load.results import Load, LoadRun
+    from harness.run.checker_process import Judgement
 
 MAX_TRIALS = 1000
+MAX_SECONDS = 3600.0
+
+MAX_CLIENTS = 10_000
+"""More clients than a node accepts connections."""
+
+PROGRESS_S = 0.5
+
+Quick = Annotated[bool, typer.Option("--quick", help="Run a short version; the results are only indicative.")]
+Directory = Annotated[
+    Path | None, typer.Option("--directory", help="Folder for temporary data, on the disk to measure.")
+]
+Workloads = Annotated[str, typer.Option("--workload", help="Workloads to run, separated by commas.")]
+Clients = Annotated[str, typer.Option("--clients", help="Numbers of concurrent clients, separated by commas.")]
+Seconds = Annotated[float, typer.Option("--seconds", min=0.1, max=MAX_SECONDS, help="Duration of each load.")]
+WarmUp = Annotated[
+    float, typer.Option("--warm-up", min=0, max=MAX_SECONDS, help="Seconds of warm-up before each load.")
+]
+Rounds = Annotated[int, typer.Option("--rounds", min=1, max=100, help="Repetitions of each load; medians are shown.")]
 
 
 class CheckPart(enum.StrEnum):
@@ -41,7 +65,7 @@ class CheckPart(enum.StrEnum):
 
 
 bench_app = typer.Typer(
-    cls=PlainGroup, help="Measure, and say beside each figure which bound it has to keep.", no_args_is_help=True
+    cls=PlainGroup, help="Run benchmarks and compare the results with their targets.", no_args_is_help=True
 )
 
 
@@ -51,182 +75,323 @@ def bench(context: typer.Context) -> None:
     context.with_resource(ended_in_order())
 
 
-bench_app.command("load")(load_cli.load_command)
-bench_app.command("compare")(load_cli.compare_command)
-bench_app.command("peers")(load_cli.peers_command)
-
-
 def register(app: typer.Typer) -> None:
     """Add ``bench`` to the ``telegraft`` command."""
     app.add_typer(bench_app, name="bench")
 
 
-def told(line: str) -> None:
-    """Say on standard error what is being measured."""
+def log(line: str) -> None:
     typer.echo(line, err=True)
 
 
-def show(figures: Sequence[Figure], as_json: bool, more: dict[str, Any]) -> None:
-    """The figures as a table, or, with ``more`` keys, as one JSON object."""
-    from rich.console import Console
+@contextmanager
+def exit_on_error(*errors: type[Exception], code: int = EXIT_FAILED) -> Iterator[None]:
+    """Print a ``BenchmarkError``, an ``OSError`` or one of ``errors``, and exit; with 2 for an ``InputError``."""
+    expected: tuple[type[Exception], ...] = (BenchmarkError, OSError, *errors)
+    try:
+        yield
+    except expected as error:
+        log(f"telegraft: {error}")
+        raise typer.Exit(EXIT_USAGE if isinstance(error, InputError) else code) from None
 
-    from harness.bench.figures import judged, shown
 
+def show(table: Table, as_json: bool, document: object) -> None:
+    """Print the table, or ``document`` as JSON."""
     if as_json:
-        answer = {"figures": [figure.record() for figure in figures], "summary": judged(figures), **more}
-        sys.stdout.write(msgspec.json.encode(answer).decode() + "\n")
+        sys.stdout.write(msgspec.json.encode(document).decode() + "\n")
     else:
-        Console().print(shown(figures), highlight=False)
+        table.print()
+
+
+def show_figures(figures: Sequence[Figure], as_json: bool, **more: Any) -> None:
+    document = {"figures": [figure.to_json() for figure in figures], "summary": summary(figures), **more}
+    show(figure_table(figures), as_json, document)
+
+
+def require_folder(folder: Path | None, option: str, hint: str = "Choose an existing folder.") -> None:
+    if folder is not None and not folder.is_dir():
+        raise typer.BadParameter(f"{folder} is not a folder.\n{hint}", param_hint=option)
+
+
+@bench_app.command("load")
+def load_command(
+    cluster: Annotated[
+        list[str] | None,
+        typer.Option("--cluster", metavar="URL", help="URL of one node of a running cluster, or repeat it for all."),
+    ] = None,
+    nodes: Annotated[int, typer.Option("--nodes", min=1, max=9, help="Nodes to start, without --cluster.")] = 3,
+    workload: Workloads = "send,read",
+    clients: Clients = "1,16,64,256",
+    rate: Annotated[
+        float, typer.Option("--rate", min=0, help="Requests/s of an open loop; 0 for a closed loop.")
+    ] = 0.0,
+    seconds: Seconds = 5.0,
+    warm_up: WarmUp = 1.0,
+    rounds: Rounds = 1,
+    json: JsonOption = False,
+    directory: Directory = None,
+    out: Annotated[Path | None, typer.Option("--out", help="Write an HTML page with plots to this file.")] = None,
+    check: Annotated[
+        bool, typer.Option("--check", help="First record a short load and check its history. Not with --cluster.")
+    ] = False,
+) -> None:
+    """Measure the throughput, latency, errors and CPU time of a running or temporary cluster under load."""
+    from harness.bench.load import report, results, runner, workloads
+    from harness.bench.load.cluster import parse_url, temporary_cluster
+    from impl.transport.tls.certificates import CertificateUnusable
+    from linearizability.report.html_document import write_whole
+
+    loads = parse_loads(workload, clients, rate, workloads.WORKLOADS)
+    if not cluster:
+        require_disk(directory)
+    try:
+        for url in cluster or ():
+            parse_url(url)
+    except BenchmarkError as error:
+        raise typer.BadParameter(str(error), param_hint="--cluster") from None
+    if check and cluster:
+        raise typer.BadParameter("a history must start with a new cluster; leave out --cluster", param_hint="--check")
+    require_folder(out and out.parent, "--out")
+    progress = ProgressLine(seconds)
+    # A checked history is recorded without logins, and a cluster behind a trusted proxy requires them.
+    trust_proxy = not check and any(load.workload == workloads.WITH_LOGINS for load in loads)
+    with exit_on_error(CertificateUnusable, code=ExitCode.UNKNOWN if check else EXIT_FAILED):  # --check: 1 is invalid
+        with nullcontext(cluster) if cluster else temporary_cluster(nodes, directory, trust_proxy=trust_proxy) as urls:
+            judgement = check_short_load(urls) if check else None
+            systems = [runner.telegraft_system(urls, loads)]
+            runs = runner.run_loads(
+                systems, loads, seconds=seconds, warm_up_s=warm_up, rounds=rounds, progress=progress.update
+            )
+            found = results.make_report(urls, [progress.finish(name, run) for name, run in runs], judgement)
+        if out is not None:
+            write_whole(out, report.render(found))
+    show(report.results_table(found), json, found)
+    if judgement is not None:
+        raise typer.Exit(EXIT_CODES[judgement.verdict])
+
+
+def check_short_load(urls: Sequence[str]) -> Judgement:
+    """Record and check a short load. Keep the history, and print its path, unless it is valid."""
+    from harness.bench.load.runner import run_checked_load
+
+    with tempfile.NamedTemporaryFile(prefix="telegraft-load-", suffix=".jsonl", delete=False) as file:
+        history = Path(file.name)
+    judgement = run_checked_load(urls, history)
+    if judgement.verdict == "valid":
+        history.unlink()
+    else:
+        log(f"{judgement.verdict}: inspect the history with `telegraft check {history} --model chat`")
+    return judgement
+
+
+@bench_app.command("compare")
+def compare_command(
+    before: Annotated[Path, typer.Argument(metavar="A.json", help="Output of `bench load --json`.")],
+    after: Annotated[Path, typer.Argument(metavar="B.json", help="Output of another run.")],
+) -> None:
+    """Compare two saved results of `bench load`."""
+    from harness.bench.load.report import comparison_table
+    from harness.bench.load.results import read_report
+
+    with exit_on_error():
+        reports = read_report(before), read_report(after)
+    comparison_table(*reports).print()
+
+
+@bench_app.command("peers")
+def peers_command(
+    workload: Workloads = "send,read",
+    clients: Clients = "1,16,64,256",
+    seconds: Seconds = 5.0,
+    warm_up: WarmUp = 1.0,
+    rounds: Rounds = 3,
+    json: JsonOption = False,
+    directory: Directory = None,
+) -> None:
+    """Compare Telegraft with etcd and PySyncObj: three nodes each, the same loads, interleaved."""
+    from harness.bench.load import peers
+
+    loads = parse_loads(workload, clients, 0.0, peers.ETCD_WORKLOADS)
+    require_disk(directory)
+    progress = ProgressLine(seconds)
+    with exit_on_error():
+        program = peers.find_etcd()
+        if not peers.has_pysyncobj():
+            log(peers.PYSYNCOBJ_HINT)
+        runs = peers.run_on_all_systems(
+            program, loads, directory, seconds=seconds, warm_up_s=warm_up, rounds=rounds, progress=progress.update
+        )
+        rows = peers.compare([(name, progress.finish(name, run)) for name, run in runs])
+    show(peers.peers_table(rows), json, {"rows": rows})
+
+
+def require_disk(directory: Path | None) -> None:
+    """Raise ``BadParameter`` if ``--directory`` is not a folder, and warn if it is in memory."""
+    from harness.bench.load.cluster import tmpfs_warning
+
+    require_folder(directory, "--directory")
+    if warning := tmpfs_warning(directory):
+        log(f"telegraft: {warning}")
+
+
+def parse_loads(workloads: str, clients: str, rate: float, known: Collection[str]) -> list[Load]:
+    """Return every combination of the comma-separated workloads and client counts. Raises ``BadParameter``."""
+    from harness.bench.load.results import Load
+
+    names = [name.strip() for name in workloads.split(",")]
+    for name in names:
+        if name not in known:
+            message = f"unknown workload {name!r}; expected one of {', '.join(known)}"
+            raise typer.BadParameter(message, param_hint="--workload")
+    counts = [int(count) if count.strip().isdecimal() else 0 for count in clients.split(",")]
+    if not all(1 <= count <= MAX_CLIENTS for count in counts):
+        message = f"{clients!r} is not a list of numbers from 1 to {MAX_CLIENTS:,}, such as 1,16,64"
+        raise typer.BadParameter(message, param_hint="--clients")
+    return [Load(name, count, rate) for name in names for count in counts]
+
+
+class ProgressLine:
+    """Prints one line per run to stderr. On a terminal, the line is updated during the run."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._is_terminal = sys.stderr.isatty()
+        self._updated_s = 0.0
+
+    def update(self, system: str, load: Load, stats: Stats) -> None:
+        now_s = time.monotonic()
+        if self._is_terminal and now_s >= self._updated_s + PROGRESS_S and stats.over_time:
+            self._updated_s = now_s
+            at_s, count = stats.over_time[-1]
+            elapsed, p50_ms = min(round(at_s), self._seconds), stats.times.percentile(0.5) / 1000
+            self._print(system, load, f"{elapsed:g} of {self._seconds:g} s, {count / at_s:,.0f}/s, p50 {p50_ms:.1f} ms")
+
+    def finish(self, system: str, run: LoadRun) -> LoadRun:
+        """Print the result of a run, and return the run."""
+        errors = f", {sum(run.errors.values()):,} errors" if run.errors else ""
+        self._print(system, run.step, f"{run.per_s:,.0f}/s, p50 {run.p50_ms:.1f} ms{errors}\n")
+        return run
+
+    def _print(self, system: str, load: Load, text: str) -> None:
+        from harness.bench.load.report import load_label
+
+        erase = "\r\x1b[K" if self._is_terminal else ""
+        print(f"{erase}{system}, {load_label(load)}: {text}", end="", file=sys.stderr, flush=True)
 
 
 @bench_app.command("core")
 def core_command(
     json: JsonOption = False,
-    quick: Annotated[bool, typer.Option("--quick", help="Fewer runs, smaller files: a look, not a result.")] = False,
+    quick: Quick = False,
     trials: Annotated[
         int | None,
-        typer.Option("--trials", min=0, max=MAX_TRIALS, help="Failovers; 0 for none. Default 50, 5 with --quick."),
+        typer.Option("--trials", min=0, max=MAX_TRIALS, help="Failovers; 0 for none. Default 50, or 5 with --quick."),
     ] = None,
-    directory: Annotated[
-        Path | None,
-        typer.Option("--directory", help="Where files are written and removed again: the disk that is measured."),
-    ] = None,
+    directory: Directory = None,
 ) -> None:
-    """Raft, log, recovery, snapshots and failover: medians, each beside its bound if it has one."""
-    from harness.bench import core_figures
-    from harness.bench.failover_bench import QUICK_TRIALS, TRIALS, NoFailover
+    """Benchmark the Raft core, the log, recovery, snapshots and failover."""
+    from harness.bench import failover, raft_core, storage
     from harness.cluster.node import NodeFailed
     from impl.node.state_machine import SnapshotAbandoned
     from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
     from impl.storage.errors import StorageError
 
     if problem := slowness():
-        told(f"telegraft: {problem}, and so are all figures that have to do with the log: {HOW_TO_BE_FAST}.")
+        log(f"telegraft: {problem}, which affects all log benchmarks: {HOW_TO_BE_FAST}.")
     if trials is None:
-        trials = QUICK_TRIALS if quick else TRIALS
-    if directory is not None and not directory.is_dir():
-        raise typer.BadParameter(f"{directory} is not a folder: name one that exists", param_hint="--directory")
-    with tempfile.TemporaryDirectory(prefix="telegraft-bench-", dir=directory) as folder:
-        try:
-            figures = list(core_figures.core(quick=quick, told=told))
-            figures += core_figures.traces(Path(folder), quick=quick, told=told)
-            figures += core_figures.storage(Path(folder), quick=quick, told=told)
-            figures += core_figures.snapshots(Path(folder), quick=quick, told=told)
-            if trials:
-                figures += core_figures.failover(Path(folder), trials, told=told)
-        except (NoFailover, NodeFailed, SnapshotAbandoned, StorageError, sqlite3.Error, OSError) as error:
-            typer.echo(f"telegraft: {error}", err=True)
-            raise typer.Exit(EXIT_FAILED) from None
-    show(figures, json, {"quick": quick})
+        trials = failover.QUICK_TRIALS if quick else failover.TRIALS
+    require_folder(directory, "--directory")
+    figures: list[Figure] = []
+    with (
+        exit_on_error(NodeFailed, SnapshotAbandoned, StorageError, sqlite3.Error),
+        tempfile.TemporaryDirectory(prefix="telegraft-bench-", dir=directory) as folder,
+    ):
+        for benchmark in (raft_core.figures, storage.log_figures, storage.snapshot_figures):
+            figures += benchmark(Path(folder), quick=quick, log=log)
+        if trials:
+            figures += failover.figures(Path(folder), trials, log=log)
+    show_figures(figures, json, quick=quick)
 
 
 @bench_app.command("model")
 def model_command(
     json: JsonOption = False,
-    quick: Annotated[bool, typer.Option("--quick", help="A small model, once: a look, not a result.")] = False,
-    tlc: Annotated[Path | None, typer.Option("--tlc", help="tla2tools.jar, to compare with.")] = None,
-    raft_tla: Annotated[Path | None, typer.Option("--raft-tla", help="raft.tla, as published.")] = None,
-    workers: Annotated[int, typer.Option("--workers", min=1, help="Processes of each.")] = 2,
-    runs: Annotated[int, typer.Option("--runs", min=1, help="Of each; medians are compared.")] = 3,
+    quick: Quick = False,
+    tlc: Annotated[Path | None, typer.Option("--tlc", help="Path of tla2tools.jar, to compare with TLC.")] = None,
+    raft_tla: Annotated[Path | None, typer.Option("--raft-tla", help="Path of the published raft.tla.")] = None,
+    workers: Annotated[int, typer.Option("--workers", min=1, help="Workers for each model checker.")] = 2,
+    runs: Annotated[int, typer.Option("--runs", min=1, help="Runs of each; medians are compared.")] = 3,
 ) -> None:
-    """The explorer on raft.tla, beside TLC if it is given: medians, and memory for each state."""
-    from harness.bench import model_bench
-    from harness.bench.tlc import MISSING, NotRaftTla, TlcFailed, model_of
+    """Benchmark the model checker's time and memory on raft.tla, optionally against TLC."""
+    from harness.bench import explorer
 
-    for file, name in ((tlc, "--tlc"), (raft_tla, "--raft-tla")):
+    for file, option in ((tlc, "--tlc"), (raft_tla, "--raft-tla")):
         if file is not None and not file.is_file():
-            raise typer.BadParameter(f"{file} is not a file.\n{MISSING}", param_hint=name)
+            raise typer.BadParameter(f"{file} is not a file.\n{explorer.INSTALL_HINT}", param_hint=option)
     if tlc is None or raft_tla is None:
-        told(MISSING)
+        log(explorer.INSTALL_HINT)
     try:
-        model = model_of(raft_tla.read_text(encoding="utf-8")) if raft_tla is not None else None
-    except (NotRaftTla, UnicodeDecodeError) as error:
-        raise typer.BadParameter(f"{raft_tla}: {error}\n{MISSING}", param_hint="--raft-tla") from None
-    try:
-        figures = model_bench.compared(tlc, model, quick=quick, told=told, workers=workers, runs=runs)
-    except (TlcFailed, model_bench.Disagreement, model_bench.ExplorerFailed, OSError) as error:
-        typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(EXIT_FAILED) from None
-    show(figures, json, {"quick": quick, "compared_with_tlc": tlc is not None and raft_tla is not None})
+        model = explorer.bounded_model(raft_tla.read_text(encoding="utf-8")) if raft_tla is not None else None
+    except (InputError, UnicodeDecodeError) as error:
+        raise typer.BadParameter(f"{raft_tla}: {error}\n{explorer.INSTALL_HINT}", param_hint="--raft-tla") from None
+    with exit_on_error():
+        figures = list(explorer.figures(tlc, model, quick=quick, workers=workers, runs=runs, log=log))
+    show_figures(figures, json, quick=quick, compared_with_tlc=tlc is not None and raft_tla is not None)
 
 
 @bench_app.command("check")
 def check_command(
     json: JsonOption = False,
-    quick: Annotated[bool, typer.Option("--quick", help="Fewer histories, once: a look, not a result.")] = False,
-    porcupine: Annotated[Path | None, typer.Option("--porcupine", help="A checkout of Porcupine.")] = None,
-    rounds: Annotated[int, typer.Option("--rounds", min=1, max=MAX_TRIALS, help="Of each; medians are compared.")] = 5,
+    quick: Quick = False,
+    checkout: Annotated[Path | None, typer.Option("--porcupine", help="Checkout of Porcupine to compare with.")] = None,
+    rounds: Annotated[int, typer.Option("--rounds", min=1, max=MAX_TRIALS, help="Repetitions; medians are shown.")] = 5,
     only: Annotated[
         CheckPart | None,
         typer.Option(
             "--only",
-            help="One part: recorded histories, growth with the length, the cost of reasons, how soon --follow ends, "
-            "reading EDN, collections beside PolyLin.",
+            help="Run one part: recorded histories, growth with length, cost of explanations, --follow delay, "
+            "EDN parsing, or collections against PolyLin.",
         ),
     ] = None,
-    plot: Annotated[Path | None, typer.Option("--plot", help="Draw the growth into this SVG file.")] = None,
-    polylin: Annotated[Path | None, typer.Option("--polylin", help="The program of PolyLin, built.")] = None,
+    plot: Annotated[Path | None, typer.Option("--plot", help="Plot the growth to this SVG file.")] = None,
+    program: Annotated[Path | None, typer.Option("--polylin", help="PolyLin executable to compare with.")] = None,
 ) -> None:
-    """The checker on recorded histories, beside Porcupine if a checkout is given; how it grows; what a reason costs;
-    and how soon it stops when it follows a history."""
-    from harness.bench import check_bench, following, growth, growth_plot, reading, reasons
-    from harness.bench import polylin as beside_polylin
-    from harness.bench.porcupine import MISSING, PorcupineFailed
+    """Benchmark the linearizability checker, optionally against Porcupine and PolyLin."""
+    from harness.bench.checker import parsing, polylin, porcupine, scaling, violation_latency
     from linearizability import HistoryError
 
-    if porcupine is not None and not porcupine.is_dir():
-        raise typer.BadParameter(f"{porcupine} is not a folder.\n{MISSING}", param_hint="--porcupine")
+    require_folder(checkout, "--porcupine", porcupine.INSTALL_HINT)
     parts = set(CheckPart) if only is None else {only}
     if plot is not None and CheckPart.GROWTH not in parts:
-        raise typer.BadParameter(f"there is no growth to draw: leave out --only {only}", param_hint="--plot")
-    is_needed = only is CheckPart.POLYLIN or polylin is not None
-    if is_needed and (polylin is None or not polylin.is_file()):
-        raise typer.BadParameter(f"there is no such program.\n{beside_polylin.MISSING}", param_hint="--polylin")
-    if plot is not None and not plot.resolve().parent.is_dir():
-        raise typer.BadParameter(f"{plot.parent} is not a folder: name a file in one that is", param_hint="--plot")
-    chosen: list[check_bench.Corpus] = []
+        raise typer.BadParameter(f"there is no growth to draw; leave out --only {only}", param_hint="--plot")
+    if not program.is_file() if program is not None else only is CheckPart.POLYLIN:
+        raise typer.BadParameter(f"executable not found.\n{polylin.INSTALL_HINT}", param_hint="--polylin")
+    require_folder(plot and plot.parent, "--plot")
+    rounds = 1 if quick else rounds
+    few = min(rounds, scaling.ROUNDS)
+    corpora: list[porcupine.Corpus] = []
     if CheckPart.RECORDED in parts:
-        if porcupine is None:
-            told(MISSING)
-        try:
-            chosen = check_bench.corpora(check_bench.folder_of(porcupine), quick=quick)
-        except check_bench.NoHistories as error:
-            typer.echo(f"telegraft: {error}\nGrowth needs none: --only growth", err=True)
-            raise typer.Exit(EXIT_USAGE) from None
-        except HistoryError as error:
-            typer.echo(f"telegraft: {error}", err=True)
-            raise typer.Exit(EXIT_USAGE) from None
-    rows: list[check_bench.Row] = []
-    grown: list[growth.Row] = []
-    further: list[Figure] = []
-    few = 1 if quick else min(rounds, growth.ROUNDS)
-    try:
-        if chosen:
-            rows = check_bench.measured(chosen, porcupine, rounds=1 if quick else rounds, told=told)
-        if CheckPart.GROWTH in parts:
-            cases = growth.QUICK if quick else growth.CASES
-            grown = growth.measured(cases, rounds=few, told=told)
+        if checkout is None:
+            log(porcupine.INSTALL_HINT)
+        with exit_on_error(HistoryError, code=EXIT_USAGE):
+            corpora = porcupine.read_corpora(porcupine.find_corpora(checkout), quick=quick)
+    with exit_on_error(HistoryError):
+        rows = porcupine.measure(corpora, checkout, rounds=rounds, log=log) if corpora else []
+        cases = scaling.QUICK if quick else scaling.CASES
+        growth = scaling.measure(cases, rounds=few, log=log) if CheckPart.GROWTH in parts else []
+        figures = [*porcupine.figures(rows), *scaling.figures(growth)]
         if CheckPart.REASONS in parts:
-            further += reasons.measured(quick=quick, rounds=1 if quick else rounds, told=told)
-            with suppress(check_bench.NoHistories):
-                recorded = chosen or check_bench.corpora(check_bench.folder_of(porcupine), quick=quick)
-                further += reasons.of_recorded(recorded, rounds=few, told=told)
+            figures += violation_latency.explanation_figures(quick=quick, rounds=rounds, log=log)
+            with suppress(InputError):
+                corpora = corpora or porcupine.read_corpora(porcupine.find_corpora(checkout), quick=quick)
+            figures += violation_latency.recorded_explanation_figures(corpora, rounds=few, log=log)
         if CheckPart.FOLLOW in parts:
-            further += following.measured(quick=quick, rounds=few, told=told)
+            figures += violation_latency.follow_figures(quick=quick, rounds=few, log=log)
         if CheckPart.READING in parts:
-            further += reading.measured(quick=quick, rounds=few, told=told)
-        if CheckPart.POLYLIN in parts and polylin is not None:
-            further += beside_polylin.measured(polylin, quick=quick, rounds=few, told=told)
+            figures += parsing.figures(quick=quick, rounds=few, log=log)
+        if CheckPart.POLYLIN in parts and program is not None:
+            figures += polylin.figures(program, quick=quick, rounds=few, log=log)
         if plot is not None:
-            plot.write_text(growth_plot.drawn(grown), encoding="utf-8")
-    except (PorcupineFailed, check_bench.Disagreement, growth.MeasurementFailed, HistoryError, OSError) as error:
-        typer.echo(f"telegraft: {error}", err=True)
-        raise typer.Exit(EXIT_FAILED) from None
-    figures = [*check_bench.figures_of(rows), *growth.figures_of(grown), *further]
-    more = {
-        "rows": [row.record() for row in rows],
-        "growth": [row.record() for row in grown],
-        "quick": quick,
-        "compared_with_porcupine": porcupine is not None,
-    }
-    show(figures, json, more)
+            plot.write_text(scaling.plot(growth), encoding="utf-8")
+    more = {"rows": [row.to_json() for row in rows], "growth": [row.to_json() for row in growth]}
+    show_figures(figures, json, **more, quick=quick, compared_with_porcupine=checkout is not None)

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.bench.failover_bench import WRITE_PAUSE_S, LeaderWatch
+from harness.bench.failover import WRITE_PAUSE_S, LeaderWatch
 from harness.chat.cluster import Cluster
 from harness.chat.direct_cluster import prepare_direct
 from harness.run.machine_load import Machine
@@ -65,7 +65,7 @@ async def end_the_leader(cluster: Cluster) -> Ended:
         watch = LeaderWatch(cluster, http, PATIENCE_S)
         user = client.as_user((await client.create_user("ann")).user_id)
         chat = (await user.create_chat("tea")).chat_id
-        leader, _ = await watch.whole()
+        leader, _ = await watch.wait_until_healthy()
         gone = trio.Event()
 
         async def write(*, stopped: trio.Event) -> None:
@@ -89,7 +89,7 @@ async def end_the_leader(cluster: Cluster) -> Ended:
         seen.in_order = await cluster.nodes[leader].stop()
         gone.set()
         await stopped.wait()
-        seen.new_leader, seen.new_term = await watch.whole(without={leader})
+        seen.new_leader, seen.new_term = await watch.wait_until_healthy(without={leader})
         while page := (await user.read(chat, after=1 + len(seen.read_back))).items:
             seen.read_back += [item.text for item in page]
         seen.old_log = cluster.nodes[leader].log_path.read_text()

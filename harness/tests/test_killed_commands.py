@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.bench.tests.test_model_bench import SKETCH
+from harness.bench.tests.test_explorer import SKETCH
 
 PATIENCE_S = 120.0
 
@@ -35,13 +35,13 @@ from types import SimpleNamespace
 """
 
 CALLS = {
-    "tlc": "from harness.bench import tlc; "
-    "tlc.run(Path('x.jar'), '', tlc.Bounds(1, 1, 1, 1, 1), Path('run'), symmetry=False, workers=1)",
-    "porcupine": "from harness.bench.porcupine import Porcupine; Porcupine._run(None, ['java'], Path('.'), {}, 100.0)",
-    "the explorer beside TLC": "from harness.bench import model_bench, tlc; "
-    "model_bench.explored(tlc.Bounds(1, 1, 1, 1, 1), symmetry=False, workers=1)",
-    "a check beside Porcupine": "from harness.bench import growth; growth._in_a_process(growth.QUICK[0])",
-    "an opening": "from harness.bench import opening; opening.measured(Path('.'), 'open')",
+    "tlc": "from harness.bench.explorer import TWO_SERVERS, run_tlc; "
+    "run_tlc(Path('x.jar'), '', TWO_SERVERS, symmetry=False, workers=1)",
+    "any program of a benchmark": "from harness.bench.measurement import run; run('java', ['java'], timeout_s=100.0)",
+    "the explorer": "from harness.bench.explorer import TWO_SERVERS, run_explorer; "
+    "run_explorer(TWO_SERVERS, symmetry=False, workers=1)",
+    "a scaling case": "from harness.bench.checker import scaling; scaling.measure(scaling.QUICK, rounds=1, log=print)",
+    "log recovery": "from harness.bench import storage; storage._recover_in_new_processes(Path('.'), 1, cold=False)",
     "a run": "from harness.systems import verdicts; verdicts.one_run('etcd', '', 1, 1.0, Path('out'))",
 }
 """Code that starts a process and waits for it."""
@@ -129,7 +129,7 @@ def test_a_benchmark_that_is_told_to_end_leaves_neither_processes_nor_files(ctrl
     before = sorted(tmp_path.iterdir())
     code = (
         f"import signal; signal.signal(signal.SIGINT, signal.{ctrl_c}); "
-        "from harness.bench import cli, model_bench; model_bench.explored = lambda *_, **__: None; "
+        "from harness.bench import cli, explorer; explorer.run_explorer = lambda *_, **__: None; "
         "cli.bench_app(['model', '--quick', '--tlc', 'tla2tools.jar', '--raft-tla', 'raft.tla'])"
     )
     assert said_after_the_end([sys.executable, "-P", "-c", code], signal.SIGTERM, server, tmp_path) == b""

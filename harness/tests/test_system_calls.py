@@ -5,10 +5,14 @@ import time
 import pytest
 import trio
 
+from harness.bench.load.cluster import (
+    fetch_counters,
+)
 from harness.bench.load.generator import Generator
-from harness.bench.load.measure import telegraft
-from harness.bench.load.nodes import counters_of
-from harness.bench.load.results import Step
+from harness.bench.load.results import Load
+from harness.bench.load.runner import (
+    telegraft_system,
+)
 from harness.chat.direct_cluster import prepare_direct
 from impl.node.tests.counting import needs_counts, system_calls
 
@@ -37,15 +41,15 @@ def test_a_request_takes_few_system_calls(tmp_path):
     cluster = prepare_direct(tmp_path, nodes=1, name="calls")
     try:
         trio.run(cluster.start)
-        system = telegraft(list(cluster.client_urls().values()), [Step(name, CLIENTS) for name in MOST])
-        addresses, process_id = system.look().addresses, cluster.nodes[1].process.pid
-        assert counters_of(addresses[0]).commits, "the node has imported all that it needs"
+        system = telegraft_system(list(cluster.client_urls().values()), [Load(name, CLIENTS) for name in MOST])
+        addresses, process_id = system.endpoints().addresses, cluster.nodes[1].process.pid
+        assert fetch_counters(addresses[0]).commits, "the node has imported all that it needs"
         for name, (most_reads, most_writes) in MOST.items():
             before, answered = at_rest(process_id), 0
             while answered < REQUESTS:
-                tally = Generator(addresses, system.workloads[name], CLIENTS).run(1.0)
-                assert not tally.errors
-                answered += tally.answered
+                stats = Generator(addresses, system.workloads[name], CLIENTS).run(1.0)
+                assert not stats.errors
+                answered += stats.answered
             after = at_rest(process_id)
             assert 1 <= (after.reads - before.reads) / answered <= most_reads, name
             assert 1 <= (after.writes - before.writes) / answered <= most_writes, name

@@ -30,7 +30,7 @@ from typing import Any, NamedTuple
 import httpx2
 import tomli_w
 
-from harness.bench.load.own_nodes import own_nodes
+from harness.bench.load.cluster import temporary_cluster
 from impl.api import openapi
 from impl.http import wire
 from impl.runtime.output import crash_guard
@@ -204,7 +204,7 @@ def main() -> int:
     parser.add_argument("seed", type=int)
     options, others = parser.parse_known_args()
     limits = ["--seed", str(options.seed), *others]
-    with own_nodes(3, None) as urls:
+    with temporary_cluster(3, None) as urls:
         url = urls[options.seed % len(urls)]
         named, _ = register(url, "ann")
         passed, done = fuzz(url, named, create_fixtures(url, "ann", named), *limits)

@@ -111,7 +111,7 @@ LISTED = {
         "harness": "Break real clusters, and judge what they said meanwhile.",
     },
     "telegraft.harness.bench.cli:register": {
-        "bench": "Measure, and say beside each figure which bound it has to keep.",
+        "bench": "Run benchmarks and compare the results with their targets.",
     },
     "telegraft.model_checks.cli:register": {
         "model": "Explore the specification: every interleaving, up to a bound.",

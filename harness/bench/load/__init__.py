@@ -1,1 +1,1 @@
-"""Load on a running cluster: its throughput, the times of its answers, and the cost for its nodes."""
+"""Load tests of a running cluster: throughput, latency and resource use (``telegraft bench load``)."""

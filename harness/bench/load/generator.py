@@ -1,22 +1,15 @@
-"""The generator: many clients in one process, made so that the measured system never waits for it.
+"""The load generator: many clients in one thread, fast enough that the system under test never waits for it.
 
-Theory of operation
--------------------
-One loop waits for sockets and does, for each answer, as little as it can: read, take the time, ask the workload for the
-next request, write. That takes some 50 µs, most of them in the system's calls. A *client* has one request in progress
-at most, and one connection to each node that it talks to.
+One selector loop does the minimum per response: read, record the latency, get the next request, write. That takes about
+50 µs, mostly in system calls. A client has at most one request in flight, and one connection to each node it uses.
 
-*Closed loop*: a client asks again as soon as it has its answer. *Open loop*: requests are due at a fixed rate, whether
-or not earlier ones have been answered. Each goes to a client that is free, and its time runs from the instant at which
-it was due, so that a stall of the system counts for all requests that had to wait. Requests that could not begin within
-``LATE_S`` are not sent but counted.
+In a *closed loop*, a client sends its next request as soon as it has a response. In an *open loop*, requests are due at
+a fixed rate, and latency counts from the time a request was due, which avoids coordinated omission. Requests that
+cannot start within ``LATE_S`` are counted but not sent.
 
-Answers count from the end of the warm-up to the end of the run. The generator then waits for the requests in progress,
-and counts only those that get no answer at all, as errors.
-
-The loop measures itself: the share of time in which it was not waiting for answers, how long answers that had arrived
-waited to be read, and how long it waited for a processor. Where one of them is large, the figures are in part those of
-the generator, or of a busy machine, and ``Tally.doubt`` says so.
+Responses count from the end of the warm-up to the end of the run. Requests still in flight then are drained, and count
+only as errors if they get no response. The loop also measures its own utilization, its lag and its run-queue wait;
+``Stats.warning`` reports when these distort the results.
 """
 
 from __future__ import annotations
@@ -29,105 +22,151 @@ from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from time import perf_counter
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, ClassVar, NamedTuple, TypeAlias
 
-from harness.bench.load import secure
-from harness.bench.load.histogram import Histogram
-from harness.bench.load.http1 import NotHttp, end_of, retry_after_s
+from harness.bench.load.http1 import InvalidHttp, connect_tls, message_length, retry_after_s
 from harness.run.machine_load import share_of
 
 Address: TypeAlias = tuple[str, int]
 
 REQUEST_TIMEOUT_S = 10.0
-"""The node gives up earlier and says so; after this a connection is given up."""
+"""A connection without a response is closed after this time. A working node times out earlier."""
 
 LATE_S = 1.0
 """Open loop: how long a request may wait for a free client."""
 
 TICK_S = 0.1
-"""The interval at which requests without an answer are looked for, and the throughput is noted. A client that was
-refused, or lost its connection, begins again with the next tick, or as much later as the answer asks it to."""
+"""Interval for checking timeouts and sampling throughput. After an error, a client resumes at the next tick, or after
+``Retry-After``."""
 
 DRAIN_S = 10.0
-"""The time after a run for the requests in progress. Those that have no answer then are errors of the run: a node that
-serves some clients and forgets others must not look quick."""
+"""How long to wait for requests in flight after a run. Unanswered ones count as errors, so that a node that starves
+some clients does not look fast."""
 
 RECEIVE_BYTES = 1 << 18
 
-BUSY_FROM = 0.8
-"""A loop that is busy for a larger share of the time is what limits the throughput."""
+MAX_BUSY = 0.8
+"""Above this utilization, the generator limits the throughput."""
 
-LAG_FROM = 0.1
-"""If the generator causes a larger share of the median time of an answer, ``Tally.doubt`` says so."""
+MAX_LAG = 0.1
+"""Above this fraction of the median latency, the generator's own lag causes a warning."""
 
-WAITED_FROM = 0.1
-"""If the generator waits for a processor for a larger share of the run, so do the nodes beside it."""
+MAX_RUN_QUEUE_WAIT = 0.1
+"""Above this fraction of time spent waiting for a CPU, the machine counts as busy."""
 
 READ, WRITE = selectors.EVENT_READ, selectors.EVENT_WRITE
 
 ERRORS = {200: "done in part", 503: "not done", 504: "unknown"}
-"""The meaning of each status of an answer that does not say *done*; others are refusals."""
+"""Error kinds by the status of an unsuccessful response. Other statuses are counted as refusals."""
 
 
-class Ask(NamedTuple):
-    """One request: the number of the node that gets it, all of its bytes, and what it means to the workload."""
+BUCKETS_PER_DOUBLING = 128
+"""Histogram resolution: exact up to 256 µs, and within 0.4% above."""
+
+_BITS = BUCKETS_PER_DOUBLING.bit_length()
+
+LONGEST_US = (1 << 32) - 1
+"""Longer latencies are clamped to this, which is over an hour."""
+
+
+def bucket_of(us: int) -> int:
+    shift = us.bit_length() - _BITS
+    return us if shift <= 0 else shift * BUCKETS_PER_DOUBLING + (us >> shift)
+
+
+def middle_of(bucket: int) -> float:
+    """Return the midpoint of a bucket, in microseconds."""
+    if bucket < 2 * BUCKETS_PER_DOUBLING:
+        return float(bucket)
+    shift = bucket // BUCKETS_PER_DOUBLING - 1
+    return float((bucket - shift * BUCKETS_PER_DOUBLING << shift) + ((1 << shift) - 1) / 2)
+
+
+class Histogram:
+    """Counts latencies in microseconds, in logarithmic buckets."""
+
+    def __init__(self) -> None:
+        self._buckets = [0] * (bucket_of(LONGEST_US) + 1)
+        self.count = 0
+        self.longest_us = 0
+
+    def record(self, us: int) -> None:
+        if us > self.longest_us:
+            self.longest_us = us = min(us, LONGEST_US)
+        self._buckets[bucket_of(us)] += 1
+        self.count += 1
+
+    def percentile(self, share: float) -> float:
+        """Return the latency in microseconds at the quantile ``share``, from 0 to 1; 0 if there are no samples."""
+        wanted = max(1, round(share * self.count))
+        seen = 0
+        for bucket, count in enumerate(self._buckets):
+            seen += count
+            if seen >= wanted:
+                return min(middle_of(bucket), float(self.longest_us))
+        return 0.0
+
+
+class RawRequest(NamedTuple):
+    """An encoded request, the position of its target node, and the command that it stands for."""
 
     node: int
     data: bytes
-    meaning: Any = None
+    command: Any = None
 
 
-class Workload(Protocol):
-    def ask(self, client: int) -> Ask:
-        """The next request of this client."""
+class Workload:
+    """Supplies the generator's requests. ``leader`` is the position of the current leader among the nodes."""
 
-    def is_done(self, answer: bytes) -> bool:
-        """Whether an answer says that everything was done that was asked."""
+    per_request: ClassVar[int] = 1  # messages or reads in each request
+    leader = 0
 
+    def next_request(self, client: int) -> RawRequest:
+        raise NotImplementedError
 
-def succeeded(answer: bytes) -> bool:
-    """Whether the status of an answer is 2xx."""
-    return answer[9:10] == b"2"
+    def is_success(self, response: bytes) -> bool:
+        """Return whether the response reports complete success; by default, whether its status is 2xx."""
+        return response[9:10] == b"2"
 
 
 class Exchange(NamedTuple):
-    """A request and its answer. ``answer`` is empty if none came; ``sent`` tells whether any byte went out."""
+    """A request and its response, which is empty if none came. ``sent`` is whether any byte was sent."""
 
     client: int
-    meaning: Any
+    command: Any
     began_s: float
     ended_s: float
-    answer: bytes
+    response: bytes
     sent: bool = True
 
 
 @dataclass
-class Tally:
+class Stats:
     """The measurements between the end of the warm-up and the end of the run."""
 
     seconds: float = 0.0
     times: Histogram = field(default_factory=Histogram)
     errors: Counter[str] = field(default_factory=Counter)
-    late: int = 0  # requests that were due and could not begin
-    answered: int = 0  # from the first request to the last, warm-up and all
-    over_time: list[tuple[float, int]] = field(default_factory=list)  # seconds of the run, answers so far
-    busy: float = 0.0  # the share of time in which the generator was not waiting for answers
-    lag_us: float = 0.0  # for how long an answer that had arrived waited to be read, on average
-    waited: float = 0.0  # the share of time for which the generator waited for a processor
+    late: int = 0  # requests that were due but could not start
+    answered: int = 0  # all responses, including warm-up and drain
+    over_time: list[tuple[float, int]] = field(default_factory=list)  # (seconds, responses so far)
+    busy: float = 0.0  # fraction of time in which the generator was not waiting
+    lag_us: float = 0.0  # mean time that a response waited to be read
+    waited: float = 0.0  # fraction of time spent waiting for a CPU
 
     @property
     def per_s(self) -> float:
         return self.times.count / self.seconds if self.seconds else 0.0
 
     @property
-    def doubt(self) -> str:
-        """The reason why the figures are not those of the system alone; empty if they are."""
-        if self.waited > WAITED_FROM:
-            return f"the machine was busy: the generator waited for a processor {self.waited:.0%} of the time"
-        if self.busy > BUSY_FROM:
+    def warning(self) -> str:
+        """Why the results do not reflect the system under test alone; empty if they do."""
+        if self.waited > MAX_RUN_QUEUE_WAIT:
+            return f"the machine was busy: the generator waited for a CPU {self.waited:.0%} of the time"
+        if self.busy > MAX_BUSY:
             return f"the generator was the bottleneck: it was busy {self.busy:.0%} of the time"
-        if self.lag_us > LAG_FROM * self.times.percentile(0.5):
-            return f"the generator added to the times: answers waited {self.lag_us:.0f} µs for it, on average"
+        if self.lag_us > MAX_LAG * self.times.percentile(0.5):
+            return f"the generator added latency: responses waited {self.lag_us:.0f} µs for it, on average"
         return ""
 
 
@@ -140,7 +179,7 @@ class _Connection:
         self.client = client
         self.node = node
         self.socket = opened
-        self.events = WRITE  # what the loop waits for: at first, that it is open
+        self.events = WRITE  # the events to wait for; at first, that it is connected
         self.received = b""
         self.unsent = b""
 
@@ -148,21 +187,20 @@ class _Connection:
 class _Client:
     """One client. ``in_use`` is the connection on which it waits for an answer."""
 
-    __slots__ = ("number", "connections", "in_use", "began_s", "meaning", "sent")
+    __slots__ = ("number", "connections", "in_use", "began_s", "command", "sent")
 
     def __init__(self, number: int) -> None:
         self.number = number
         self.connections: dict[int, _Connection] = {}
         self.in_use: _Connection | None = None
         self.began_s = 0.0
-        self.meaning: Any = None
+        self.command: Any = None
         self.sent = False
 
 
 class Generator:
-    """Runs one load. ``addresses`` are the nodes, in the order in which the workload numbers them; ``rate`` is in
-    requests/s, 0 for a closed loop. ``exchanged`` gets every request that has ended. ``tls``: for nodes that speak
-    it."""
+    """Runs one load. ``rate`` is in requests/s, or 0 for a closed loop. ``on_exchange`` receives each finished request.
+    """
 
     def __init__(
         self,
@@ -172,66 +210,66 @@ class Generator:
         *,
         rate: float = 0.0,
         timeout_s: float = REQUEST_TIMEOUT_S,
-        exchanged: Callable[[Exchange], None] | None = None,
+        on_exchange: Callable[[Exchange], None] | None = None,
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        self._addresses = [_resolved(address) for address in addresses]
+        self._addresses = [_resolve(address) for address in addresses]
         self._hosts = [host for host, _ in addresses]
         self._tls = tls
         self._workload = workload
         self._clients = [_Client(number) for number in range(clients)]
         self._interval_s = 1 / rate if rate else 0.0
         self._timeout_s = timeout_s
-        self._exchanged = exchanged
+        self._exchanged = on_exchange
         self._selector = selectors.DefaultSelector()
-        self._free: deque[_Client] = deque()  # open loop: with nothing due
-        self._resting: list[tuple[float, _Client]] = []  # until the next tick after this time
-        self._due_s = 0.0  # open loop: when the next request is
+        self._free: deque[_Client] = deque()  # open loop: idle clients
+        self._backing_off: list[tuple[float, _Client]] = []  # with the time to resume
+        self._due_s = 0.0  # open loop: when the next request is due
         self._measuring = self._ending = False
-        self._outside_s = self._lag_s = 0.0
+        self._busy_s = self._lag_s = 0.0
         self._read = 0
-        self.tally = Tally()
+        self.stats = Stats()
 
     def run(
-        self, seconds: float, *, warm_up_s: float = 0.0, told: Callable[[Tally], None] = lambda tally: None
-    ) -> Tally:
-        """Load the nodes for this long. ``told`` gets the tally at every tick after the warm-up."""
+        self, seconds: float, *, warm_up_s: float = 0.0, on_tick: Callable[[Stats], None] = lambda stats: None
+    ) -> Stats:
+        """Run the load for ``seconds`` after the warm-up, calling ``on_tick`` at every measured tick."""
         began_s = self._due_s = perf_counter()
         try:
             for client in self._clients:
                 self._next(client, began_s)
-            self._turn_until(began_s + warm_up_s, told)
-            self._outside_s = self._lag_s = 0.0
+            self._loop_until(began_s + warm_up_s, on_tick)
+            self._busy_s = self._lag_s = 0.0
             self._read = 0
-            waited_s = queued_s()
+            waited_s = run_queue_wait_s()
             self._measuring, self._measured_from_s = True, perf_counter()
-            self._turn_until(self._measured_from_s + seconds, told)
-            self._finish(perf_counter(), queued_s() - waited_s)
-            self._turn_until(perf_counter() + DRAIN_S, told)
+            self._loop_until(self._measured_from_s + seconds, on_tick)
+            self._finish(perf_counter(), run_queue_wait_s() - waited_s)
+            self._loop_until(perf_counter() + DRAIN_S, on_tick)
             for client in self._clients:
                 if client.in_use is not None:
-                    self.tally.errors["no answer"] += 1
-                    self._lost(client, perf_counter(), "no answer")
+                    self.stats.errors["no answer"] += 1
+                    self._abandon(client, perf_counter(), "no answer")
         finally:
             for client in self._clients:
                 for connection in client.connections.values():
                     connection.socket.close()
             self._selector.close()
-        return self.tally
+        return self.stats
 
     def _finish(self, now_s: float, waited_s: float) -> None:
-        tally = self.tally
-        tally.seconds = now_s - self._measured_from_s
-        tally.waited = waited_s / tally.seconds
-        tally.busy = self._outside_s / tally.seconds
-        tally.lag_us = self._lag_s / max(self._read, 1) * 1e6
+        stats = self.stats
+        stats.seconds = now_s - self._measured_from_s
+        stats.waited = waited_s / stats.seconds
+        stats.busy = self._busy_s / stats.seconds
+        stats.lag_us = self._lag_s / max(self._read, 1) * 1e6
         self._measuring, self._ending = False, True
 
     # --- the loop ------------------------------------------------------------------------------------------------
 
-    def _turn_until(self, end_s: float, told: Callable[[Tally], None]) -> None:
-        """Serve sockets until then; while the run ends, until no request is in progress."""
-        select, tally = self._selector.select, self.tally
+    def _loop_until(self, end_s: float, on_tick: Callable[[Stats], None]) -> None:
+        """Serve the sockets until ``end_s`` or, while draining, until no request is in flight."""
+        select, stats = self._selector.select, self.stats
         woke_s = perf_counter()
         tick_s = woke_s + TICK_S
         while woke_s < end_s:
@@ -239,23 +277,23 @@ class Generator:
                 tick_s = woke_s + TICK_S
                 self._tick(woke_s)
                 if self._measuring:
-                    tally.over_time.append((woke_s - self._measured_from_s, tally.times.count))
-                    told(tally)
+                    stats.over_time.append((woke_s - self._measured_from_s, stats.times.count))
+                    on_tick(stats)
                 if self._ending and not any(client.in_use for client in self._clients):
                     return
             if self._interval_s and not self._ending:
                 self._start_due(woke_s)
             now_s = perf_counter()
-            self._outside_s += now_s - woke_s
+            self._busy_s += now_s - woke_s
             until_s = min(tick_s, end_s)
             if self._interval_s and self._free and not self._ending:
                 until_s = min(until_s, self._due_s)
             events = select(max(0.0, until_s - now_s))
             woke_s = perf_counter()
             for key, event in events:
-                if key.data.socket.fileno() < 0:  # an event before this one has closed it
+                if key.data.socket.fileno() < 0:  # closed by an earlier event
                     continue
-                if event & WRITE:  # which may close it: what there is to read is seen in the next turn
+                if event & WRITE:  # writing may close it, so reading waits for the next iteration
                     self._write(key.data)
                 else:
                     self._receive(key.data, woke_s)
@@ -271,48 +309,48 @@ class Generator:
         now_s = perf_counter()
         self._lag_s += now_s - woke_s
         self._read += 1
-        if client.in_use is not connection:  # nothing was asked: the node closes an idle connection
+        if client.in_use is not connection:  # the node closed an idle connection
             self._close(connection)
             return
         if connection.received:
             data = connection.received + data if data else b""
         try:
-            end = end_of(data)
-        except (NotHttp, ValueError):
-            self._lost(client, now_s, "no HTTP")
+            end = message_length(data)
+        except (InvalidHttp, ValueError):
+            self._abandon(client, now_s, "no HTTP")
             return
         if not data:
-            self._lost(client, now_s, "broken connection")
+            self._abandon(client, now_s, "broken connection")
         elif end == 0:
             connection.received = data
         else:
             connection.received = b""
             client.in_use = None
-            is_done = self._workload.is_done(data)
-            self._answered(client, data, now_s, is_done)
+            is_success = self._workload.is_success(data)
+            self._record_response(client, data, now_s, is_success)
             if data.find(b"onnection: close", 0, data.find(b"\r\n\r\n")) >= 0:
                 self._close(connection)
-            if is_done:
+            if is_success:
                 self._next(client, now_s)
             else:
-                self._resting.append((now_s + retry_after_s(data), client))
+                self._backing_off.append((now_s + retry_after_s(data), client))
 
-    def _answered(self, client: _Client, data: bytes, now_s: float, is_done: bool) -> None:
-        tally = self.tally
-        tally.answered += 1
+    def _record_response(self, client: _Client, data: bytes, now_s: float, is_success: bool) -> None:
+        stats = self.stats
+        stats.answered += 1
         if self._measuring:
-            if is_done:
-                tally.times.record(int((now_s - client.began_s) * 1e6))
+            if is_success:
+                stats.times.record(int((now_s - client.began_s) * 1e6))
             else:
                 status = int(data[9:12])
-                tally.errors[ERRORS.get(status) or f"refused ({status})"] += 1
+                stats.errors[ERRORS.get(status) or f"refused ({status})"] += 1
         if self._exchanged is not None:
-            self._exchanged(Exchange(client.number, client.meaning, client.began_s, now_s, data))
+            self._exchanged(Exchange(client.number, client.command, client.began_s, now_s, data))
 
     # --- requests ------------------------------------------------------------------------------------------------
 
     def _next(self, client: _Client, now_s: float) -> None:
-        """Let a client that is free make its next request, if one is due."""
+        """Start an idle client's next request, if one is due."""
         if self._ending:
             return
         if not self._interval_s:
@@ -325,33 +363,33 @@ class Generator:
         """Open loop: start the requests that are due, as far as there are free clients."""
         if (too_late := int((now_s - LATE_S - self._due_s) / self._interval_s)) > 0:
             self._due_s += too_late * self._interval_s
-            self.tally.late += too_late if self._measuring else 0
+            self.stats.late += too_late if self._measuring else 0
         while self._free and self._due_s <= now_s:
             due_s = self._due_s
             self._due_s += self._interval_s
             self._start(self._free.popleft(), due_s)
 
     def _start(self, client: _Client, began_s: float) -> None:
-        node, data, client.meaning = self._workload.ask(client.number)
+        node, data, client.command = self._workload.next_request(client.number)
         client.began_s = began_s
         client.sent = False
         connection = client.connections.get(node)
         if connection is None:
             connection = self._open(client, node)
-            client.in_use, connection.unsent = connection, data  # sent when the connection is there
+            client.in_use, connection.unsent = connection, data  # sent once connected
         else:
             client.in_use, connection.unsent = connection, data
             self._write(connection)
 
     def _write(self, connection: _Connection) -> None:
-        """Send the unsent bytes; if the socket does not take all, the rest follows when it does."""
+        """Send as much of the request as the socket accepts, and wait to send the rest."""
         client, data = connection.client, connection.unsent
         try:
             sent = connection.socket.send(data)
         except BlockingIOError:
             sent = 0
         except OSError:
-            self._lost(client, perf_counter(), "broken connection" if client.sent else "no connection")
+            self._abandon(client, perf_counter(), "broken connection" if client.sent else "no connection")
             return
         client.sent = client.sent or sent > 0
         connection.unsent = data[sent:]
@@ -367,12 +405,12 @@ class Generator:
         if self._tls is None:
             opened = socket.socket(family, socket.SOCK_STREAM)
         else:
-            opened = secure.connected(self._tls, self._hosts[node], family, address)
+            opened = connect_tls(self._tls, self._hosts[node], family, address)
         opened.setblocking(False)
         opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection = client.connections[node] = _Connection(client, node, opened)
         if self._tls is None:
-            with contextlib.suppress(OSError):  # in progress; whether it fails is seen when something is sent
+            with contextlib.suppress(OSError):  # in progress; a failure shows on the first send
                 opened.connect(address)
         self._selector.register(opened, connection.events, connection)
         return connection
@@ -382,36 +420,36 @@ class Generator:
         connection.socket.close()
         del connection.client.connections[connection.node]
 
-    def _lost(self, client: _Client, now_s: float, why: str) -> None:
-        """The request of this client gets no answer any more: its connection is given up."""
+    def _abandon(self, client: _Client, now_s: float, why: str) -> None:
+        """Give up on the client's request, close its connection and count the error."""
         assert client.in_use is not None
         self._close(client.in_use)
         client.in_use = None
         if self._measuring:
-            self.tally.errors[why] += 1
+            self.stats.errors[why] += 1
         if self._exchanged is not None:
-            self._exchanged(Exchange(client.number, client.meaning, client.began_s, now_s, b"", client.sent))
-        self._resting.append((now_s, client))
+            self._exchanged(Exchange(client.number, client.command, client.began_s, now_s, b"", client.sent))
+        self._backing_off.append((now_s, client))
 
     def _tick(self, now_s: float) -> None:
         for client in self._clients:
             if client.in_use is not None and now_s - client.began_s > self._timeout_s:
-                self._lost(client, now_s, "timeout")
-        resting, self._resting = self._resting, []
-        for until_s, client in resting:
+                self._abandon(client, now_s, "timeout")
+        backing_off, self._backing_off = self._backing_off, []
+        for until_s, client in backing_off:
             if until_s <= now_s:
                 self._next(client, now_s)
             else:
-                self._resting.append((until_s, client))
+                self._backing_off.append((until_s, client))
 
 
-def queued_s() -> float:
-    """The seconds that this process has waited for a processor; 0 where the system does not count."""
+def run_queue_wait_s() -> float:
+    """Return the seconds that this process has waited for a CPU; 0 if the OS does not report it."""
     share = share_of("self")
     return share.waited_s if share else 0.0
 
 
-def _resolved(address: Address) -> tuple[socket.AddressFamily, Any]:
-    """The family and the address for ``connect``. Raises ``OSError`` for an unknown name."""
+def _resolve(address: Address) -> tuple[socket.AddressFamily, Any]:
+    """Return the family and socket address for ``connect``. Raises ``OSError`` for an unknown host."""
     family, _, _, _, found = socket.getaddrinfo(*address, type=socket.SOCK_STREAM)[0]
     return family, found

@@ -1,60 +1,62 @@
-"""HTTP/1.1 for the generator: whole requests as bytes, and the ends of answers.
-
-Of an answer it reads the status, the length, and when to ask again.
-"""
+"""Minimal HTTP/1.1 and TLS for the load generator: encodes requests and finds the end of each response."""
 
 from __future__ import annotations
 
 import re
+import socket
+import ssl
+from typing import Any
+
+from impl.client.connections import tls_of_clients
 
 _LENGTH = re.compile(rb"\r\nContent-Length:[ \t]*([0-9]+)", re.IGNORECASE)
 _RETRY_AFTER = re.compile(rb"\r\nRetry-After:[ \t]*([0-9]+)", re.IGNORECASE)
 _CHUNKED = re.compile(rb"\r\nTransfer-Encoding:[ \t]*chunked", re.IGNORECASE)
 
 
-class NotHttp(ValueError):
-    """A server sent something that the generator does not understand as an answer."""
+class InvalidHttp(ValueError):
+    """An HTTP message has neither a length nor chunked encoding."""
 
 
-def encoded(method: str, path: str, headers: dict[str, str], body: bytes | None) -> bytes:
-    """A whole request; the length of its body is added to the headers."""
+def encode_http(method: str, path: str, headers: dict[str, str], body: bytes | None) -> bytes:
+    """Encode a request, adding ``Content-Length`` if it has a body."""
     if body is not None:
         headers = {**headers, "Content-Length": str(len(body))}
     lines = [f"{method} {path} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "", ""]
     return "\r\n".join(lines).encode("ascii") + (body or b"")
 
 
-def end_of(answer: bytes) -> int:
-    """The length of the answer that begins here; 0 if it is not complete. Raises ``NotHttp``."""
-    head = answer.find(b"\r\n\r\n")
+def message_length(response: bytes) -> int:
+    """Return the length of the HTTP message at the start of the buffer; 0 if incomplete. Raises ``InvalidHttp``."""
+    head = response.find(b"\r\n\r\n")
     if head < 0:
         return 0
-    if found := _LENGTH.search(answer, 0, head):
+    if found := _LENGTH.search(response, 0, head):
         end = head + 4 + int(found[1])
-        return end if len(answer) >= end else 0
-    if _CHUNKED.search(answer, 0, head) is None:
-        raise NotHttp(f"an answer does not say how long it is: {answer[:80]!r}")
-    return _end_of_chunks(answer, head + 4)
+        return end if len(response) >= end else 0
+    if _CHUNKED.search(response, 0, head) is None:
+        raise InvalidHttp(f"an answer does not say how long it is: {response[:80]!r}")
+    return _end_of_chunks(response, head + 4)
 
 
-def _end_of_chunks(answer: bytes, at: int) -> int:
-    while (line := answer.find(b"\r\n", at)) >= 0:
-        size = int(answer[at:line].partition(b";")[0], 16)
+def _end_of_chunks(response: bytes, at: int) -> int:
+    while (line := response.find(b"\r\n", at)) >= 0:
+        size = int(response[at:line].partition(b";")[0], 16)
         at = line + 2 + size + 2
         if size == 0:
-            return at if len(answer) >= at else 0
+            return at if len(response) >= at else 0
     return 0
 
 
-def retry_after_s(answer: bytes) -> int:
-    """The seconds that the answer asks its client to wait; 0 if it does not say."""
-    found = _RETRY_AFTER.search(answer, 0, answer.find(b"\r\n\r\n"))
+def retry_after_s(response: bytes) -> int:
+    """Return the seconds in the ``Retry-After`` header; 0 if there is none."""
+    found = _RETRY_AFTER.search(response, 0, response.find(b"\r\n\r\n"))
     return int(found[1]) if found else 0
 
 
-def body_of(answer: bytes) -> bytes:
-    """The body of a whole answer."""
-    head, _, body = answer.partition(b"\r\n\r\n")
+def message_body(response: bytes) -> bytes:
+    """Return the body of a complete HTTP message, decoding chunks."""
+    head, _, body = response.partition(b"\r\n\r\n")
     if _LENGTH.search(head):
         return body
     parts, at = [], 0
@@ -63,3 +65,46 @@ def body_of(answer: bytes) -> bytes:
         parts.append(body[start : start + size])
         at = start + size + 2
     return b"".join(parts)
+
+
+HANDSHAKE_S = 5.0
+"""Timeout for connecting, and for the TLS handshake."""
+
+
+class NonBlockingTlsSocket(ssl.SSLSocket):
+    """A TLS socket that raises a plain socket's errors and buffers no data that a selector would miss."""
+
+    def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
+        try:
+            data = super().recv(buflen, flags)
+            while self.pending():
+                data += super().recv(buflen, flags)
+        except ssl.SSLWantReadError as error:
+            raise BlockingIOError from error
+        return data
+
+    def send(self, data: Any, flags: int = 0) -> int:
+        try:
+            return super().send(data, flags)
+        except ssl.SSLWantWriteError as error:
+            raise BlockingIOError from error
+
+
+def tls_context() -> ssl.SSLContext:
+    """Return the generator's TLS context. Raises ``CertificateUnusable``."""
+    made = tls_of_clients()
+    made.sslsocket_class = NonBlockingTlsSocket
+    return made
+
+
+def connect_tls(tls: ssl.SSLContext, host: str, family: socket.AddressFamily, address: Any) -> socket.socket:
+    """Connect and complete the handshake, blocking. On failure, return an unconnected socket, whose first write fails.
+    """
+    opened = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        opened.settimeout(HANDSHAKE_S)
+        opened.connect(address)
+        return tls.wrap_socket(opened, server_hostname=host)
+    except OSError:
+        opened.close()
+        return socket.socket(family, socket.SOCK_STREAM)

@@ -1,8 +1,8 @@
-"""One node of PySyncObj with its journal, behind as little HTTP as the generator needs.
+"""Runs one PySyncObj node behind a minimal HTTP server, until it is killed.
 
-``python -m harness.bench.load.pysyncobj_node HTTP_PORT JOURNAL OWN_ADDRESS ADDRESS...`` runs until it is killed.
-PySyncObj has a thread of its own, which answers a request when its value is applied; this one reads them. ``POST /put``
-appends the body to a replicated list; ``POST /leader`` tells whether this node leads.
+Usage: ``python -m harness.bench.load.pysyncobj_node HTTP_PORT JOURNAL OWN_ADDRESS ADDRESS...``. ``POST /put`` appends
+the body to a replicated list, and PySyncObj's thread responds once it is applied. ``POST /leader`` returns whether this
+node is the leader.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Any
 
 from pysyncobj import SyncObj, SyncObjConf, replicated
 
-from harness.bench.load.http1 import NotHttp, body_of, end_of
+from harness.bench.load.http1 import InvalidHttp, message_body, message_length
 
 HOST = "127.0.0.1"
 
@@ -24,7 +24,7 @@ class Values(SyncObj):  # type: ignore[misc]  # PySyncObj has no types
     """The replicated list."""
 
     def __init__(self, own: str, others: list[str], journal: str) -> None:
-        # Without batches a command is sent on at once, instead of with the next tick.
+        # Without batching, a command is replicated at once instead of at the next tick.
         super().__init__(own, others, SyncObjConf(journalFile=journal, appendEntriesUseBatch=False))
         self.values: list[bytes] = []
 
@@ -34,8 +34,8 @@ class Values(SyncObj):  # type: ignore[misc]  # PySyncObj has no types
         self.values.append(value)
 
 
-def answer(connection: socket.socket, status: int, body: bytes) -> None:
-    with contextlib.suppress(OSError):  # the client has gone
+def respond(connection: socket.socket, status: int, body: bytes) -> None:
+    with contextlib.suppress(OSError):  # the client has disconnected
         connection.sendall(b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))
 
 
@@ -63,32 +63,32 @@ def main(arguments: list[str]) -> None:
                     selector.unregister(ready)
                     del received[ready]
                     ready.close()
-                elif is_whole(request):
+                elif is_complete(request):
                     received[ready] = b""
                     serve(values, ready, request)
 
 
-def is_whole(request: bytes) -> bool:
-    """Whether a request has ended; one that names no length has no body."""
+def is_complete(request: bytes) -> bool:
+    """Return whether the request is complete. One without a length has no body."""
     try:
-        return end_of(request) > 0
-    except NotHttp:
+        return message_length(request) > 0
+    except InvalidHttp:
         return True
 
 
 def serve(values: Values, connection: socket.socket, request: bytes) -> None:
-    """Answer one request, now or when its value is applied."""
+    """Respond to one request, now or when its value is applied."""
 
     def applied(result: None, error: int) -> None:
-        answer(connection, 503 if error else 200, b"")
+        respond(connection, 503 if error else 200, b"")
 
     if request.startswith(b"POST /leader "):
         leads = values._isLeader() and values.isReady()
-        answer(connection, 200, b"yes" if leads else b"no")
+        respond(connection, 200, b"yes" if leads else b"no")
     elif request.startswith(b"POST /put "):
-        values.put(body_of(request), callback=applied)
+        values.put(message_body(request), callback=applied)
     else:
-        answer(connection, 404, b"")
+        respond(connection, 404, b"")
 
 
 if __name__ == "__main__":

@@ -1,80 +1,24 @@
-"""The report of a load: the object that ``--json`` prints, and the table for people."""
+"""Formats load results as terminal tables, as a comparison of two reports, and as an HTML page with plots."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
-from datetime import UTC, datetime
-from pathlib import Path
 
-import msgspec
-from rich.console import Console, Group
-from rich.table import Table
-from rich.text import Text
+from harness.bench.load.results import Load, LoadRun, Report, Row
+from harness.bench.results import TEXT_COLUMNS, Table, format_number
+from linearizability.report import html_document
+from linearizability.report.formatting import escaped, plural
+from linearizability.report.html_document import Column, document, note, section, stylesheet
+from linearizability.report.line_plot import Axis, Line, figure, linear_axis, log_axis
 
-from harness.bench.load.results import LoadRun, Row, Step, rows_of
-from harness.run.checker_process import Judgement
-from linearizability.report.formatting import plural
-
-FORMAT = 1
-
-WIDTH = 200
-"""Characters in a line that is printed to a file: enough for every table."""
+PERCENTILES = ((0.0, "0"), (0.5, "50%"), (0.9, "90%"), (0.99, "99%"), (0.999, "99.9%"), (0.9999, "99.99%"))
+"""The ticks of the latency plot's x axis."""
 
 
-class Report(msgspec.Struct, frozen=True):
-    """All runs of one ``telegraft bench load``."""
-
-    format: int
-    at: datetime
-    cluster: list[str]
-    rows: list[Row]
-    runs: list[LoadRun]
-    check: Judgement | None = None  # of the history that ``--check`` recorded
-
-
-def report_of(cluster: Sequence[str], runs: Sequence[LoadRun], check: Judgement | None = None) -> Report:
-    """The report of these runs, made now."""
-    return Report(FORMAT, datetime.now(UTC), list(cluster), rows_of(runs), list(runs), check)
-
-
-def read_report(file: Path) -> Report:
-    """The report that ``--json`` has written into this file. Raises ``UnusableReport``."""
-    try:
-        report = msgspec.json.decode(file.read_bytes(), type=Report)
-    except OSError as error:
-        raise UnusableReport(f"{file} cannot be read: {error.strerror}") from error
-    except msgspec.MsgspecError as error:
-        raise UnusableReport(f"{file} is not what `telegraft bench load --json` prints: {error}") from error
-    if report.format != FORMAT:
-        raise UnusableReport(f"{file} has format {report.format}, and this version reads {FORMAT}: measure again")
-    return report
-
-
-class UnusableReport(Exception):
-    """A file does not hold the report of a load; the message names it."""
-
-
-def table_of(*columns: str) -> Table:
-    """An empty table; the workload and remarks, which have no title, stand at the left of their columns."""
-    table = Table(box=None, pad_edge=False)
-    for column in columns:
-        table.add_column(
-            column, justify="left" if column in ("workload", "") else "right", no_wrap=column == "workload"
-        )
-    return table
-
-
-def show(rows: Group) -> None:
-    """Print a table and its remarks. In a file or a pipe, nothing is cut to the width of a terminal."""
-    console = Console(highlight=False)
-    if not console.is_terminal:
-        console.width = max(console.width, WIDTH)
-    console.print(rows)
-
-
-def shown(report: Report) -> Group:
-    """The rows as a table, with remarks below."""
-    table = table_of(
+def results_table(report: Report) -> Table:
+    """Return the medians of each load, with the verdict, warnings and derived costs as notes."""
+    headings = (
         "workload",
         "clients",
         "per second",
@@ -84,91 +28,127 @@ def shown(report: Report) -> Group:
         "p99.9",
         "leader µs",
         "follower µs",
-        "",
+        "errors",
     )
+    rows = []
     for row in report.rows:
-        times = [number(ms) for ms in (row.p50_ms, row.p90_ms, row.p99_ms, row.p999_ms)]
-        cpu = ["?" if us is None else f"{us:,.0f}" for us in (row.leader_cpu_us, row.follower_cpu_us)]
-        table.add_row(load_words(row), str(row.clients), f"{row.per_s:,.0f}", *times, *cpu, errors_words(row))
-    return Group(table, *map(Text, remarks(report)))
-
-
-def remarks(report: Report) -> list[str]:
-    """The verdict on the history, doubts about the figures, and the costs of tokens and of log-ins."""
-    said = [f"{load_words(row)}, {plural(row.clients, 'client')}: {row.doubt}." for row in report.rows if row.doubt]
-    said += token_costs(report.rows) + log_in_costs(report.rows)
+        times = map(
+            format_number, (row.p50_ms, row.p90_ms, row.p99_ms, row.p999_ms, row.leader_cpu_us, row.follower_cpu_us)
+        )
+        errors = row.errors | ({"not sent in time": row.late} if row.late else {})
+        listed = ", ".join(f"{count:,} {kind}" for kind, count in errors.items())
+        rows.append([workload_label(row), str(row.clients), f"{row.per_s:,.0f}", *times, listed])
+    notes = [f"{load_label(row)}: {row.doubt}." for row in report.rows if row.doubt]
+    notes += token_costs(report.rows) + login_costs(report.rows)
     if report.check is not None:
-        said.insert(0, f"The history of a short load is {report.check.verdict}: {report.check.reason}.")
-    return said
+        notes.insert(0, f"The history of a short load is {report.check.verdict}: {report.check.reason}.")
+    return Table(headings, rows, notes)
 
 
 def token_costs(rows: Sequence[Row]) -> list[str]:
-    """The cost of a token for the leader, for each load that was measured with and without."""
+    """Describe the leader's extra CPU time for token authentication, for loads measured with and without it."""
     without = {(row.clients, row.rate): row.leader_cpu_us for row in rows if row.workload == "send"}
-    said = []
+    notes = []
     for row in rows:
         before_us, with_us = without.get((row.clients, row.rate)), row.leader_cpu_us
         if row.workload == "send-token" and before_us and with_us:
             change = with_us / before_us - 1
-            said.append(f"{plural(row.clients, 'client')}: a message with a token costs the leader {change:+.0%} time.")
-    return said
+            notes.append(
+                f"{plural(row.clients, 'client')}: a message with a token costs the leader {change:+.0%} CPU time."
+            )
+    return notes
 
 
-def log_in_costs(rows: Sequence[Row]) -> list[str]:
-    """What log-ins do to messages, for each load that was measured with and without."""
+def login_costs(rows: Sequence[Row]) -> list[str]:
+    """Describe the effect of concurrent logins on latency, for loads measured with and without them."""
     without = {(row.clients, row.rate): row for row in rows if row.workload == "send" and row.p50_ms}
     return [
-        f"{plural(row.clients, 'client')}: beside log-ins of {number(row.log_in_ms)} ms, a message takes "
+        f"{plural(row.clients, 'client')}: during logins of {format_number(row.log_in_ms)} ms, a message takes "
         f"{row.p50_ms / alone.p50_ms:.2f} times as long (p50), and {row.p99_ms / alone.p99_ms:.2f} times (p99)."
         for row in rows
         if row.log_in_ms is not None and (alone := without.get((row.clients, row.rate))) is not None
     ]
 
 
-def compared(before: Report, after: Report) -> Group:
-    """The loads that both have, side by side."""
-    then = {(row.workload, row.clients, row.rate): row for row in before.rows}
-    both = [(then[key], row) for row in after.rows if (key := (row.workload, row.clients, row.rate)) in then]
+def comparison_table(before: Report, after: Report) -> Table:
+    """Return the loads that both reports contain, side by side."""
+    earlier = {(row.workload, row.clients, row.rate): row for row in before.rows}
+    both = [(earlier[key], row) for row in after.rows if (key := (row.workload, row.clients, row.rate)) in earlier]
     if not both:
-        said = [
-            f"{name}: " + "; ".join(f"{load_words(row)}, {plural(row.clients, 'client')}" for row in report.rows)
-            for name, report in (("A", before), ("B", after))
-        ]
-        return Group(*map(Text, ["The two have no load in common: workload, clients and rate have to agree.", *said]))
-    table = table_of(
-        "workload",
-        "clients",
-        "A per s",
-        "B per s",
-        "B / A",
-        "A p50 ms",
-        "B",
-        "A p99 ms",
-        "B",
-        "A leader µs",
-        "B",
-    )
+        loads = [f"{name}: {'; '.join(map(load_label, report.rows))}" for name, report in (("A", before), ("B", after))]
+        return Table((), (), ["The reports have no load in common; workload, clients and rate must match.", *loads])
+    headings = ("A per s", "B per s", "B / A", "A p50 ms", "B", "A p99 ms", "B", "A leader µs", "B")
+    rows = []
     for old, new in both:
-        ratio = f"{new.per_s / old.per_s:.2f}" if old.per_s else "?"
-        times = [number(ms) for ms in (old.p50_ms, new.p50_ms, old.p99_ms, new.p99_ms)]
-        cpu = ["?" if us is None else f"{us:,.0f}" for us in (old.leader_cpu_us, new.leader_cpu_us)]
-        rates = (f"{old.per_s:,.0f}", f"{new.per_s:,.0f}")
-        table.add_row(load_words(new), str(new.clients), *rates, ratio, *times, *cpu)
-    doubts = [row.doubt for pair in both for row in pair if row.doubt]
-    return Group(table, *([Text(f"Measure again: {doubts[0]}.")] if doubts else []))
+        rates = f"{old.per_s:,.0f}", f"{new.per_s:,.0f}", f"{new.per_s / old.per_s:.2f}" if old.per_s else "?"
+        times = old.p50_ms, new.p50_ms, old.p99_ms, new.p99_ms, old.leader_cpu_us, new.leader_cpu_us
+        rows.append([workload_label(new), str(new.clients), *rates, *map(format_number, times)])
+    warnings = [f"Measure again: {row.doubt}." for pair in both for row in pair if row.doubt]
+    return Table(("workload", "clients", *headings), rows, warnings[:1])
 
 
-def load_words(row: Row | Step) -> str:
-    """``send``, or ``send at 100/s``."""
-    return f"{row.workload} at {row.rate:g}/s" if row.rate else row.workload
+def workload_label(load: Row | Load) -> str:
+    """Return a label such as ``send`` or ``send at 100/s``."""
+    return f"{load.workload} at {load.rate:g}/s" if load.rate else load.workload
 
 
-def errors_words(row: Row) -> str:
-    """The errors by kind, in words; empty if there were none."""
-    found = {**row.errors, **({"not sent in time": row.late} if row.late else {})}
-    return ", ".join(f"{count:,} {kind}" for kind, count in found.items())
+def load_label(load: Row | Load) -> str:
+    """Return a label such as ``send, 16 clients``."""
+    return f"{workload_label(load)}, {plural(load.clients, 'client')}"
 
 
-def number(ms: float) -> str:
-    """Milliseconds in three digits."""
-    return f"{ms:,.0f}" if ms >= 100 else f"{ms:.1f}" if ms >= 10 else f"{ms:.2f}"
+def render(report: Report) -> str:
+    """Return the HTML page: the medians of all runs, and plots and node usage of each load's median run."""
+    median_runs = []
+    for load in dict.fromkeys(run.step for run in report.runs):
+        runs = sorted((run for run in report.runs if run.step == load), key=lambda run: run.per_s)
+        median_runs.append(runs[len(runs) // 2])
+    main = section("results", "Results", _html(results_table(report)))
+    for heading in dict.fromkeys(workload_label(run.step) for run in median_runs):
+        plots = _plots([run for run in median_runs if workload_label(run.step) == heading and run.per_s])
+        main += section("load-" + heading.partition(" ")[0], heading, f'<div class="figures">{plots}</div>')
+    main += section("nodes", "Nodes", _html(_nodes_table(median_runs)))
+    name = f"{report.at:%Y-%m-%d %H:%M} UTC, {', '.join(report.cluster)}"
+    footer, style = "Generated by <code>telegraft bench load</code>.", stylesheet("report.css")
+    return document("Load – Telegraft", "Telegraft, load test", main, name=name, footer=footer, style=style)
+
+
+def _html(table: Table) -> str:
+    columns = [Column(heading, "" if heading in TEXT_COLUMNS else "n") for heading in table.headings]
+    notes = "".join(f'<p class="warning">{escaped(text)}</p>' for text in table.notes)
+    return html_document.table(columns, [list(map(str, row)) for row in table.rows]) + notes
+
+
+def _nodes_table(runs: Sequence[LoadRun]) -> Table:
+    rows = []
+    for run in runs:
+        for node in run.nodes:
+            used = map(format_number, (node.cpu_share, node.cpu_us, node.memory_mb, node.syncs_per_commit))
+            role = "leader" if node.leads else ""
+            rows.append([workload_label(run.step), f"{run.step.clients:,}", str(node.node_id), *used, role])
+    return Table(("workload", "clients", "node", "cores", "CPU µs per request", "RSS MB", "fsyncs per entry", ""), rows)
+
+
+def _plots(runs: Sequence[LoadRun]) -> str:
+    """Plot one workload's latency, throughput and CPU use."""
+    if not runs:
+        return note("No request succeeded.")
+    latencies, throughputs = [], []
+    for run in runs:
+        name, requests = plural(run.step.clients, "client"), run.per_s * run.seconds
+        # A percentile is meaningful only if at least one request took longer.
+        latencies.append(
+            Line(name, [(q, ms) for q, ms in run.times_ms if q <= PERCENTILES[-1][0] and requests * (1 - q) >= 1])
+        )
+        throughputs += [Line(name, run.over_time)] if run.over_time else []
+    percentiles = Axis(PERCENTILES, lambda q: -math.log10(1 - q))  # 90%, 99% and 99.9% are equally spaced
+    times = log_axis([ms for line in latencies for _, ms in line.points if ms] or [1], "ms")
+    plots = figure("Latency by percentile", latencies, percentiles, times)
+    if throughputs:
+        seconds, rate = map(max, zip(*(point for line in throughputs for point in line.points), strict=True))
+        plots += figure("Throughput", throughputs, linear_axis(seconds, "seconds"), linear_axis(rate, "per second"))
+    if used := [(n.node_id, run.step.clients, n.cpu_share) for run in runs for n in run.nodes if n.cpu_share]:
+        ids, clients, cores = zip(*used, strict=True)
+        lines = [Line(f"node {node}", [use[1:] for use in used if use[0] == node]) for node in sorted(set(ids))]
+        plots += figure("CPU use", lines, log_axis(clients, "clients"), linear_axis(max(cores), "cores"))
+    return plots

@@ -1,28 +1,35 @@
-"""The results of loads: one ``LoadRun`` for each run, and one ``Row`` with the medians of all runs of one load.
+"""The results of load tests, which are also the JSON format of ``telegraft bench load --json``.
 
-Both are written and read as JSON. None stands for a figure that a node did not tell.
+None stands for a counter that a node did not report.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from itertools import pairwise
+from pathlib import Path
 from statistics import median
 
 import msgspec
 
-from harness.bench.load.generator import Tally
-from harness.bench.load.nodes import Counters
+from harness.bench.load.cluster import Counters
+from harness.bench.load.generator import Stats
+from harness.bench.measurement import InputError
+from harness.run.checker_process import Judgement
 
-PLOTTED = (0.0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9995, 0.9999, 1.0)
-"""The shares of answers whose times are kept of each run."""
-
-PLOTTED_S = 0.5
-"""The shortest interval between two kept values of the throughput."""
+FORMAT = 1
 
 
-class Step(msgspec.Struct, frozen=True):
+SAVED_QUANTILES = (0.0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9995, 0.9999, 1.0)
+"""The latency quantiles that are saved for each run."""
+
+SAVED_INTERVAL_S = 0.5
+"""The minimum interval between saved throughput samples."""
+
+
+class Load(msgspec.Struct, frozen=True):
     """One load: ``clients`` in a closed loop, or ``rate`` requests/s by at most ``clients``."""
 
     workload: str
@@ -30,21 +37,21 @@ class Step(msgspec.Struct, frozen=True):
     rate: float = 0.0
 
 
-class NodeUse(msgspec.Struct, frozen=True):
+class NodeUsage(msgspec.Struct, frozen=True):
     """The resources that one node used from the first request of a run to the last."""
 
     node_id: int
     leads: bool
-    cpu_us: float | None = None  # for each request that was answered, by whichever node
+    cpu_us: float | None = None  # per response of any node
     cpu_share: float | None = None  # of one core
     memory_mb: float | None = None
     syncs_per_commit: float | None = None
 
 
 class LoadRun(msgspec.Struct, frozen=True):
-    """One load, once. Rates and percentiles are those of requests that were done; a batch counts as its messages."""
+    """One run of one load. Rates and percentiles cover successful requests; a batch counts as its messages."""
 
-    step: Step
+    step: Load
     seconds: float
     per_s: float
     p50_ms: float
@@ -53,16 +60,16 @@ class LoadRun(msgspec.Struct, frozen=True):
     p999_ms: float
     max_ms: float
     errors: dict[str, int]  # by kind, from the end of the warm-up on
-    late: int  # requests that were due, and not sent because all clients were waiting
+    late: int  # requests not sent because all clients were waiting
     leader_changes: float | None
-    generator_busy: float  # share of the time
-    generator_lag_us: float  # for how long an answer waited for the generator, on average
-    generator_waited: float  # for a processor, share of the time
-    doubt: str  # why the figures are not those of the nodes alone; empty if they are
-    nodes: list[NodeUse]
-    times_ms: list[tuple[float, float]]  # share of the answers, and the time within which they came
-    over_time: list[tuple[float, float]]  # seconds of the run, and the throughput since the last ones
-    log_ins_ms: list[float] = []  # the times of the log-ins beside the load
+    generator_busy: float  # fraction of time
+    generator_lag_us: float  # mean time that a response waited to be read
+    generator_waited: float  # fraction of time spent waiting for a CPU
+    doubt: str  # a warning that the generator or the machine distorted the results, or ""
+    nodes: list[NodeUsage]
+    times_ms: list[tuple[float, float]]  # (quantile, latency)
+    over_time: list[tuple[float, float]]  # (seconds, throughput since the previous sample)
+    log_ins_ms: list[float] = []  # durations of the background logins
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -80,56 +87,55 @@ class Row(msgspec.Struct, frozen=True):
     errors: dict[str, int]
     late: int
     leader_cpu_us: float | None
-    follower_cpu_us: float | None  # of all followers, on average
-    doubt: str  # of the first run that has one
-    log_in_ms: float | None = None  # the median time of a log-in beside the load
+    follower_cpu_us: float | None  # median over all followers
+    doubt: str  # the first warning of any run
+    log_in_ms: float | None = None  # median duration of the background logins
 
 
-def run_of(
-    step: Step,
-    tally: Tally,
+def summarize_run(
+    load: Load,
+    stats: Stats,
     per_request: int,
     elapsed_s: float,
     nodes: Sequence[tuple[int, bool, Counters, Counters]],
-    log_ins_s: Sequence[float] = (),
+    logins_s: Sequence[float] = (),
 ) -> LoadRun:
-    """The run of a tally. ``nodes``: id, whether it leads, and its counters before and after ``elapsed_s`` of load.
-    ``log_ins_s``: the time of each log-in beside it."""
-    times = tally.times
+    """Summarize a run. ``nodes`` has each node's id, whether it leads, and its counters before and after the run."""
+    times = stats.times
     changes = [
         after.leader_changes - before.leader_changes
         for _, _, before, after in nodes
         if after.leader_changes is not None and before.leader_changes is not None
     ]
     return LoadRun(
-        step=step,
-        seconds=round(tally.seconds, 3),
-        per_s=round(tally.per_s * per_request, 1),
+        step=load,
+        seconds=round(stats.seconds, 3),
+        per_s=round(stats.per_s * per_request, 1),
         p50_ms=_ms(times.percentile(0.5)),
         p90_ms=_ms(times.percentile(0.9)),
         p99_ms=_ms(times.percentile(0.99)),
         p999_ms=_ms(times.percentile(0.999)),
         max_ms=_ms(times.longest_us),
-        errors=dict(tally.errors),
-        late=tally.late,
+        errors=dict(stats.errors),
+        late=stats.late,
         leader_changes=max(changes, default=None),
-        generator_busy=round(tally.busy, 3),
-        generator_lag_us=round(tally.lag_us, 1),
-        generator_waited=round(tally.waited, 3),
-        doubt=tally.doubt,
-        nodes=[_use(*node, tally.answered, elapsed_s) for node in nodes],
-        times_ms=[(share, _ms(times.percentile(share))) for share in PLOTTED],
-        over_time=_throughput(tally.over_time, per_request),
-        log_ins_ms=[round(taken_s * 1000, 1) for taken_s in log_ins_s],
+        generator_busy=round(stats.busy, 3),
+        generator_lag_us=round(stats.lag_us, 1),
+        generator_waited=round(stats.waited, 3),
+        doubt=stats.warning,
+        nodes=[_use(*node, stats.answered, elapsed_s) for node in nodes],
+        times_ms=[(share, _ms(times.percentile(share))) for share in SAVED_QUANTILES],
+        over_time=_throughput(stats.over_time, per_request),
+        log_ins_ms=[round(taken_s * 1000, 1) for taken_s in logins_s],
     )
 
 
-def _use(node_id: int, leads: bool, before: Counters, after: Counters, answered: int, elapsed_s: float) -> NodeUse:
+def _use(node_id: int, leads: bool, before: Counters, after: Counters, answered: int, elapsed_s: float) -> NodeUsage:
     cpu_s, syncs, commits = (
         None if (then := getattr(before, name)) is None or (now := getattr(after, name)) is None else now - then
         for name in ("cpu_s", "syncs", "commits")
     )
-    return NodeUse(
+    return NodeUsage(
         node_id,
         leads,
         cpu_us=round(cpu_s / answered * 1e6, 1) if cpu_s is not None and answered else None,
@@ -142,7 +148,7 @@ def _use(node_id: int, leads: bool, before: Counters, after: Counters, answered:
 def _throughput(over_time: Sequence[tuple[float, int]], per_request: int) -> list[tuple[float, float]]:
     kept = [(0.0, 0)]
     for at_s, count in over_time:
-        if at_s >= kept[-1][0] + PLOTTED_S:
+        if at_s >= kept[-1][0] + SAVED_INTERVAL_S:
             kept.append((at_s, count))
     return [
         (round(now_s, 2), round((count - before) / (now_s - then_s) * per_request, 1))
@@ -154,15 +160,15 @@ def _ms(us: float) -> float:
     return round(us / 1000, 3)
 
 
-def rows_of(runs: Sequence[LoadRun]) -> list[Row]:
-    """One row for each load, in the order in which they were first on."""
-    by_step: dict[Step, list[LoadRun]] = {}
+def summarize_loads(runs: Sequence[LoadRun]) -> list[Row]:
+    """Return one row of medians per load, in order of first appearance."""
+    by_step: dict[Load, list[LoadRun]] = {}
     for run in runs:
         by_step.setdefault(run.step, []).append(run)
-    return [_row(step, of_step) for step, of_step in by_step.items()]
+    return [_row(load, of_step) for load, of_step in by_step.items()]
 
 
-def _row(step: Step, runs: Sequence[LoadRun]) -> Row:
+def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
     errors: Counter[str] = Counter()
     for run in runs:
         errors.update(run.errors)
@@ -172,9 +178,9 @@ def _row(step: Step, runs: Sequence[LoadRun]) -> Row:
         for leads in (True, False)
     )
     return Row(
-        workload=step.workload,
-        clients=step.clients,
-        rate=step.rate,
+        workload=load.workload,
+        clients=load.clients,
+        rate=load.rate,
         runs=len(runs),
         per_s=median(run.per_s for run in runs),
         p50_ms=median(run.p50_ms for run in runs),
@@ -188,3 +194,32 @@ def _row(step: Step, runs: Sequence[LoadRun]) -> Row:
         doubt=next((run.doubt for run in runs if run.doubt), ""),
         log_in_ms=median(log_ins_ms) if log_ins_ms else None,
     )
+
+
+class Report(msgspec.Struct, frozen=True):
+    """All runs of one ``telegraft bench load``."""
+
+    format: int
+    at: datetime
+    cluster: list[str]
+    rows: list[Row]
+    runs: list[LoadRun]
+    check: Judgement | None = None  # of the history that ``--check`` recorded
+
+
+def make_report(cluster: Sequence[str], runs: Sequence[LoadRun], check: Judgement | None = None) -> Report:
+    """Return a report of these runs, with the current time."""
+    return Report(FORMAT, datetime.now(UTC), list(cluster), summarize_loads(runs), list(runs), check)
+
+
+def read_report(file: Path) -> Report:
+    """Read a report saved from ``--json``. Raises ``InputError``."""
+    try:
+        report = msgspec.json.decode(file.read_bytes(), type=Report)
+    except OSError as error:
+        raise InputError(f"{file} cannot be read: {error.strerror}") from error
+    except msgspec.MsgspecError as error:
+        raise InputError(f"{file} is not the output of `telegraft bench load --json`: {error}") from error
+    if report.format != FORMAT:
+        raise InputError(f"{file} has format {report.format}, but this version reads format {FORMAT}; measure again")
+    return report

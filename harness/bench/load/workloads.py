@@ -1,139 +1,193 @@
-"""The workloads of the clients: one class for each, which makes its users and chats beforehand.
-
-To add one, write its class and name it in ``WORKLOADS``.
-"""
+"""The chat workloads of ``telegraft bench load``. To add one, write its class and register it in ``WORKLOADS``."""
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Mapping
-from functools import partial
+from functools import cache, partial
 from itertools import cycle
 from random import Random
-from typing import ClassVar, Protocol
+from typing import ClassVar
 
-from harness.bench.load.generator import Ask, succeeded
-from harness.bench.load.log_ins import Account
-from harness.bench.load.nodes import Group
-from harness.bench.load.requests import Requests
-from harness.bench.load.setting_up import SettingUp, together
+from harness.bench.load.accounts import Account, Setup, run_concurrently
+from harness.bench.load.cluster import Endpoints
+from harness.bench.load.generator import RawRequest, Workload
+from harness.bench.load.http1 import encode_http
+from impl.chat.commands import ReadMessages, Send
+from impl.client.identity import user_header
+from impl.client.requests import Request, events_request, request_of, requests_of_many
 from impl.http.limits import TEXT_MAX_CHARACTERS
 
 TEXT = "x" * 100
-"""A message of usual length."""
+"""A message of typical length."""
 
 PAGE = 10
 """Messages in the page that a read returns."""
 
 USERS = 20
-"""Users who write in turns: a node takes only so much from one of them (``user_writes_per_s``)."""
+"""Writes rotate among this many users, to stay under the rate limit ``user_writes_per_s``."""
 
 USERS_IN_SESSION = 5
-"""The same for users who log in, which a node allows an address fifty times at once."""
+"""Fewer users if they log in, because a node allows a burst of only 50 logins per address."""
 
 CHATS = 500
-CHATS_OF_ONE = 5
+CHATS_PER_USER = 5
 
 
-class Ready(Protocol):
-    """A workload that can begin. ``per_request`` is the number of messages or reads in one request; ``leader`` is the
-    number of the node that leads now."""
+_PLACEHOLDER = "TRANSACTION-TRANSACTION"
+"""Placeholder for a transaction id, or its prefix, in a request template."""
 
-    per_request: ClassVar[int]
-    leader: int
-
-    def ask(self, client: int) -> Ask:
-        """The next request of a client."""
-
-    def is_done(self, answer: bytes) -> bool:
-        """Whether an answer says that everything was done that was asked."""
+RUN_CHARACTERS = 9
+_DIGITS = len(_PLACEHOLDER) - RUN_CHARACTERS
 
 
-class Chatting(Ready, Protocol):
+def new_run_id() -> str:
+    """Return a random id of ``RUN_CHARACTERS`` characters."""
+    return secrets.token_hex(RUN_CHARACTERS // 2) + "-"
+
+
+class RequestTemplates:
+    """Caches the Python client's encoded requests, and fills in transaction ids that start with the run id."""
+
+    def __init__(self, hosts: list[str], run: str) -> None:
+        self._hosts = hosts
+        self._run = run
+        self._sent = 0
+        self.tokens: Mapping[int, str] = {}
+        """The token of each user's session; the requests of other users name the user instead."""
+        self._parts = cache(self._parts_of)
+        self._many = cache(self._many_of)
+        self._read = cache(self._read_of)
+
+    def send(self, node: int, user: int, chat: int, text: str) -> RawRequest:
+        """Return a request that sends one message with a new transaction id."""
+        self._sent += 1
+        txn_id = f"{self._run}{self._sent}"
+        before, after = self._parts(node, user, chat, text)
+        return RawRequest(node, before + txn_id.encode() + after, Send(user, chat, txn_id, text))
+
+    def send_many(self, node: int, user: int, chat: int, text: str, count: int) -> RawRequest:
+        """Return a request that sends ``count`` messages with new transaction ids."""
+        self._sent += 1
+        txn_id = f"{self._run}{self._sent:0{_DIGITS}}"
+        return RawRequest(
+            node, self._many(node, user, chat, text, count).replace(_PLACEHOLDER.encode(), txn_id.encode())
+        )
+
+    def read(self, node: int, user: int, chat: int, limit: int) -> RawRequest:
+        """Return a linearizable read of a chat's first messages."""
+        return self._read(node, user, chat, limit)
+
+    def listen(self, node: int, user: int, chat: int) -> RawRequest:
+        """Return a request for a chat's event stream."""
+        return RawRequest(
+            node, encode_request(events_request(user, None, chat), self._hosts[node], self.tokens.get(user, ""))
+        )
+
+    def _parts_of(self, node: int, user: int, chat: int, text: str) -> tuple[bytes, bytes]:
+        data = encode_request(
+            request_of(Send(user, chat, _PLACEHOLDER, text)), self._hosts[node], self.tokens.get(user, "")
+        )
+        before, _, after = data.partition(_PLACEHOLDER.encode())
+        return before, after
+
+    def _many_of(self, node: int, user: int, chat: int, text: str, count: int) -> bytes:
+        """Return the template of a batch. The placeholder is as long as an id, so ``Content-Length`` stays valid."""
+        assert len(_PLACEHOLDER) == len(self._run) + _DIGITS
+        ((_, request),) = requests_of_many(
+            [Send(user, chat, f"{_PLACEHOLDER}.{number}", text) for number in range(count)]
+        )
+        return encode_request(request, self._hosts[node], self.tokens.get(user, ""))
+
+    def _read_of(self, node: int, user: int, chat: int, limit: int) -> RawRequest:
+        query = ReadMessages(user, chat, 0, limit)
+        return RawRequest(node, encode_request(request_of(query), self._hosts[node], self.tokens.get(user, "")), query)
+
+
+def encode_request(request: Request, host: str, token: str = "") -> bytes:
+    """Encode a client request for ``host``, authenticated by ``token`` or else by the user header."""
+    headers = {"Host": host, **request.headers}
+    if token:
+        headers |= {"Authorization": f"Bearer {token}"}
+    elif request.actor is not None:
+        headers |= user_header(request.actor)
+    return encode_http(request.method, request.path, headers, request.body)
+
+
+class ChatWorkload(Workload):
     """A workload on the chat service."""
 
-    async def prepare(self, make: SettingUp, clients: int) -> None:
-        """Make the users and chats for this number of clients."""
+    def __init__(self, endpoints: Endpoints, run: str) -> None:
+        self.leader = endpoints.leader
+        self._nodes = len(endpoints.ids)
+        self._requests = RequestTemplates(endpoints.hosts, run)
+
+    async def prepare(self, setup: Setup, clients: int) -> None:
+        """Create the users and chats for this many clients."""
+        raise NotImplementedError
 
 
-class _Load:
-    """The common part of the workloads."""
+class _OneChat(ChatWorkload):
+    """A workload in one chat that starts with a page of messages. Its users take turns."""
 
-    per_request: ClassVar[int] = 1
-
-    def __init__(self, group: Group, run: str) -> None:
-        self.leader = group.leader
-        self._nodes = len(group.ids)
-        self._requests = Requests(group.hosts, run)
-
-    def is_done(self, answer: bytes) -> bool:
-        return succeeded(answer)
-
-
-class _OneChat(_Load):
-    """One chat, which has a page of messages, and in which users write in turns."""
-
-    async def prepare(self, make: SettingUp, clients: int) -> None:
-        users = await self._new_users(make)
-        self._requests.tokens = make.tokens
-        self._chat = await make.chat(users[0])
-        await together([partial(make.join, user, self._chat) for user in users[1:]])
+    async def prepare(self, setup: Setup, clients: int) -> None:
+        users = await self._new_users(setup)
+        self._requests.tokens = setup.tokens
+        self._chat = await setup.chat(users[0])
+        await run_concurrently([partial(setup.join, user, self._chat) for user in users[1:]])
         self._users = cycle(users)
         for _ in range(PAGE):
-            await make.send(users[0], self._chat, TEXT)
+            await setup.send(users[0], self._chat, TEXT)
 
-    async def _new_users(self, make: SettingUp) -> list[int]:
-        return await together([make.user] * USERS)
-
-    def _next_user(self) -> int:
-        """The user whose turn it is."""
-        return next(self._users)
+    async def _new_users(self, setup: Setup) -> list[int]:
+        return await run_concurrently([setup.user] * USERS)
 
 
-class Send(_OneChat):
+class SendToLeader(_OneChat):
     """One message in each request, at the leader."""
 
     text: ClassVar[str] = TEXT
 
-    def ask(self, client: int) -> Ask:
-        return self._requests.send(self.leader, self._next_user(), self._chat, self.text)
+    def next_request(self, client: int) -> RawRequest:
+        return self._requests.send(self.leader, next(self._users), self._chat, self.text)
 
 
-class SendWithToken(Send):
-    """The same by a user who has logged in, which shows the cost of a session."""
+class SendWithToken(SendToLeader):
+    """Sends by users who are logged in, which shows the cost of token authentication."""
 
-    async def _new_users(self, make: SettingUp) -> list[int]:
-        return await together([make.user_in_session] * USERS_IN_SESSION)
+    async def _new_users(self, setup: Setup) -> list[int]:
+        return await run_concurrently([setup.user_in_session] * USERS_IN_SESSION)
 
 
-class SendBesideLogIns(Send):
-    """The same while somebody logs in at the leader, again and again (``harness.bench.load.log_ins``)."""
+class SendDuringLogins(SendToLeader):
+    """Sends while another user logs in repeatedly at the leader."""
 
     account: Account
 
-    async def prepare(self, make: SettingUp, clients: int) -> None:
-        await super().prepare(make, clients)
-        self.account = await make.account()
+    async def prepare(self, setup: Setup, clients: int) -> None:
+        await super().prepare(setup, clients)
+        self.account = await setup.account()
 
 
-class Large(Send):
-    """The longest messages."""
+class Large(SendToLeader):
+    """Sends messages of the maximum length."""
 
     text = "x" * TEXT_MAX_CHARACTERS
 
 
 class SendAnywhere(_OneChat):
-    """One message in each request; every client has its node."""
+    """One message in each request, with the clients spread over all nodes."""
 
-    def ask(self, client: int) -> Ask:
-        return self._requests.send(client % self._nodes, self._next_user(), self._chat, TEXT)
+    def next_request(self, client: int) -> RawRequest:
+        return self._requests.send(client % self._nodes, next(self._users), self._chat, TEXT)
 
 
 class SendThroughFollower(_OneChat):
-    """One message in each request; every client has one of the nodes that do not lead, if there are any."""
+    """One message in each request, with the clients spread over the followers, if there are any."""
 
-    def ask(self, client: int) -> Ask:
+    def next_request(self, client: int) -> RawRequest:
         node = (self.leader + 1 + client % max(self._nodes - 1, 1)) % self._nodes
-        return self._requests.send(node, self._next_user(), self._chat, TEXT)
+        return self._requests.send(node, next(self._users), self._chat, TEXT)
 
 
 class Batch(_OneChat):
@@ -141,94 +195,83 @@ class Batch(_OneChat):
 
     per_request = 100
 
-    def ask(self, client: int) -> Ask:
-        return self._requests.send_many(self.leader, self._next_user(), self._chat, TEXT, self.per_request)
+    def next_request(self, client: int) -> RawRequest:
+        return self._requests.send_many(self.leader, next(self._users), self._chat, TEXT, self.per_request)
 
-    def is_done(self, answer: bytes) -> bool:
-        return answer.count(b'"status":201') == self.per_request
+    def is_success(self, response: bytes) -> bool:
+        return response.count(b'"status":201') == self.per_request
 
 
 class Read(_OneChat):
     """Linearizable reads of a short page, at the leader."""
 
-    def ask(self, client: int) -> Ask:
-        return self._requests.read(self.leader, self._next_user(), self._chat, PAGE)
+    def next_request(self, client: int) -> RawRequest:
+        return self._requests.read(self.leader, next(self._users), self._chat, PAGE)
 
 
 class Mixed(_OneChat):
-    """Nine reads to one message, at the leader."""
+    """Nine reads for each send, at the leader."""
 
-    def __init__(self, group: Group, run: str) -> None:
-        super().__init__(group, run)
-        self._asked = 0
+    _count = 0
 
-    def ask(self, client: int) -> Ask:
-        self._asked += 1
-        if self._asked % 10:
-            return self._requests.read(self.leader, self._next_user(), self._chat, PAGE)
-        return self._requests.send(self.leader, self._next_user(), self._chat, TEXT)
+    def next_request(self, client: int) -> RawRequest:
+        self._count += 1
+        if self._count % 10:
+            return self._requests.read(self.leader, next(self._users), self._chat, PAGE)
+        return self._requests.send(self.leader, next(self._users), self._chat, TEXT)
 
 
-class Listen(_OneChat):
-    """One message at a time, for all clients, who listen at all nodes."""
+class Listen(SendToLeader):
+    """One message at a time, delivered to subscribers on all nodes."""
 
-    def ask(self, client: int) -> Ask:
-        return self._requests.send(self.leader, self._next_user(), self._chat, TEXT)
-
-    def listen(self, client: int) -> Ask:
-        """The request for the stream of a client."""
-        return self._requests.listen(client % self._nodes, self._next_user(), self._chat)
+    def listen(self, client: int) -> RawRequest:
+        """Return the request for a subscriber's event stream."""
+        return self._requests.listen(client % self._nodes, next(self._users), self._chat)
 
 
-class ListenToMany(Listen):
-    """The same with many messages at a time."""
+class ListenToMany(Batch, Listen):
+    """Ten messages at a time, delivered to subscribers on all nodes."""
 
     per_request = 10
 
-    def ask(self, client: int) -> Ask:
-        return self._requests.send_many(self.leader, self._next_user(), self._chat, TEXT, self.per_request)
 
-    def is_done(self, answer: bytes) -> bool:
-        return answer.count(b'"status":201') == self.per_request
-
-
-class ManyChats(_Load):
+class ManyChats(ChatWorkload):
     """Each message goes to the next of many chats, at the leader."""
 
-    async def prepare(self, make: SettingUp, clients: int) -> None:
-        users = await together([make.user] * USERS)
-        self._requests.tokens = make.tokens
-        made = await together([partial(make.chat, users[number % USERS]) for number in range(CHATS)])
+    async def prepare(self, setup: Setup, clients: int) -> None:
+        users = await run_concurrently([setup.user] * USERS)
+        self._requests.tokens = setup.tokens
+        made = await run_concurrently([partial(setup.chat, users[number % USERS]) for number in range(CHATS)])
         self._chats = cycle([(users[number % USERS], chat) for number, chat in enumerate(made)])
 
-    def ask(self, client: int) -> Ask:
+    def next_request(self, client: int) -> RawRequest:
         return self._requests.send(self.leader, *next(self._chats), TEXT)
 
 
-class Original(_Load):
-    """Every client is a user of its own, in some chats with others. It reads and sends in turns, each time in a chat
-    and at a node drawn by lot. ``chats`` are those of each of the ``users``."""
+class Original(ChatWorkload):
+    """Each client is a user in several shared chats, and alternates reads and sends in a random chat at a random node.
+    """
 
-    def __init__(self, group: Group, run: str) -> None:
-        super().__init__(group, run)
+    def __init__(self, endpoints: Endpoints, run: str) -> None:
+        super().__init__(endpoints, run)
         self._random = Random(run)
 
-    async def prepare(self, make: SettingUp, clients: int) -> None:
-        self.users = await together([make.user] * clients)
-        self._requests.tokens = make.tokens
-        made = await together([partial(make.chat, user) for user in self.users])
-        # Number N is in the chats N, N + 1 and so on, in a circle.
-        self.chats = [[made[(number + step) % clients] for step in range(CHATS_OF_ONE)] for number in range(clients)]
-        await together(
+    async def prepare(self, setup: Setup, clients: int) -> None:
+        self.users = await run_concurrently([setup.user] * clients)
+        self._requests.tokens = setup.tokens
+        made = await run_concurrently([partial(setup.chat, user) for user in self.users])
+        # User N is in chats N, N + 1 and so on, wrapping around.
+        self.chats = [[made[(number + step) % clients] for step in range(CHATS_PER_USER)] for number in range(clients)]
+        await run_concurrently(
             [
-                partial(make.join, user, chat)
-                for user, its in zip(self.users, self.chats, strict=True)
-                for chat in its[1:]
+                partial(setup.join, user, chat)
+                for user, chats in zip(self.users, self.chats, strict=True)
+                for chat in chats[1:]
             ]
         )
         self._reads = [False] * clients
 
-    def ask(self, client: int) -> Ask:
+    def next_request(self, client: int) -> RawRequest:
         user, chat = self.users[client], self._random.choice(self.chats[client])
         node = self._random.randrange(self._nodes)
         reads = self._reads[client] = not self._reads[client]
@@ -237,12 +280,12 @@ class Original(_Load):
         return self._requests.send(node, user, chat, TEXT)
 
 
-WITH_LOG_INS = "send-beside-log-ins"
+WITH_LOGINS = "send-beside-log-ins"
 
-WORKLOADS: Mapping[str, Callable[[Group, str], Chatting]] = {
-    "send": Send,
+WORKLOADS: Mapping[str, Callable[[Endpoints, str], ChatWorkload]] = {
+    "send": SendToLeader,
     "send-token": SendWithToken,
-    WITH_LOG_INS: SendBesideLogIns,
+    WITH_LOGINS: SendDuringLogins,
     "send-anywhere": SendAnywhere,
     "send-follower": SendThroughFollower,
     "read": Read,

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.bench.long_histories import Shape, log_history
+from harness.bench.histories.objects import log_history
+from harness.bench.histories.simulation import Shape
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.log import ANOMALIES as CLASSES
 from linearizability.log.clock_error import widened

@@ -2,10 +2,8 @@
 
 import pytest
 
-from harness.bench import stale_logs
-from harness.bench.following import lines_of
-from harness.bench.long_histories import Shape
-from harness.bench.violations import MODELS, violated
+from harness.bench.histories.simulation import Shape, json_lines
+from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import HistoryError, Operation, Verdict, check
 from linearizability.models import find
 from linearizability.models.bounded_queue import BoundedQueue
@@ -22,9 +20,9 @@ HARD = Shape(700, clients=20, unknown=0.02)
 
 def written(name, shape):
     """The lines of a valid history, and those of a violation with one more call."""
-    valid, last = violated(name, shape)
+    valid, last = with_violation(name, shape)
     after = Operation(10**6, 10**6, last[-1].ret + 1, None, last[-1].input)
-    lines = lines_of([*valid, *last, after])[:-1]
+    lines = json_lines([*valid, *last, after])[:-1]
     return lines[: 2 * len(valid)], lines[2 * len(valid) :]
 
 
@@ -92,7 +90,7 @@ def test_every_model_stops_at_a_plain_violation(name, tmp_path):
 @pytest.mark.long
 @pytest.mark.parametrize("name", MODELS)
 def test_a_check_finds_it_too(name):
-    valid, last = violated(name, HARD)
+    valid, last = with_violation(name, HARD)
     result = check(find(name), valid + last, max_configurations=300_000)
     assert result.verdict is Verdict.INVALID
     assert len(result.core) <= 4
@@ -101,7 +99,7 @@ def test_a_check_finds_it_too(name):
 
 def followed(model, calls, tmp_path, **options):
     """These calls one after the other, and the beginning of one more."""
-    lines = lines_of(one_by_one(*calls, calls[-1]))[:-1]
+    lines = json_lines(one_by_one(*calls, calls[-1]))[:-1]
     recording = Recording(tmp_path / "history.jsonl", ["".join(lines), "", ""])
     return follow(model, recording.path, clock=recording.clock, sleep=recording.sleep, **options)[1]
 
@@ -162,8 +160,8 @@ def test_a_stale_read_of_a_log_ends_the_following_without_a_check(name, tmp_path
     monkeypatch.setattr(watcher, "MAX_RECHECK_OPERATIONS", 0)
     monkeypatch.setattr(watcher, "PAUSE_S", 1e9)
     monkeypatch.setattr(watcher, "EXPLANATION_TIMEOUT_S", 0.0)
-    valid, (stale,) = stale_logs.violated(name, Shape(600, clients=20, unknown=0.05))
-    lines = lines_of([*valid, stale, Operation(10**6, 10**6, stale.ret + 1, None, stale.input)])[:-1]
+    valid, (stale,) = with_violation(name, Shape(600, clients=20, unknown=0.05))
+    lines = json_lines([*valid, stale, Operation(10**6, 10**6, stale.ret + 1, None, stale.input)])[:-1]
     recording = Recording(tmp_path / "history.jsonl", ["".join(lines[:-3]), "", "".join(lines[-3:]), "", ""])
     _, result, end = follow(find(name), recording.path, clock=recording.clock, sleep=recording.sleep)
     assert (end, result.verdict, result.core[-1].index) == (End.VIOLATION, Verdict.INVALID, 2 * len(valid))

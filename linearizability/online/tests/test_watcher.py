@@ -6,9 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from harness.bench.collection_histories import history
-from harness.bench.long_histories import Shape
-from harness.bench.object_histories import SUBJECTS
+from harness.bench.histories.objects import SUBJECTS
+from harness.bench.histories.simulation import Shape, history
 from linearizability import UNKNOWN, History, Operation, Outcome, Verdict
 from linearizability.models import find
 from linearizability.online import watcher

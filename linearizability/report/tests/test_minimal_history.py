@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from harness.bench.long_histories import Shape, log_history
-from harness.bench.violations import MODELS, violated
+from harness.bench.histories.objects import log_history
+from harness.bench.histories.simulation import Shape
+from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, formats, models
 from linearizability.log.tests import histories as logs
 from linearizability.model import initial_operations
@@ -184,7 +185,7 @@ def after_each_other(calls) -> tuple[Operation, ...]:
 
 @pytest.mark.parametrize("name", MODELS)
 def test_the_reproduction_of_a_long_history_blames_the_same_operations(tmp_path, name) -> None:
-    valid, last = violated(name, Shape(300, clients=3, unknown=0.0))
+    valid, last = with_violation(name, Shape(300, clients=3, unknown=0.0))
     made, result = of(find(name), (*valid, *last))
     again = check(find(name), read_back(made, tmp_path))
     assert {(op.call, op.ret) for op in result.core} <= {(op.call, op.ret) for op in again.core}

@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from harness.bench.long_histories import Shape, log_history
+from harness.bench.histories.objects import log_history
+from harness.bench.histories.simulation import Shape
 from linearizability import History, Operation, Outcome
 from linearizability.report.minimal_history import written
 from linearizability.report.sections import script

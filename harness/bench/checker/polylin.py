@@ -1,0 +1,91 @@
+"""Benchmarks the checker against PolyLin, a C++ checker for collections, on the same histories.
+
+PolyLin does not support unknown outcomes, so these histories have none. Only the check is timed on both sides.
+PolyLin's verdicts are ignored, because some are wrong. It is not distributed here.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterator, Sequence
+from functools import partial
+from pathlib import Path
+
+from harness.bench.checker.scaling import COLLECTION_CLIENTS, TIMEOUT_S
+from harness.bench.histories.objects import COLLECTIONS
+from harness.bench.histories.simulation import Shape, history
+from harness.bench.measurement import (
+    BenchmarkError,
+    Log,
+    medians,
+    run,
+    timed,
+)
+from harness.bench.results import Figure
+from linearizability import Operation, Verdict, check
+from linearizability.models import find
+
+INSTALL_HINT = """To compare with PolyLin, give its program:
+  git clone https://github.com/solarrabbit99/PolyLin
+  cmake -S PolyLin -B PolyLin/build && cmake --build PolyLin/build
+  telegraft bench check --only polylin --polylin PolyLin/build/polylin"""
+
+SHAPE = Shape(100_000, COLLECTION_CLIENTS, unknown=0.0)
+QUICK = Shape(1_000, COLLECTION_CLIENTS, unknown=0.0)
+
+TARGET_RATIO = 10.0
+
+NAMES = {
+    "queue": ("queue", {"enqueue": "enq", "dequeue": "deq"}),
+    "stack": ("stack", {"push": "push", "pop": "pop"}),
+    "priority-queue": ("pqueue", {"enqueue": "insert", "dequeue": "poll"}),
+    "set": ("set", {"add": "insert", "remove": "remove", "contains": "contains"}),
+}
+"""PolyLin's names for our models and their operations."""
+
+EMPTY = -1
+
+
+def figures(program: Path, *, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
+    """Measure our time relative to PolyLin's for each collection. Raises ``BenchmarkError``."""
+    with tempfile.TemporaryDirectory(prefix="telegraft-polylin-") as folder:
+        for model in NAMES:
+            log(f"comparing with PolyLin: {model}")
+            operations = history(COLLECTIONS[model](), QUICK if quick else SHAPE)
+            path = Path(folder) / f"{model}.log"
+            path.write_text(to_polylin_format(model, operations), encoding="utf-8")
+            both = partial(_ours_s, model, operations), partial(_polylin_s, program, path)
+            ours_s, polylin_s = medians(both, lambda measure: measure(), rounds).values()
+            detail = f"{len(operations):,} operations: {ours_s:.3f} s, PolyLin {polylin_s:.3f} s"
+            yield Figure(f"{model}, ours / PolyLin", ours_s / polylin_s, "", target=TARGET_RATIO, detail=detail)
+
+
+def to_polylin_format(model: str, operations: Sequence[Operation]) -> str:
+    """Format a history for PolyLin. Values become ranks in reverse order, because its priority queue is a max-heap."""
+    kind, methods = NAMES[model]
+    values = sorted({op.input[1] for op in operations} - {None}, reverse=True)
+    number = {value: rank for rank, value in enumerate(values, start=1)}
+    lines = [f"# {kind}"]
+    for op in operations:
+        f, value = op.input
+        argument = str(number.get(op.output if value is None else value, EMPTY))
+        if model == "set":
+            argument += f" {int(op.output is not False)}"
+        assert op.ret is not None
+        lines.append(f"{methods[f]} {argument} {2 * op.call + 1} {2 * op.ret + 2}")  # at one instant, calls come first
+    return "\n".join(lines) + "\n"
+
+
+def _ours_s(model: str, operations: Sequence[Operation]) -> float:
+    seconds, result = timed(lambda: check(find(model), operations, explain=False))
+    if result.verdict is not Verdict.VALID:
+        raise BenchmarkError(f"{model}: {result.verdict}: {result.reason}")
+    return seconds
+
+
+def _polylin_s(program: Path, path: Path) -> float:
+    try:
+        _, seconds = run("PolyLin", [str(program.resolve()), "-t", str(path)], timeout_s=TIMEOUT_S).stdout.split()
+        return max(float(seconds), 1e-6)
+    except (BenchmarkError, ValueError) as error:
+        raise BenchmarkError(f"{program} did not print a verdict and a time: {error}\n{INSTALL_HINT}") from None

@@ -1,0 +1,273 @@
+"""Benchmarks the checker on Porcupine's test data, and against Porcupine if a checkout is given.
+
+The data is 102 logs of a compare-and-set register and six histories of a key-value store. Only the check is timed,
+without parsing and without an explanation, which Porcupine does not give either. Both checkers must return the same
+verdicts, and the known ones, or nothing is compared.
+
+Porcupine is a Go library whose models and parsers are in its tests. The checkout is copied to a temporary folder, and
+compiled once together with ``TIMING_TEST``. Porcupine is not distributed here, and the checkout is not modified.
+"""
+
+from __future__ import annotations
+
+import gc
+import json
+import os
+import re
+import shutil
+import statistics
+import tempfile
+from collections.abc import Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from harness.bench.measurement import BenchmarkError, InputError, Log, interleave, run, timed
+from harness.bench.results import Figure
+from linearizability import Operation, Verdict, check, formats
+from linearizability.models import find
+
+ETCD_TARGET = 0.1
+TARGETS = {
+    "kv/c50-ok": 1.0,
+    "kv/c50-bad": 1.0,
+    "kv/c10-ok, not split": 0.2,
+    "kv/c10-bad, not split": 0.2,
+}
+"""Maximum time relative to Porcupine's. The other histories take at most a millisecond and have no target."""
+
+CORPORA = "TELEGRAFT_CORPORA"
+"""The environment variable that names the folder of recorded histories, as in the checker's tests."""
+
+NO_HISTORIES = f"""there are no recorded histories to check. They are Porcupine's test data:
+  git clone https://github.com/anishathalye/porcupine
+  telegraft bench check --porcupine porcupine
+or set {CORPORA} to a folder that contains porcupine/jepsen and porcupine/kv.
+The scaling benchmark needs no recorded histories: --only growth"""
+
+
+INSTALL_HINT = """To compare with Porcupine, give a checkout of it:
+  git clone https://github.com/anishathalye/porcupine
+  telegraft bench check --porcupine porcupine
+Go must be on the PATH (Debian: apt install golang)."""
+
+BUILD_TIMEOUT_S = 600.0
+RUN_TIMEOUT_S = 1_800.0
+"""Far longer than any of Porcupine's own tests."""
+
+TIMING_TEST = """package porcupine
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Each task is a line with a model, a tab and a path. Each answer is a line with the verdict and the nanoseconds.
+func TestTelegraftTiming(t *testing.T) {
+	tasks, err := os.ReadFile(os.Getenv("TELEGRAFT_TASKS"))
+	if err != nil {
+		t.Skip("no tasks")
+	}
+	file, err := os.Create(os.Getenv("TELEGRAFT_ANSWERS"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	answers := bufio.NewWriter(file)
+	defer answers.Flush()
+	for _, task := range strings.Split(strings.TrimSpace(string(tasks)), "\\n") {
+		kind, path, _ := strings.Cut(task, "\\t")
+		var model Model
+		var events []Event
+		switch kind {
+		case "cas-register":
+			model, events = etcdModel, parseJepsenLog(path)
+		case "kv":
+			model, events = kvModel, parseKvLog(path)
+		case "kv-whole":
+			model, events = kvNoPartitionModel, parseKvLog(path)
+		default:
+			t.Fatal("unknown kind " + kind)
+		}
+		runtime.GC()
+		began := time.Now()
+		ok := CheckEvents(model, events)
+		took := time.Since(began)
+		line, _ := json.Marshal(map[string]interface{}{"valid": ok, "ns": took.Nanoseconds()})
+		fmt.Fprintln(answers, string(line))
+	}
+}
+"""
+
+
+class Timed(NamedTuple):
+    valid: bool
+    seconds: float
+
+
+class Task(NamedTuple):
+    model: str  # "cas-register", "kv" or "kv-whole"
+    path: Path
+
+
+class Porcupine:
+    """Compiles Porcupine in ``folder`` and runs it. Raises ``BenchmarkError``."""
+
+    def __init__(self, checkout: Path, folder: Path) -> None:
+        self._folder = folder
+        self._program = folder / "porcupine.test"
+        go = shutil.which("go")
+        if go is None:
+            raise BenchmarkError(f"go is not on the PATH.\n{INSTALL_HINT}")
+        if not (checkout / "go.mod").is_file() or not (checkout / "porcupine_test.go").is_file():
+            raise BenchmarkError(f"{checkout} has no go.mod and porcupine_test.go.\n{INSTALL_HINT}")
+        source = folder / "porcupine"
+        shutil.copytree(checkout, source, ignore=shutil.ignore_patterns(".git", "test_data"))
+        (source / "telegraft_timing_test.go").write_text(TIMING_TEST, encoding="utf-8")
+        command = [go, "test", "-c", "-vet=off", "-o", str(self._program), "."]
+        run("go", command, cwd=source, env={"GOFLAGS": "-mod=mod", "GOPROXY": "off"}, timeout_s=BUILD_TIMEOUT_S)
+
+    def check(self, tasks: Sequence[Task]) -> list[Timed]:
+        """Check each history once, and return the verdicts and times."""
+        task_file, answer_file = self._folder / "tasks", self._folder / "answers"
+        task_file.write_text("".join(f"{task.model}\t{task.path.resolve()}\n" for task in tasks), encoding="utf-8")
+        answer_file.unlink(missing_ok=True)
+        command = [str(self._program), "-test.run", "^TestTelegraftTiming$", "-test.timeout", f"{RUN_TIMEOUT_S:.0f}s"]
+        env = {"TELEGRAFT_TASKS": str(task_file), "TELEGRAFT_ANSWERS": str(answer_file)}
+        run("Porcupine", command, cwd=self._folder, env=env, timeout_s=RUN_TIMEOUT_S)
+        answers = [json.loads(line) for line in answer_file.read_text(encoding="utf-8").splitlines()]
+        if len(answers) != len(tasks):
+            raise BenchmarkError(f"Porcupine answered {len(answers)} of {len(tasks)} tasks")
+        return [Timed(bool(answer["valid"]), answer["ns"] / 1e9) for answer in answers]
+
+
+class Corpus(NamedTuple):
+    """A parsed history with its model, and its verdict if that is known."""
+
+    task: Task
+    name: str
+    operations: Sequence[Operation]
+    known: Verdict | None
+
+
+class Row(NamedTuple):
+    """The median times for one history."""
+
+    corpus: str
+    model: str
+    operations: int
+    verdict: str
+    ours_ms: float
+    porcupine_ms: float | None
+
+    @property
+    def ratio(self) -> float | None:
+        return None if self.porcupine_ms is None else self.ours_ms / self.porcupine_ms
+
+    def to_json(self) -> dict[str, Any]:
+        return {**self._asdict(), "ratio": self.ratio}
+
+
+def find_corpora(checkout: Path | None) -> Path:
+    """Return the folder that contains ``jepsen`` and ``kv``, from the environment or the checkout. Raises
+    ``InputError``."""
+    named = os.environ.get(CORPORA)
+    default = Path(__file__).parents[3] / ".." / "shared" / "corpora"
+    candidates = [Path(named or default) / "porcupine", *([checkout / "test_data"] if checkout is not None else [])]
+    for candidate in candidates:
+        if (candidate / "jepsen").is_dir() and (candidate / "kv").is_dir():
+            return candidate.resolve()
+    raise InputError(NO_HISTORIES)
+
+
+def read_corpora(folder: Path, *, quick: bool) -> list[Corpus]:
+    """Parse the etcd logs and the key-value histories, some of them also for checking without partitioning.
+
+    Skips the empty log of a cluster that never started. Raises ``InputError``, or ``HistoryError`` for a damaged file.
+    """
+    expected = folder / "expected.json"
+    known: dict[str, str] = json.loads(expected.read_text(encoding="utf-8")) if expected.is_file() else {}
+    logs = [path for path in sorted((folder / "jepsen").glob("*.log")) if re.fullmatch(r"etcd_\d+", path.stem)]
+    logs = [path for path in logs if path.stat().st_size]
+    stores = sorted((folder / "kv").glob("c*.txt"))
+    wanted = [("cas-register", path) for path in (logs[:10] if quick else logs)]
+    wanted += [("kv", path) for path in stores]
+    wanted += [("kv-whole", path) for path in stores if path.stem.startswith("c01" if quick else "c10")]
+    found: list[Corpus] = []
+    for model, path in wanted:
+        verdict = known.get(f"{path.parent.name}/{path.name}")
+        name = f"{path.parent.name}/{path.stem}" + (", not split" if model == "kv-whole" else "")
+        operations = formats.read(path).operations
+        found.append(Corpus(Task(model, path), name, operations, None if verdict is None else Verdict(verdict)))
+    if not found:
+        raise InputError(NO_HISTORIES)
+    return found
+
+
+def measure(chosen: Sequence[Corpus], checkout: Path | None, *, rounds: int, log: Log) -> list[Row]:
+    """Return one row of median times per history. Raises ``BenchmarkError``."""
+    checkers = {"our checker": lambda: [_check(corpus) for corpus in chosen]}
+
+    def check_all(checker: str) -> list[Timed]:
+        log(f"recorded histories: {checker}")
+        return checkers[checker]()
+
+    gc.collect()
+    gc.freeze()  # Porcupine holds one history at a time, so our collections must not traverse all of them
+    try:
+        with tempfile.TemporaryDirectory(prefix="telegraft-porcupine-") as folder:
+            if checkout is not None:
+                log("building Porcupine")
+                checkers["Porcupine"] = partial(Porcupine(checkout, Path(folder)).check, [one.task for one in chosen])
+            samples = interleave(checkers, check_all, rounds)
+    finally:
+        gc.unfreeze()
+    ours, theirs = samples["our checker"], samples.get("Porcupine", [])
+    for pair in zip(ours, theirs, strict=False):
+        require_same_verdicts(chosen, *pair)
+    rows = []
+    for number, corpus in enumerate(chosen):
+        ours_ms = statistics.median(each[number].seconds for each in ours) * 1000
+        theirs_ms = statistics.median(each[number].seconds for each in theirs) * 1000 if theirs else None
+        verdict = Verdict.VALID if ours[0][number].valid else Verdict.INVALID
+        rows.append(Row(corpus.name, corpus.task.model, len(corpus.operations), verdict, ours_ms, theirs_ms))
+    return rows
+
+
+def _check(corpus: Corpus) -> Timed:
+    seconds, result = timed(partial(check, find(corpus.task.model), corpus.operations, explain=False))
+    if result.verdict is Verdict.UNKNOWN or corpus.known not in (None, result.verdict):
+        raise BenchmarkError(f"{corpus.name}: {result.verdict} ({result.reason}); expected {corpus.known}")
+    return Timed(result.verdict is Verdict.VALID, seconds)
+
+
+def require_same_verdicts(chosen: Sequence[Corpus], ours: Sequence[Timed], theirs: Sequence[Timed]) -> None:
+    """Raise ``BenchmarkError`` if our verdicts differ from Porcupine's."""
+    for corpus, mine, other in zip(chosen, ours, theirs, strict=True):
+        if mine.valid != other.valid:
+            raise BenchmarkError(f"{corpus.name}: valid for us: {mine.valid}; for Porcupine: {other.valid}")
+
+
+def figures(rows: Sequence[Row]) -> Iterator[Figure]:
+    """Yield our times, and Porcupine's times and the ratios if it was run. The etcd logs are summed."""
+    if etcd := [row for row in rows if row.model == "cas-register"]:
+        slowest = max(etcd, key=lambda row: row.ours_ms)
+        detail = f"slowest: {slowest.corpus}, {slowest.ours_ms:.1f} ms"
+        yield from _comparison(f"{len(etcd)} etcd logs", etcd, ETCD_TARGET, detail)
+    for row in rows:
+        if row.model != "cas-register":
+            yield from _comparison(row.corpus, [row], TARGETS.get(row.corpus), f"{row.operations} operations")
+
+
+def _comparison(name: str, rows: Sequence[Row], target: float | None, detail: str) -> Iterator[Figure]:
+    ours_ms = sum(row.ours_ms for row in rows)
+    yield Figure(name, ours_ms, "ms", detail=detail)
+    if porcupine_ms := sum(row.porcupine_ms or 0 for row in rows):
+        yield Figure(f"{name}, Porcupine", porcupine_ms, "ms")
+        yield Figure(f"{name}, ours / Porcupine", ours_ms / porcupine_ms, "", target=target)

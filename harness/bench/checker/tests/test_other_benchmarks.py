@@ -1,0 +1,88 @@
+"""The cost of reasons, the delay of --follow, and the comparison with PolyLin: a wrong verdict is no figure."""
+
+import json
+
+import pytest
+from typer.testing import CliRunner
+
+from harness.bench.checker import polylin, violation_latency
+from harness.bench.cli import bench_app
+from harness.bench.histories.simulation import Shape
+from harness.bench.histories.violations import MODELS, with_violation
+from harness.bench.measurement import BenchmarkError
+from linearizability import Operation, Verdict, check
+from linearizability.models import find
+
+
+def figures(*options):
+    done = CliRunner().invoke(bench_app, ["check", "--quick", "--json", *options])
+    assert done.exit_code == 0, done.output
+    return {figure["name"]: figure for figure in json.loads(done.stdout)["figures"]}
+
+
+@pytest.mark.parametrize("model", MODELS)
+def test_only_the_last_call_is_wrong(model):
+    valid, last = with_violation(model, Shape(60, clients=3, unknown=0.0))
+    assert check(find(model), valid + last[:-1]).verdict is Verdict.VALID
+    assert check(find(model), valid + last).verdict is Verdict.INVALID
+
+
+def test_reasons_are_measured_beside_their_bound():
+    assert figures("--only", "reasons")["queue, 300 calls, explanation / check"]["bound"] == 3
+
+
+def test_reading_is_measured_beside_its_bound():
+    assert figures("--only", "reading")["cas-register, reading EDN / JSON lines"]["bound"] == 1.5
+
+
+@pytest.mark.long
+def test_following_is_measured_beside_its_bound():
+    found = figures("--only", "follow")
+    assert found["counter, from a violation to the end"]["bound"] == 1
+    assert all(figure["value"] < violation_latency.FOLLOW_TIMEOUT_S for figure in found.values())
+
+
+@pytest.mark.parametrize(
+    "bench",
+    [violation_latency.explanation_figures, pytest.param(violation_latency.follow_figures, marks=pytest.mark.long)],
+)
+def test_a_violation_that_is_not_the_planted_one_is_no_figure(bench, monkeypatch):
+    def earlier(model, shape):
+        valid, last = with_violation(model, shape)
+        wrong = Operation(-1, 10**6, -5, -4, ("dequeue", None), -7)
+        return [wrong, *valid], last
+
+    monkeypatch.setattr(violation_latency, "with_violation", earlier)
+    with pytest.raises(BenchmarkError, match="queue"):
+        list(bench(quick=True, rounds=1, log=print))
+
+
+def test_polylin_gets_the_same_history():
+    operations = [
+        Operation(0, 0, 0, 1, ("enqueue", 70), None),
+        Operation(1, 1, 1, 2, ("enqueue", 30), None),
+        Operation(2, 0, 3, 4, ("dequeue", None), 30),
+        Operation(3, 0, 5, 6, ("dequeue", None), None),
+    ]
+    assert polylin.to_polylin_format("priority-queue", operations).splitlines() == [
+        "# pqueue", "insert 1 1 4", "insert 2 3 6", "poll 2 7 10", "poll -1 11 14"
+    ]  # fmt: skip
+
+
+def test_polylin_is_asked_for_its_time_alone(tmp_path):
+    program = tmp_path / "polylin"
+    program.write_text('#!/bin/sh\ntest "$1" = -t && test -s "$2" && echo 0 1000\n')
+    program.chmod(0o755)
+    found = figures("--only", "polylin", "--polylin", str(program))
+    assert [(figure["met"], "PolyLin 1000.000 s" in figure["detail"]) for figure in found.values()] == [
+        (True, True)
+    ] * 4
+    program.write_text("#!/bin/sh\necho something else\n")
+    done = CliRunner().invoke(bench_app, ["check", "--quick", "--only", "polylin", "--polylin", str(program)])
+    assert (done.exit_code, "did not print a verdict and a time" in done.stderr) == (1, True)
+
+
+@pytest.mark.parametrize("given", [[], ["--polylin", "nowhere"]])
+def test_without_polylin_it_says_where_to_get_it(given):
+    done = CliRunner(env={"COLUMNS": "300"}).invoke(bench_app, ["check", "--only", "polylin", *given])
+    assert (done.exit_code, "git clone" in done.output) == (2, True)

@@ -1,0 +1,212 @@
+"""Benchmarks failover: how long a three-node cluster is without a leader after ``kill -9`` of the leader.
+
+Each trial kills the leader, restarts it, and pauses for a random time so that kills do not align with heartbeats. Two
+times are measured from the kill:
+
+- By status: until a survivor reports on ``/v1/status`` that it leads a later term.
+- By client: until a default client that writes continuously gets a response. Only a write that began or was retried
+  after the kill counts. This is the outage that users see; it includes finding the leader and the term's first commit.
+"""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+
+import httpx2
+import trio
+
+from harness.bench.measurement import (
+    BenchmarkError,
+    Log,
+)
+from harness.bench.results import Figure
+from harness.chat.cluster import Cluster
+from harness.chat.direct_cluster import prepare_direct
+from impl.chat.commands import Send
+from impl.client.client import Client
+from impl.client.connections import open_http, status_of
+from impl.client.errors import NotDone, OutcomeUnknown
+from impl.node.service import NodeStatus
+from impl.runtime.config import NodeConfig
+
+NODES = 3
+
+TRIALS = 50
+QUICK_TRIALS = 5
+
+TARGET_TIMEOUTS = 3
+"""The worst failover must take fewer election timeouts than this."""
+
+POLL_S = 0.01
+"""The polling interval for a node's status: one tick."""
+
+STATUS_TIMEOUT_S = 0.3
+
+WRITE_PAUSE_S = 0.01
+
+TIMEOUT_S = 30.0
+"""How long to wait for a new leader or a healthy cluster: far more than the target."""
+
+LAG_ENTRIES = 100
+"""How far a follower of a healthy cluster may lag, given that the writer never stops."""
+
+PAUSE_S = (0.3, 0.6)
+"""Range of the pause between trials: longer than an election timeout, so that the new term is stable."""
+
+
+@dataclass
+class Failovers:
+    """The time without a leader of each trial, in milliseconds."""
+
+    by_status_ms: list[float] = field(default_factory=list)
+    by_client_ms: list[float] = field(default_factory=list)
+
+
+def election_timeout_ms() -> int:
+    """Return the longest election timeout of the default configuration."""
+    defaults = {name: field.default for name, field in NodeConfig.model_fields.items()}
+    return (2 * int(defaults["election_ticks"]) - 1) * int(defaults["tick_ms"])
+
+
+async def failovers(directory: Path, trials: int, *, log: Log, seed: int = 1) -> Failovers:
+    """Start a cluster and kill its leader ``trials`` times. Raises ``BenchmarkError`` or ``NodeFailed``."""
+    cluster = prepare_direct(directory, nodes=NODES, name="bench")
+    rng = Random(seed)
+    found = Failovers()
+    try:
+        await cluster.start()
+        async with (
+            Client(cluster.client_urls()) as client,
+            open_http(STATUS_TIMEOUT_S) as http,
+            trio.open_nursery() as nursery,
+        ):
+            watch = LeaderWatch(cluster, http)
+            user = await client.create_user("bench")
+            writer = _Writer(client.as_user(user.user_id), user.user_id)
+            await writer.set_up()
+            nursery.start_soon(writer.run)
+            for trial in range(1, trials + 1):
+                leader, term = await watch.wait_until_healthy()
+                await trio.sleep(rng.uniform(*PAUSE_S))
+                killed_at = trio.current_time()
+                await cluster.nodes[leader].kill()
+                writer.wait_from(killed_at)
+                with trio.move_on_after(TIMEOUT_S) as scope:
+                    leader_at = await watch.leader_after(term)
+                    replied_at = await writer.reply()
+                if scope.cancelled_caught:
+                    raise BenchmarkError(f"no new leader within {TIMEOUT_S:g} s after kill -9 of node {leader}")
+                found.by_status_ms.append((leader_at - killed_at) * 1000)
+                found.by_client_ms.append((replied_at - killed_at) * 1000)
+                log(
+                    f"trial {trial}: a new leader after {found.by_status_ms[-1]:.0f} ms, "
+                    f"a write succeeded after {found.by_client_ms[-1]:.0f} ms"
+                )
+                await cluster.start([leader])
+            nursery.cancel_scope.cancel()
+    finally:
+        await cluster.stop()
+        cluster.kill_now()
+    return found
+
+
+class LeaderWatch:
+    """Polls the nodes for the leader."""
+
+    def __init__(self, cluster: Cluster, http: httpx2.AsyncClient, timeout_s: float = TIMEOUT_S) -> None:
+        self._cluster = cluster
+        self._http = http
+        self._timeout_s = timeout_s
+
+    async def _status(self, node: int) -> NodeStatus | None:
+        return await status_of(self._http, "http://{}:{}".format(*self._cluster.nodes[node].http))
+
+    async def wait_until_healthy(self, without: Collection[int] = ()) -> tuple[int, int]:
+        """Wait until all nodes except ``without`` follow one leader and have caught up. Return the leader and its term.
+        """
+        with trio.move_on_after(self._timeout_s):
+            while True:
+                seen = [await self._status(node) for node in self._cluster.node_ids if node not in without]
+                known = [status for status in seen if status is not None]
+                leaders = [status for status in known if status.role == "leader"]
+                if len(known) == len(seen) and len(leaders) == 1:
+                    (leader,) = leaders
+                    if all(status.term == leader.term for status in known) and all(
+                        status.applied_index >= leader.commit_index - LAG_ENTRIES for status in known
+                    ):
+                        return leader.node_id, leader.term
+                await trio.sleep(POLL_S)
+        raise BenchmarkError(f"the cluster did not recover within {self._timeout_s:g} s")
+
+    async def leader_after(self, term: int) -> float:
+        """Return the trio time at which a node is first seen to lead a term after ``term``."""
+        seen_at: list[float] = []
+
+        async def poll(node: int) -> None:
+            while not seen_at:
+                status = await self._status(node)
+                if status is not None and status.role == "leader" and status.term > term:
+                    seen_at.append(trio.current_time())
+                await trio.sleep(POLL_S)
+
+        async with trio.open_nursery() as nursery:
+            for node, process in self._cluster.nodes.items():
+                if process.state == "up":
+                    nursery.start_soon(poll, node)
+        return seen_at[0]
+
+
+class _Writer:
+    """Writes messages continuously, and notes the first response after a given time."""
+
+    def __init__(self, client: Client, user_id: int) -> None:
+        self._client = client
+        self._user_id = user_id
+        self._chat_id = 0
+        self._from: float | None = None
+        self._replied = trio.Event()
+        self._replied_at = 0.0
+
+    async def set_up(self) -> None:
+        self._chat_id = (await self._client.create_chat("bench")).chat_id
+
+    def wait_from(self, instant: float) -> None:
+        self._from, self._replied = instant, trio.Event()
+
+    async def reply(self) -> float:
+        """Wait for the first response since ``wait_from``, and return its trio time."""
+        await self._replied.wait()
+        return self._replied_at
+
+    async def run(self) -> None:
+        number = 0
+        while True:
+            number += 1
+            began = trio.current_time()
+            command = Send(self._user_id, self._chat_id, f"t{number}", f"message {number}")
+            try:
+                answer = await self._client.call(command)
+            except (NotDone, OutcomeUnknown):
+                continue
+            now = trio.current_time()
+            if self._from is not None and now > self._from and (began > self._from or answer.attempts > 1):
+                self._from, self._replied_at = None, now
+                self._replied.set()
+            await trio.sleep(WRITE_PAUSE_S)
+
+
+def figures(directory: Path, trials: int, *, log: Log) -> Iterator[Figure]:
+    """Measure the median and worst failover times. Raises ``BenchmarkError`` or ``NodeFailed``."""
+    timeout_ms = election_timeout_ms()
+    found = trio.run(lambda: failovers(directory, trials, log=log))
+    for where, values, how in (
+        ("on /v1/status", found.by_status_ms, "until a survivor reports that it leads"),
+        ("for a client", found.by_client_ms, "until a write succeeds again"),
+    ):
+        yield Figure(f"failover {where}, median", statistics.median(values), "ms", detail=f"{how}; {trials} trials")
+        detail = f"target: {TARGET_TIMEOUTS} election timeouts of {timeout_ms} ms"
+        yield Figure(f"failover {where}, worst", max(values), "ms", "below", TARGET_TIMEOUTS * timeout_ms, detail)

@@ -1,0 +1,157 @@
+"""Generates long valid histories of the chat service by running its specification in the simulation.
+
+Clients behave as in the harness's chat workload, but never retry. They mostly send and read in two home chats that they
+never leave, and occasionally join, leave or list. Finally, each chat is read in full. To save memory, all reads share
+one object per message.
+"""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+from harness.bench.histories.simulation import NS_PER_MS, Request, Shape, Simulation, Subject
+from harness.chat.oracle.commands import DIRECTORY, entry_of, made_by
+from harness.chat.oracle.history_records import command_of, reply_record
+from harness.chat.oracle.incremental_spec import GrowingService
+from linearizability import Operation
+from spec import chat as spec
+
+STEP_NS = 1000
+"""The duration of a call that no other overlaps."""
+
+HOME_CHATS = 2
+READ_LIMIT = 20
+FROM_START_LIMIT = 50
+FINAL_READ_LIMIT = 200
+CLIENTS_PER_CHAT = 2
+MIN_CHATS = HOME_CHATS + 3
+"""Enough that a client can leave a chat that is not one of its home chats."""
+
+MIX: tuple[tuple[str, int], ...] = (
+    ("send", 48),
+    ("read_new", 22),
+    ("read_back", 8),
+    ("read_all", 3),
+    ("list_members", 4),
+    ("list_chats", 4),
+    ("join", 5),
+    ("leave", 4),
+    ("trespass", 2),
+)
+"""Weights in percent."""
+
+WRITES = ("send", "join", "leave")
+
+
+class _Chat(Subject):
+    min_delay_ns = 0
+    draws_delay_first = False
+
+    def __init__(self, shape: Shape) -> None:
+        self.shape = shape
+        self.simulation = Simulation(shape)
+        self.service = GrowingService(())
+        self.messages: dict[str, list[dict[str, Any]]] = {}
+        self.txn_count = 0
+        self.users: list[str] = []  # by client, like the next two
+        self.homes: list[list[str]] = [[] for _ in range(shape.clients)]
+        self.seen: list[dict[str, int]] = [{} for _ in range(shape.clients)]
+        self.chats: list[str] = []
+
+    def generate(self) -> list[Operation]:
+        simulation = self.simulation
+        self._set_up()
+        kinds, weights = zip(*MIX, strict=True)
+        calls = max(0, self.shape.operations - len(simulation.operations))
+        self.kinds = iter(simulation.rng.choices(kinds, weights, k=calls))
+        operations = simulation.run(self, calls)
+        simulation.now = max(op.call if op.ret is None else op.ret for op in operations) + 1
+        for number, chat in enumerate(self.chats):
+            client = number % self.shape.clients
+            for after in range(0, len(self.messages[chat]), FINAL_READ_LIMIT):
+                self._call_alone(
+                    client, "read", actor=self.users[client], chat=chat, after=after, limit=FINAL_READ_LIMIT
+                )
+        return operations
+
+    def _set_up(self) -> None:
+        for client in range(self.shape.clients):
+            reply = self._call_alone(client, "create_user", username=f"user-{client}", txn_id=self._new_txn_id())
+            self.users.append(reply["user_id"])
+        for number in range(max(MIN_CHATS, self.shape.clients // CLIENTS_PER_CHAT)):
+            owner, name = number % self.shape.clients, f"chat-{number}"
+            reply = self._call_alone(
+                owner, "create_chat", actor=self.users[owner], txn_id=self._new_txn_id(), name=name
+            )
+            self.chats.append(reply["chat_id"])
+            self.homes[owner].append(reply["chat_id"])
+        for client, homes in enumerate(self.homes):
+            for step in range(HOME_CHATS):
+                chat = self.chats[(client + step) % len(self.chats)]
+                if chat not in homes:
+                    self._call_alone(client, "join", actor=self.users[client], chat=chat, txn_id=self._new_txn_id())
+                    homes.append(chat)
+
+    def _new_txn_id(self) -> str:
+        self.txn_count += 1
+        return f"t{self.txn_count}"
+
+    def _call_alone(self, client: int, f: str, **request: Any) -> dict[str, Any]:
+        """Execute and record a call that overlaps no other."""
+        simulation, reply = self.simulation, self.apply(client, (f, request))
+        index, process, call = len(simulation.operations), simulation.process[client], simulation.now
+        simulation.operations.append(Operation(index, process, call, call + STEP_NS, (f, request), reply))
+        simulation.now += NS_PER_MS
+        return reply
+
+    def can_lose_response(self, f: str) -> bool:
+        return f in WRITES
+
+    def next_request(self, client: int, rng: random.Random) -> Request:
+        kind, chat = next(self.kinds), rng.choice(self.homes[client])
+        if kind in ("join", "leave", "trespass"):
+            chat = rng.choice(self.chats)
+            while kind == "leave" and chat in self.homes[client]:
+                chat = rng.choice(self.chats)
+        request: dict[str, Any] = {"actor": self.users[client]}
+        if kind == "list_chats":
+            return kind, request
+        request["chat"] = chat
+        if kind in ("send", "trespass"):
+            return "send", {**request, "txn_id": self._new_txn_id(), "text": f"text {self.txn_count}"}
+        if kind in WRITES:
+            return kind, {**request, "txn_id": self._new_txn_id()}
+        if kind == "list_members":
+            return kind, request
+        after, limit = self.seen[client].get(chat, 0), READ_LIMIT
+        if kind == "read_back":
+            after, limit = max(0, after - rng.randrange(2 * READ_LIMIT)), 1 + rng.randrange(READ_LIMIT)
+        elif kind == "read_all":
+            after, limit = 0, FROM_START_LIMIT
+        return "read", {**request, "after": after, "limit": limit}
+
+    def apply(self, client: int, request: Request) -> dict[str, Any]:
+        f, arguments = request
+        command = command_of(f, arguments)
+        reply = self.service.apply(command, (1 + self.simulation.now // NS_PER_MS) << spec.TIME_SHIFT)
+        made = made_by(command, reply)
+        if made is not None and made.log != DIRECTORY:
+            entry = entry_of(command, made.seq, made.message_id)
+            message = {**entry._asdict(), "message_id": str(entry.message_id), "author": str(entry.author)}
+            self.messages.setdefault(str(made.log), []).append(message)
+        if not isinstance(reply, spec.Messages):
+            return reply_record(reply)
+        chat, after = arguments["chat"], arguments["after"]
+        if reply.items:
+            self.seen[client][chat] = max(reply.items[-1].seq, self.seen[client].get(chat, 0))
+        return {
+            "type": "messages",
+            "items": self.messages[chat][after : after + len(reply.items)],
+            "as_of": reply.as_of,
+        }
+
+
+def chat_history(shape: Shape) -> list[Operation]:
+    """Return a valid history of the ``chat`` model, sorted by invocation."""
+    return _Chat(shape).generate()

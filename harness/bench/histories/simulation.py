@@ -1,0 +1,127 @@
+"""Simulates concurrent clients of a sequential object and records their history.
+
+Clients make one call after another on a virtual clock. Each call takes effect at one instant between its invocation and
+its response, so the history is linearizable by construction, and generating it takes linear time. A fraction of the
+calls lose their response: half of those take effect, and the client continues under a new process number.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass
+from heapq import heapify, heappop, heapreplace
+from random import Random
+from typing import Any, TypeAlias
+
+from linearizability import UNKNOWN, Operation, Outcome
+
+NS_PER_MS = 1_000_000
+
+Request: TypeAlias = tuple[str, Any]
+
+
+@dataclass(frozen=True)
+class Shape:
+    """The parameters of a history. ``unknown`` is the probability that a call that can lose its response does."""
+
+    operations: int
+    clients: int = 50
+    unknown: float = 0.05
+    seed: int = 1
+
+
+class Subject:
+    """A sequential object, and the requests that its clients make."""
+
+    # Changing either of these changes the history that a seed generates.
+    min_delay_ns = 1  # between two events of a client
+    draws_delay_first = True  # whether an event draws that delay before its other random numbers
+
+    def next_request(self, client: int, rng: Random) -> Request:
+        raise NotImplementedError
+
+    def apply(self, client: int, request: Request) -> Any:
+        """Execute the request and return the response."""
+        raise NotImplementedError
+
+    def can_lose_response(self, f: str) -> bool:
+        """Return whether an operation can have an unknown outcome. A lock acquired that way would never be released."""
+        return f != "acquire"
+
+    def response_lost(self, client: int, request: Request) -> None:
+        """Handle a client's timeout."""
+
+
+class Simulation:
+    """The virtual clock, the clients' current process numbers, and the operations recorded so far."""
+
+    def __init__(self, shape: Shape) -> None:
+        self.shape = shape
+        self.rng = Random(shape.seed)
+        self.now = 0
+        self.process = list(range(shape.clients))
+        self.operations: list[Operation] = []
+
+    def run(self, subject: Subject, calls: int) -> list[Operation]:
+        """Let the clients make this many concurrent calls. Return all operations, sorted by invocation."""
+        rng, clients = self.rng, self.shape.clients
+        # Each client's next event: time, tie breaker, client, and its open call as (start, request, result).
+        due: list[tuple[int, int, int, Any]] = [
+            (self.now + rng.randrange(NS_PER_MS), n, n, None) for n in range(clients)
+        ]
+        heapify(due)
+        events = clients
+        while due:
+            self.now, _, client, call = due[0]
+            events += 1
+            delay = rng.randrange(NS_PER_MS) if subject.draws_delay_first else None
+            if call is None and calls <= 0:
+                heappop(due)
+                continue
+            if call is None:
+                calls -= 1
+                call = self.now, subject.next_request(client, rng), None
+            elif call[2] is None:
+                call = *call[:2], self._execute(subject, client, call[1])
+            else:
+                self._record(subject, client, *call)
+                call = None
+            delay = rng.randrange(NS_PER_MS) if delay is None else delay
+            heapreplace(due, (self.now + subject.min_delay_ns + delay, events, client, call))
+        self.operations.sort(key=lambda op: (op.call, op.index))
+        return self.operations
+
+    def _execute(self, subject: Subject, client: int, request: Request) -> tuple[bool, Any]:
+        is_lost = subject.can_lose_response(request[0]) and self.rng.random() < self.shape.unknown
+        takes_effect = not is_lost or request[0] == "release" or self.rng.random() < 0.5
+        return is_lost, subject.apply(client, request) if takes_effect else None
+
+    def _record(self, subject: Subject, client: int, start: int, request: Request, result: tuple[bool, Any]) -> None:
+        index, process, (is_lost, output) = len(self.operations), self.process[client], result
+        if is_lost:
+            self.operations.append(Operation(index, process, start, None, request, UNKNOWN, Outcome.UNKNOWN))
+            self.process[client] += self.shape.clients
+            subject.response_lost(client, request)
+        else:
+            self.operations.append(Operation(index, process, start, self.now, request, output))
+
+
+def history(subject: Subject, shape: Shape) -> list[Operation]:
+    """Return a valid history of ``subject``, sorted by invocation."""
+    return Simulation(shape).run(subject, shape.operations)
+
+
+def json_lines(operations: Sequence[Operation]) -> list[str]:
+    """Format a history as a recorder would. A client whose response is lost times out at once."""
+    events: list[tuple[int, int, dict[str, Any]]] = []
+    for op in operations:
+        f, value = op.input
+        common = {"process": op.process, "f": f}
+        events.append((op.call, 0, common | {"type": "invoke", "value": value}))
+        if op.ret is None:
+            events.append((op.call, 1, common | {"type": "info", "value": None}))
+        else:
+            events.append((op.ret, 1, common | {"type": "ok", "value": op.output}))
+    events.sort(key=lambda event: event[:2])
+    return [json.dumps({"index": index, "time": at, **record}) + "\n" for index, (at, _, record) in enumerate(events)]

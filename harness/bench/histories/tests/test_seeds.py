@@ -1,0 +1,24 @@
+"""A seed generates the same history in every release, so that benchmark results stay comparable."""
+
+import hashlib
+
+import pytest
+
+from harness.bench.histories.objects import COLLECTIONS
+from harness.bench.histories.simulation import Shape, history
+from harness.bench.histories.violations import LOG_MODELS, MODELS, with_violation
+
+SHAPES = (Shape(300, clients=7, unknown=0.2, seed=3), Shape(200, clients=3, unknown=0.0), Shape(400))
+
+
+def digest(histories):
+    return hashlib.sha256(repr(histories).encode()).hexdigest()[:16]
+
+
+@pytest.mark.parametrize(("models", "expected"), [(MODELS, "50061d86a0cdce5f"), (LOG_MODELS, "f0bfc4f32d96a161")])
+def test_histories_with_a_violation(models, expected):
+    assert digest([with_violation(model, shape) for model in models for shape in SHAPES]) == expected
+
+
+def test_histories_of_collections():
+    assert digest([history(make(), shape) for make in COLLECTIONS.values() for shape in SHAPES]) == "456a9b326af806b9"

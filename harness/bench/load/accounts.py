@@ -1,0 +1,226 @@
+"""Creates the users, sessions and chats of a workload, and generates logins during a load.
+
+Setup uses the harness's own calls, so that a recorder can be inserted. If the cluster requires login, all simulated
+users share a few accounts, because nodes rate-limit logins per address and password hashing is slow.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import ssl
+import threading
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from itertools import count, cycle
+from time import perf_counter
+from typing import NamedTuple, TypeVar
+
+import trio
+
+from harness.bench.load.generator import Address
+from harness.bench.measurement import BenchmarkError
+from harness.chat.workloads.client_calls import ServiceCaller
+from harness.recorder import Value
+from harness.run.recorded_calls import Caller
+from impl.chat.secrets import new_secret
+from impl.client.client import Client
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+
+CONCURRENCY = 16
+"""Setup calls in flight at a time."""
+
+CALL_TIMEOUT_S = 30.0
+
+ACCOUNTS = 10
+"""Shared accounts. A node allows a burst of 50 logins per address, and a few thousand messages per second per user."""
+
+CALL_ERRORS = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
+
+T = TypeVar("T")
+
+
+LOGIN_TIMEOUT_S = 10.0
+
+PAUSE_S = 0.1
+"""The pause after a failed login."""
+
+
+class Account(NamedTuple):
+    username: str
+    password: str
+
+
+class Setup:
+    """Creates users, chats and messages through at least ``CONCURRENCY`` callers. Methods raise ``BenchmarkError``."""
+
+    def __init__(
+        self,
+        lanes: Sequence[Caller],
+        run: str,
+        client: Client | None = None,
+        accounts: Mapping[int, str] | None = None,
+        registrar: Client | None = None,
+    ) -> None:
+        """``client`` logs users in, and ``registrar`` (by default ``client``) registers them. ``accounts`` maps user
+        ids to tokens if the cluster requires login."""
+        self._free = list(lanes)
+        self._client = client
+        self._registrar = registrar or client
+        self._run = run
+        self._made = 0
+        self.tokens = dict(accounts or {})
+        """The token of each user that has a session."""
+        self._accounts = cycle(self.tokens.copy()) if accounts else None
+
+    async def user(self) -> int:
+        """Return the id of a new user, or of the next shared account."""
+        if self._accounts is not None:
+            return next(self._accounts)
+        return int((await self._call("create_user", username=f"load-{self._run}{self._made}"))["user_id"])
+
+    async def user_in_session(self) -> int:
+        """Return the id of a new user who is logged in, or of the next shared account."""
+        if self._accounts is not None:
+            return next(self._accounts)
+        assert self._client is not None
+        assert self._registrar is not None
+        self._made += 1
+        user, token = await _account(self._client, self._registrar, f"load-{self._run}{self._made}")
+        self.tokens[user] = token
+        return user
+
+    async def account(self) -> Account:
+        """Register a user without logging in."""
+        assert self._registrar is not None
+        self._made += 1
+        made = Account(f"load-{self._run}{self._made}", new_secret())
+        await _register(self._registrar, made)
+        return made
+
+    async def chat(self, user: int) -> int:
+        """Create a chat with ``user`` as a member, and return its id."""
+        return int((await self._call("create_chat", actor=str(user), name="load"))["chat_id"])
+
+    async def join(self, user: int, chat: int) -> None:
+        await self._call("join", actor=str(user), chat=str(chat))
+
+    async def send(self, user: int, chat: int, text: str) -> None:
+        await self._call("send", actor=str(user), chat=str(chat), text=text)
+
+    async def _call(self, f: str, **request: str) -> Value:
+        self._made += 1
+        lane = self._free.pop()
+        token = self.tokens.get(int(request.get("actor", 0)))
+        caller = lane if token is None or self._client is None else ServiceCaller(self._client.in_session(token), {})
+        done = await caller.call(
+            f, request | {"txn_id": f"{self._run}s{self._made}"}, node=None, timeout_s=CALL_TIMEOUT_S
+        )
+        self._free.append(lane)
+        if done.outcome != "ok" or done.reply_type == "rejected":
+            why = done.value.get("detail") or done.reply.get("reason")
+            raise BenchmarkError(f"cannot create the users and chats for the load: {f}: {why}")
+        return done.reply
+
+
+async def create_accounts(client: Client, run: str, token: str = "") -> dict[int, str]:
+    """Register and log in ``ACCOUNTS`` users, and return their tokens by user id.
+
+    If registration is closed, ``token`` must be an administrator's.
+    """
+    registrar = client.in_session(token) if token else client
+    names = [f"load-{run}a{number}" for number in range(ACCOUNTS)]
+    return dict(await run_concurrently([partial(_account, client, registrar, name) for name in names]))
+
+
+async def _account(client: Client, registrar: Client, name: str) -> tuple[int, str]:
+    """Register a user and log in. Returns the id and the token."""
+    made = Account(name, new_secret())
+    user_id = await _register(registrar, made)
+    try:
+        return user_id, (await client.log_in(*made, label="load")).token
+    except CALL_ERRORS as error:
+        raise BenchmarkError(f"cannot log in for the load: {error}") from error
+
+
+async def _register(registrar: Client, new: Account) -> int:
+    """Register a user and return the user id."""
+    try:
+        return (await registrar.create_user(new.username, password=new.password)).user_id
+    except CALL_ERRORS as error:
+        raise BenchmarkError(f"cannot register a user for the load: {error}") from error
+
+
+async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
+    """Run the calls, ``CONCURRENCY`` at a time, and return their results in order. Raises the first ``BenchmarkError``.
+    """
+    made: dict[int, T] = {}
+    failed: list[BenchmarkError] = []
+    left = iter(enumerate(calls))
+
+    async def work() -> None:
+        for number, call in left:
+            if failed:
+                return
+            try:
+                made[number] = await call()
+            except BenchmarkError as error:
+                failed.append(error)
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(CONCURRENCY):
+            nursery.start_soon(work)
+    if failed:
+        raise failed[0]
+    return [made[number] for number in range(len(calls))]
+
+
+@contextmanager
+def background_logins(address: Address, account: Account, tls: ssl.SSLContext | None) -> Iterator[list[float]]:
+    """Log in repeatedly at one node until the block ends. The yielded list collects the durations.
+
+    Password hashing occupies a core for tens of milliseconds. To stay under the per-address rate limit, each request
+    names a different client in ``X-Forwarded-For``, which a temporary cluster trusts. Otherwise ``Retry-After`` is
+    obeyed.
+    """
+    taken_s: list[float] = []
+    is_over = threading.Event()
+    thread = threading.Thread(target=_log_in, args=(address, account, tls, taken_s, is_over), daemon=True)
+    thread.start()
+    try:
+        yield taken_s
+    finally:
+        is_over.set()
+        thread.join(LOGIN_TIMEOUT_S)
+
+
+def _log_in(
+    address: Address, account: Account, tls: ssl.SSLContext | None, taken_s: list[float], is_over: threading.Event
+) -> None:
+    body = json.dumps(account._asdict() | {"label": "load"})
+    connection = (
+        http.client.HTTPConnection(*address, timeout=LOGIN_TIMEOUT_S)
+        if tls is None
+        else http.client.HTTPSConnection(*address, timeout=LOGIN_TIMEOUT_S, context=tls)
+    )
+    for number in count():
+        if is_over.is_set():
+            break
+        client = f"10.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"
+        began_s = perf_counter()
+        try:
+            connection.request(
+                "POST", "/v1/sessions", body, {"Content-Type": "application/json", "X-Forwarded-For": client}
+            )
+            response = connection.getresponse()
+            response.read()
+        except (OSError, http.client.HTTPException):
+            connection.close()
+            is_over.wait(PAUSE_S)
+            continue
+        if response.status == 201:
+            taken_s.append(perf_counter() - began_s)
+        else:
+            is_over.wait(float(response.getheader("Retry-After") or PAUSE_S))
+    connection.close()

@@ -1,0 +1,195 @@
+"""Finds or starts the cluster under load, and reads its nodes' counters from ``/metrics``."""
+
+from __future__ import annotations
+
+import ssl
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+import httpx2
+import msgspec
+import trio
+
+from harness.bench.load.generator import Address
+from harness.bench.load.http1 import tls_context
+from harness.bench.measurement import BenchmarkError
+from harness.chat.direct_cluster import prepare_direct
+from harness.cluster.node import NodeFailed
+from impl.cli.dev_cluster import node_command
+from impl.client.connections import open_http, status_of, tls_fault, tls_of_clients
+
+ANSWER_TIMEOUT_S = 5.0
+
+
+class Endpoints(NamedTuple):
+    """The ids and addresses of a cluster's nodes, and the leader's position among them."""
+
+    ids: tuple[int, ...]
+    addresses: tuple[Address, ...]
+    leader: int
+    tls: ssl.SSLContext | None = None  # set if the nodes use TLS
+    needs_sessions: bool = False  # whether the cluster requires login
+
+    @property
+    def hosts(self) -> list[str]:
+        return [host_header(address) for address in self.addresses]
+
+    @property
+    def urls(self) -> dict[int, str]:
+        scheme = "http" if self.tls is None else "https"
+        return {node: f"{scheme}://{host}" for node, host in zip(self.ids, self.hosts, strict=True)}
+
+
+class Counters(msgspec.Struct, frozen=True):
+    """A node's counters since it started; None for those that it does not report."""
+
+    cpu_s: float | None = None
+    memory_bytes: float | None = None
+    syncs: float | None = None
+    commits: float | None = None
+    leader_changes: float | None = None
+
+
+_NAMES = {
+    "process_cpu_seconds_total": "cpu_s",
+    "process_resident_memory_bytes": "memory_bytes",
+    "disk_wal_fsync_duration_seconds_count": "syncs",
+    "server_proposals_committed_total": "commits",
+    "server_leader_changes_seen_total": "leader_changes",
+}
+"""Metric names without the prefix ``telegraft_`` or ``etcd_``; both systems use the same names."""
+
+
+PORTS = {"http": 80, "https": 443}
+
+
+def parse_url(url: str) -> Address:
+    """Return the host and port of a node's URL. Raise ``BenchmarkError`` if it is invalid."""
+    try:
+        parts = urlsplit(url)
+        if parts.scheme in PORTS and parts.hostname and parts.path in ("", "/"):
+            return parts.hostname, parts.port or PORTS[parts.scheme]
+    except ValueError:  # such as a non-numeric port
+        pass
+    raise BenchmarkError(f"{url!r} is not a node URL; expected a URL such as http://127.0.0.1:8101")
+
+
+def host_header(address: Address) -> str:
+    host, port = address
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+async def discover(urls: Sequence[str]) -> Endpoints:
+    """Return the cluster of these nodes; a single node is asked for its peers. Raises ``BenchmarkError`` or
+    ``CertificateUnusable``."""
+    for url in urls:
+        parse_url(url)
+    schemes = {url.startswith("https:") for url in urls}
+    if len(schemes) > 1:
+        raise BenchmarkError("the node URLs mix http and https; use one scheme for all")
+    tls = tls_context() if schemes == {True} else None
+    async with open_http(ANSWER_TIMEOUT_S) as http:
+        with trio.move_on_after(ANSWER_TIMEOUT_S * 2):
+            while True:
+                found = {url.rstrip("/"): await status_of(http, url.rstrip("/")) for url in urls}
+                silent = [url for url, status in found.items() if status is None]
+                if silent:
+                    why = await _tls_problem(http, silent[0]) or "is it running? Check the address"
+                    raise BenchmarkError(f"{silent[0]} does not respond as a Telegraft node: {why}")
+                known = {status.node_id: url for url, status in found.items() if status is not None}
+                any_status = next(status for status in found.values() if status is not None)
+                if len(known) == 1:
+                    known = {**any_status.peers, **known}
+                if any_status.leader_id in known:
+                    ids = tuple(sorted(known))
+                    addresses = tuple(parse_url(known[i]) for i in ids)
+                    return Endpoints(ids, addresses, ids.index(any_status.leader_id), tls, any_status.needs_sessions)
+                if any_status.leader_id:
+                    raise BenchmarkError(f"node {any_status.leader_id} is the leader, but its URL was not given")
+                await trio.sleep(0.1)
+    raise BenchmarkError("the cluster has no leader; a majority of its nodes must be running")
+
+
+async def _tls_problem(http: httpx2.AsyncClient, url: str) -> str:
+    """Describe the TLS error of an unresponsive node; empty if there is none."""
+    try:
+        await http.get(url)
+    except httpx2.RequestError as error:
+        return tls_fault(error)
+    return ""
+
+
+def fetch_counters(address: Address, *, use_tls: bool = False) -> Counters:
+    """Return a node's counters, which are all None if it does not respond."""
+    try:
+        return parse_counters(fetch(address, "GET", "/metrics", use_tls=use_tls).decode())
+    except (BenchmarkError, ValueError):
+        return Counters()
+
+
+def fetch(address: Address, method: str, path: str, body: bytes | None = None, *, use_tls: bool = False) -> bytes:
+    """Send one request on a new connection and return the body. Raise ``BenchmarkError`` unless the status is 200."""
+    url = f"{'https' if use_tls else 'http'}://{host_header(address)}{path}"
+    trusted = tls_of_clients() if use_tls else False
+    try:
+        response = httpx2.request(method, url, content=body, timeout=ANSWER_TIMEOUT_S, trust_env=False, verify=trusted)
+    except httpx2.RequestError as error:
+        raise BenchmarkError(f"{host_header(address)} does not respond: {error}") from error
+    if response.status_code != 200:
+        raise BenchmarkError(f"{host_header(address)} returned {response.status_code} for {method} {path}")
+    return response.content
+
+
+def parse_counters(text: str) -> Counters:
+    """Extract the counters from the text of ``/metrics``."""
+    found: dict[str, float] = {}
+    for line in text.splitlines():
+        name = line.partition(" ")[0].partition("{")[0].removeprefix("telegraft_").removeprefix("etcd_")
+        if name in _NAMES:
+            found[_NAMES[name]] = float(line.rpartition(" ")[2])
+    return Counters(**found)
+
+
+MOUNTS = Path("/proc/mounts")
+
+
+def tmpfs_warning(directory: Path | None, mounts: Path = MOUNTS) -> str:
+    """Return a warning if ``directory`` (by default the temporary folder) is known to be in memory, otherwise ""."""
+    folder = (directory or Path(tempfile.gettempdir())).resolve()
+    try:
+        kinds = {
+            Path(fields[1]): fields[2] for line in mounts.read_text().splitlines() if len(fields := line.split()) > 2
+        }
+    except OSError:
+        return ""
+    mounted = next((place for place in (folder, *folder.parents) if place in kinds), folder)
+    if kinds.get(mounted) not in ("tmpfs", "ramfs"):
+        return ""
+    return f"{folder} is in memory, where fsync costs nothing; use --directory to choose a folder on a disk"
+
+
+@contextmanager
+def temporary_cluster(count: int, directory: Path | None, *, trust_proxy: bool = False) -> Iterator[list[str]]:
+    """Run a new cluster on loopback, with its data in ``directory``, until the block ends. Yields the nodes' URLs.
+
+    With ``trust_proxy``, the nodes trust ``X-Forwarded-For`` from this machine, and require login.
+    """
+    with tempfile.TemporaryDirectory(prefix="telegraft-load-", dir=directory) as folder:
+        options = {"proxies": ["127.0.0.1"]} if trust_proxy else {}
+        cluster = prepare_direct(Path(folder), nodes=count, name="load", options=options)
+        for node in cluster.nodes.values():
+            node.command = node_command(node.config_path)
+        try:
+            trio.run(cluster.start)
+            yield list(cluster.client_urls().values())
+        except NodeFailed as error:
+            raise BenchmarkError(str(error)) from error
+        finally:
+            try:
+                trio.run(cluster.stop)
+            finally:
+                cluster.kill_now()

@@ -1,0 +1,233 @@
+"""Runs loads against one or more systems, and records and checks the history of a short load.
+
+Each round runs every load on every system in turn, so a temporary slowdown of the machine affects all of them. Node
+counters are read between loads, so that reading them does not disturb a measurement.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from time import perf_counter, perf_counter_ns
+from typing import NamedTuple, TypeAlias
+
+import trio
+
+from harness.bench.load.accounts import (
+    CALL_TIMEOUT_S,
+    CONCURRENCY,
+    Setup,
+    background_logins,
+    create_accounts,
+    run_concurrently,
+)
+from harness.bench.load.cluster import Endpoints, discover, fetch_counters
+from harness.bench.load.generator import Exchange, Generator, Stats, Workload
+from harness.bench.load.http1 import message_body
+from harness.bench.load.results import Load, LoadRun, summarize_run
+from harness.bench.load.subscribers import FanOutGenerator
+from harness.bench.load.workloads import WORKLOADS, Listen, Original, SendDuringLogins, new_run_id
+from harness.chat.oracle.history_records import REQUESTS, reply_record
+from harness.chat.workloads.client_calls import ServiceCaller, failed
+from harness.recorder import EndType, Recorder
+from harness.run.checker_process import Judgement, judge
+from harness.run.recorded_calls import Completion, RecordedCaller
+from impl.cli.options import token
+from impl.client.client import Client
+from impl.client.outcomes import Attempt, AttemptOutcome, of_response
+from impl.client.requests import request_of
+from impl.http.limits import PAGE_MAX_ITEMS
+from impl.runtime.file_limit import OWN_FILES, open_file_limit
+
+Progress: TypeAlias = Callable[[str, Load, Stats], None]
+"""Called during a run, with the system, the load, and the measurements so far."""
+
+
+class System(NamedTuple):
+    """A cluster to load. ``endpoints`` looks up the current leader. Loads without an entry in ``workloads`` are
+    skipped."""
+
+    name: str
+    endpoints: Callable[[], Endpoints]
+    workloads: Mapping[str, Workload]
+
+
+def telegraft_system(urls: Sequence[str], loads: Sequence[Load]) -> System:
+    """Discover a Telegraft cluster, and create the users and chats that the loads need. Raises ``BenchmarkError``."""
+    endpoints = trio.run(discover, urls)
+    return System(
+        "telegraft",
+        lambda: trio.run(discover, list(endpoints.urls.values())),
+        trio.run(_prepare_workloads, endpoints, loads),
+    )
+
+
+async def _prepare_workloads(endpoints: Endpoints, loads: Sequence[Load]) -> Mapping[str, Workload]:
+    made: dict[str, Workload] = {}
+    async with Client(endpoints.urls, timeout_s=CALL_TIMEOUT_S, attempt_timeout_s=CALL_TIMEOUT_S) as client:
+        lanes = [ServiceCaller(client, {})] * CONCURRENCY
+        accounts = await create_accounts(client, new_run_id(), token()) if endpoints.needs_sessions else None
+        registrar = client.in_session(token())
+        for name in dict.fromkeys(load.workload for load in loads):
+            run = new_run_id()
+            workload = WORKLOADS[name](endpoints, run)
+            clients = max(load.clients for load in loads if load.workload == name)
+            await workload.prepare(Setup(lanes, run, client, accounts, registrar), clients)
+            made[name] = workload
+    return made
+
+
+def run_loads(
+    systems: Sequence[System],
+    loads: Sequence[Load],
+    *,
+    seconds: float,
+    warm_up_s: float,
+    rounds: int,
+    progress: Progress = lambda system, load, stats: None,
+) -> Iterator[tuple[str, LoadRun]]:
+    """Yield each run as it finishes, with its system's name. Raises ``BenchmarkError``."""
+    for _ in range(rounds):
+        for load in loads:
+            for system in systems:
+                if load.workload in system.workloads:
+                    yield system.name, run_load(system, load, seconds, warm_up_s, progress)
+
+
+def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progress: Progress) -> LoadRun:
+    """Run one load once on one system."""
+    endpoints, workload = system.endpoints(), system.workloads[load.workload]
+    workload.leader = endpoints.leader
+    open_file_limit(load.clients * len(endpoints.ids) + OWN_FILES)
+    use_tls = endpoints.tls is not None
+    before = [fetch_counters(address, use_tls=use_tls) for address in endpoints.addresses]
+    began_s = perf_counter()
+    generator: Generator | FanOutGenerator
+    per_request = workload.per_request
+    if isinstance(workload, Listen):
+        generator = FanOutGenerator(endpoints.addresses, workload, load.clients, endpoints.tls)
+        per_request *= load.clients
+    else:
+        generator = Generator(endpoints.addresses, workload, load.clients, rate=load.rate, tls=endpoints.tls)
+    logins: AbstractContextManager[list[float]] = (
+        background_logins(endpoints.addresses[endpoints.leader], workload.account, endpoints.tls)
+        if isinstance(workload, SendDuringLogins)
+        else nullcontext([])
+    )
+    with logins as logins_s:
+        stats = generator.run(seconds, warm_up_s=warm_up_s, on_tick=lambda stats: progress(system.name, load, stats))
+    elapsed_s = perf_counter() - began_s
+    after = [fetch_counters(address, use_tls=use_tls) for address in endpoints.addresses]
+    leads = [number == endpoints.leader for number in range(len(endpoints.ids))]
+    nodes = list(zip(endpoints.ids, leads, before, after, strict=True))
+    return summarize_run(load, stats, per_request, elapsed_s, nodes, logins_s)
+
+
+# --- the checked load (--check) -----------------------------------------------------------------------------------
+
+
+CHECKED_CLIENTS = 16
+CHECKED_SECONDS = 2.0
+CHECK_DEADLINE_S = 60.0
+
+_NAMES = {shape.type.__name__: name for name, shape in REQUESTS.items()}
+
+
+class ReplayClock:
+    """The recorder's clocks, which ``fixed_ns`` can set back to a time during the load."""
+
+    def __init__(self) -> None:
+        self._offset = datetime.now(UTC) - timedelta(microseconds=perf_counter_ns() / 1000)
+        self.fixed_ns: int | None = None
+
+    def monotonic_ns(self) -> int:
+        return perf_counter_ns() if self.fixed_ns is None else self.fixed_ns
+
+    def wall(self) -> datetime:
+        return self._offset + timedelta(microseconds=self.monotonic_ns() / 1000)
+
+
+def run_checked_load(urls: Sequence[str], history: Path, seconds: float = CHECKED_SECONDS) -> Judgement:
+    """Run the workload ``original``, record it in the file ``history``, and check that for linearizability.
+
+    The history includes the setup and a final read of every chat. Responses are decoded and recorded only after the
+    load, so that recording does not slow the generator.
+    """
+    clocks = ReplayClock()
+    with history.open("wb") as stream:
+        lanes = CONCURRENCY + CHECKED_CLIENTS
+        recorder = Recorder(stream, lanes=lanes, clock_ns=clocks.monotonic_ns, wall_clock=clocks.wall)
+        endpoints = trio.run(discover, urls)
+        workload = Original(endpoints, run := new_run_id())
+        trio.run(_set_up, endpoints, recorder, workload, run)
+        exchanges: list[Exchange] = []
+        Generator(endpoints.addresses, workload, CHECKED_CLIENTS, on_exchange=exchanges.append).run(seconds)
+        record_exchanges(exchanges, recorder, clocks)
+        trio.run(_read_everything, endpoints, recorder, workload)
+        recorder.end()
+    return trio.run(judge, history, CHECK_DEADLINE_S)
+
+
+def record_exchanges(exchanges: Sequence[Exchange], recorder: Recorder, clocks: ReplayClock) -> None:
+    """Record the requests and responses of a finished load, with their original times."""
+    moments = [(exchange.began_s, 1, number) for number, exchange in enumerate(exchanges)]
+    moments += [(exchange.ended_s, 0, number) for number, exchange in enumerate(exchanges)]
+    processes: dict[int, int] = {}
+    for at_s, begins, number in sorted(moments):  # at the same instant, a response precedes the next request
+        clocks.fixed_ns = round(at_s * 1e9)
+        exchange = exchanges[number]
+        process = processes.get(exchange.client, CONCURRENCY + exchange.client)
+        if begins:
+            f = _NAMES[type(exchange.command).__name__]
+            recorder.invoke(process, f, REQUESTS[f].write(exchange.command))
+        else:
+            completion = completion_of(exchange)
+            processes[exchange.client] = recorder.complete(process, completion.outcome, completion.value)
+    clocks.fixed_ns = None
+
+
+def completion_of(exchange: Exchange) -> Completion:
+    """Return the outcome of a request, as the Python client would classify it."""
+    http_request = request_of(exchange.command)
+    if exchange.response:
+        attempt = of_response(http_request, int(exchange.response[9:12]), message_body(exchange.response))
+    else:
+        attempt = Attempt(AttemptOutcome.UNKNOWN if exchange.sent else AttemptOutcome.NOT_DONE, "connection-lost")
+    if not http_request.is_write:
+        attempt = attempt.of_query()
+    request = REQUESTS[_NAMES[type(exchange.command).__name__]].write(exchange.command)
+    if attempt.outcome is AttemptOutcome.REPLY:
+        return Completion("ok", {"request": request, "reply": reply_record(attempt.value), "attempts": 1})
+    outcome: EndType = "info" if attempt.outcome is AttemptOutcome.UNKNOWN else "fail"
+    return failed(outcome, request, attempt.reason, attempt.detail, 1, 0)
+
+
+async def _set_up(endpoints: Endpoints, recorder: Recorder, workload: Original, run: str) -> None:
+    async with Client(endpoints.urls) as client:
+        await workload.prepare(Setup(_lanes(client, recorder), run), CHECKED_CLIENTS)
+
+
+async def _read_everything(endpoints: Endpoints, recorder: Recorder, workload: Original) -> None:
+    """Read every chat to its end, as one of its members."""
+    async with Client(endpoints.urls) as client:
+        free = _lanes(client, recorder)
+
+        async def read(user: int, chat: int) -> None:
+            lane, after, length = free.pop(), 0, 1
+            while after < length:
+                request = {"actor": str(user), "chat": str(chat), "after": after, "limit": PAGE_MAX_ITEMS}
+                reply = (await lane.call("read", request, timeout_s=CALL_TIMEOUT_S)).reply
+                if not reply.get("items"):
+                    break
+                after, length = reply["items"][-1]["seq"], reply["as_of"]
+            free.append(lane)
+
+        owned = zip(workload.users, workload.chats, strict=True)
+        await run_concurrently([partial(read, user, chats[0]) for user, chats in owned])
+
+
+def _lanes(client: Client, recorder: Recorder) -> list[RecordedCaller]:
+    return [RecordedCaller(ServiceCaller(client, {}), recorder, lane) for lane in range(CONCURRENCY)]

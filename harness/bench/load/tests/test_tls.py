@@ -1,0 +1,56 @@
+"""A load on a node that speaks TLS, in a group where everybody has to log in."""
+
+import pytest
+import trio
+from typer.testing import CliRunner
+
+from harness.bench.cli import bench_app
+from harness.bench.load.results import Load
+from harness.bench.load.runner import (
+    run_loads,
+    telegraft_system,
+)
+from harness.chat.direct_cluster import prepare_direct
+from impl.cli.dev_cluster import node_command
+from impl.client.client import Client
+from impl.client.connections import CA_VARIABLE
+from impl.transport.tls.tests.authority import files
+
+PASSWORD = "correct horse battery"
+
+
+async def ask_for_sessions(url):
+    """The first administrator ends the time in which nobody has to log in."""
+    async with Client([url]) as client:
+        ann = await client.create_user("ann", password=PASSWORD)
+        await client.as_user(ann.user_id).set_administrator(ann.user_id)
+
+
+@pytest.fixture
+def url(tmp_path, monkeypatch):
+    made = files(tmp_path / "certificates", "127.0.0.1")
+    monkeypatch.setenv(CA_VARIABLE, str(made.ca))
+    options = {"http_certificate": str(made.certificate), "http_key": str(made.key)}
+    cluster = prepare_direct(tmp_path, nodes=1, name="secured", options=options)
+    for node in cluster.nodes.values():
+        node.command = node_command(node.config_path)
+    try:
+        trio.run(cluster.start)
+        (plain,) = cluster.client_urls().values()
+        yield plain.replace("http:", "https:")
+    finally:
+        trio.run(cluster.stop)
+        cluster.kill_now()
+
+
+@pytest.mark.long
+def test_a_load_registers_logs_in_and_speaks_tls(url, monkeypatch):
+    trio.run(ask_for_sessions, url)
+    loads = [Load("send", 2), Load("original", 2), Load("listen-to-many", 3), Load("send-beside-log-ins", 1)]
+    loads = run_loads([telegraft_system([url], loads)], loads, seconds=0.2, warm_up_s=0.0, rounds=1)
+    for _, run in loads:
+        assert (run.errors, run.per_s > 0, run.nodes[0].memory_mb > 10) == ({}, True, True)
+        assert bool(run.log_ins_ms) is (run.step.workload == "send-beside-log-ins")
+    monkeypatch.delenv(CA_VARIABLE)
+    refused = CliRunner().invoke(bench_app, ["load", "--cluster", url])
+    assert (refused.exit_code, "certificate is refused" in refused.output) == (1, True)
