@@ -9,17 +9,17 @@ from __future__ import annotations
 
 import os
 import secrets
-import subprocess
 import tempfile
 import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
+import trio
 
 from harness.bench.load.cluster import Endpoints, fetch, temporary_cluster
 from harness.bench.load.generator import Address, RawRequest, Workload
@@ -29,11 +29,12 @@ from harness.bench.load.runner import Progress, System, run_loads, telegraft_sys
 from harness.bench.load.workloads import PAGE, TEXT
 from harness.bench.measurement import BenchmarkError, InputError, python
 from harness.bench.results import Table, format_number
+from harness.cluster.node import HOST, NodeFailed, SupervisedNode
 from harness.cluster.ports import free_ports
 from harness.systems.adapters import programs
-from impl.runtime.shutdown import ending_with_this_process
+from harness.systems.adapters.etcd import Etcd
+from harness.systems.system import Site
 
-HOST = "127.0.0.1"
 NODES = 3
 
 ETCD_HINT = (
@@ -47,60 +48,33 @@ PYSYNCOBJ_HINT = "Skipping PySyncObj, which is not installed: python -m pip inst
 
 
 START_TIMEOUT_S = 30.0
-STOP_TIMEOUT_S = 10.0
 POLL_S = 0.1
-
-LOG_TAIL_CHARACTERS = 2000
-
-Found = TypeVar("Found")
 
 
 @contextmanager
-def _processes(
-    commands: Sequence[Sequence[str]], log: Path, environment: Mapping[str, str], endpoints: Callable[[], Found]
-) -> Iterator[Found]:
-    """Run these commands until the end of the block, which gets the result of ``endpoints`` once that no longer raises
-    ``BenchmarkError``. Raises ``BenchmarkError`` with the end of the ``log`` if a process ends or the time is up."""
-    processes: list[subprocess.Popen[bytes]] = []
+def _supervise(nodes: Sequence[SupervisedNode], endpoints: Callable[[], Endpoints]) -> Iterator[Endpoints]:
+    """Run the nodes until the block ends, and yield their endpoints once they have a leader."""
     try:
-        with log.open("ab") as output:
-            for command in commands:
-                process = subprocess.Popen(
-                    command,
-                    stdin=subprocess.DEVNULL,
-                    stdout=output,
-                    stderr=output,
-                    env=environment,
-                    process_group=0,  # Ctrl-C is for this process, which then ends them in order
-                    preexec_fn=ending_with_this_process(),
-                )
-                processes.append(process)
-        yield _ready(endpoints, processes, log)
+        for node in nodes:
+            trio.run(node.start)
+        yield _wait_for_leader(nodes, endpoints)
+    except NodeFailed as error:
+        raise BenchmarkError(str(error)) from error
     finally:
-        _stop(processes)
+        for node in nodes:
+            node.kill_now()
 
 
-def _ready(endpoints: Callable[[], Found], processes: Sequence[subprocess.Popen[bytes]], log: Path) -> Found:
+def _wait_for_leader(nodes: Sequence[SupervisedNode], endpoints: Callable[[], Endpoints]) -> Endpoints:
     deadline_s = time.monotonic() + START_TIMEOUT_S
-    while time.monotonic() < deadline_s and all(process.poll() is None for process in processes):
-        try:
+    while time.monotonic() < deadline_s:
+        for node in nodes:
+            if node.note_crash():
+                raise NodeFailed(node.crashed)
+        with suppress(BenchmarkError):
             return endpoints()
-        except BenchmarkError:
-            time.sleep(POLL_S)
-    words = log.read_text(errors="replace")[-LOG_TAIL_CHARACTERS:]
-    raise BenchmarkError(f"the other system did not start; its log ends:\n{words}")
-
-
-def _stop(processes: Sequence[subprocess.Popen[bytes]]) -> None:
-    for process in processes:
-        process.terminate()
-    deadline_s = time.monotonic() + STOP_TIMEOUT_S
-    for process in processes:
-        try:
-            process.wait(max(0.0, deadline_s - time.monotonic()))
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
+        time.sleep(POLL_S)
+    raise NodeFailed(f"no leader after {START_TIMEOUT_S:g} s; the log of node 1 ends:\n{nodes[0].log_tail()}")
 
 
 def find_etcd() -> str:
@@ -113,26 +87,19 @@ def find_etcd() -> str:
 
 def running_etcd(program: str, directory: Path) -> AbstractContextManager[Endpoints]:
     """Run an etcd cluster with its data in ``directory`` until the block ends. Raises ``BenchmarkError``."""
-    ports = free_ports(2 * NODES)
-    clients, peers = ports[:NODES], ports[NODES:]
-    members = ",".join(f"n{number}=http://{HOST}:{port}" for number, port in enumerate(peers, 1))
-    commands = []
-    for number, (client, peer) in enumerate(zip(clients, peers, strict=True), 1):
-        options = {
-            "name": f"n{number}",
-            "data-dir": str(directory / f"etcd-{number}"),
-            "listen-client-urls": f"http://{HOST}:{client}",
-            "advertise-client-urls": f"http://{HOST}:{client}",
-            "listen-peer-urls": f"http://{HOST}:{peer}",
-            "initial-advertise-peer-urls": f"http://{HOST}:{peer}",
-            "initial-cluster": members,
-            "initial-cluster-token": directory.name,
-            "log-level": "error",
-        }
-        commands.append([program, *(f"--{name}={value}" for name, value in options.items())])
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
-    addresses = [(HOST, port) for port in clients]
-    return _processes(commands, directory / "etcd.log", environment, lambda: etcd_endpoints(addresses))
+    sites: dict[int, Site] = {}
+    ports = iter(free_ports(2 * NODES))
+    for node in range(1, NODES + 1):
+        bind = {"client": next(ports), "peer": next(ports)}
+        sites[node] = Site(node, directory / f"etcd-{node}", bind, bind, sites)
+
+    def commands(site: Site) -> list[list[str]]:
+        ((_, *options),) = Etcd().commands(site)
+        unset = [f"-u{name}" for name in os.environ if name.startswith("ETCD_")]  # meant for another etcd
+        return [["env", *unset, program, *options, f"--initial-cluster-token={directory.name}", "--log-level=error"]]
+
+    nodes = [SupervisedNode(site.node, site.log, partial(commands, site)) for site in sites.values()]
+    return _supervise(nodes, lambda: etcd_endpoints([(HOST, site.bind["client"]) for site in sites.values()]))
 
 
 class _Header(msgspec.Struct):
@@ -234,12 +201,14 @@ def running_pysyncobj(directory: Path) -> AbstractContextManager[Endpoints]:
     ports = free_ports(2 * NODES)
     addresses = [(HOST, port) for port in ports[:NODES]]
     peers = [f"{HOST}:{port}" for port in ports[NODES:]]
-    node = python("-m", "harness.bench.load.pysyncobj_node")
-    commands = []
-    for number, ((_, port), own) in enumerate(zip(addresses, peers, strict=True), 1):
+
+    def commands(node: int) -> list[list[str]]:
+        own, journal = peers[node - 1], str(directory / f"journal-{node}")
         others = [peer for peer in peers if peer != own]
-        commands.append([*node, str(port), str(directory / f"journal-{number}"), own, *others])
-    return _processes(commands, directory / "pysyncobj.log", os.environ, lambda: pysyncobj_endpoints(addresses))
+        return [python("-m", "harness.bench.load.pysyncobj_node", str(ports[node - 1]), journal, own, *others)]
+
+    nodes = [SupervisedNode(n, directory / f"pysyncobj-{n}.log", partial(commands, n)) for n in range(1, NODES + 1)]
+    return _supervise(nodes, lambda: pysyncobj_endpoints(addresses))
 
 
 def pysyncobj_endpoints(addresses: Sequence[Address]) -> Endpoints:
