@@ -1,4 +1,4 @@
-"""Reports: one HTML file with the result of a check, for people who did not run it.
+"""Writes the result of a check as a self-contained HTML report, or as text for a terminal.
 
     from linearizability import check, formats, models
     from linearizability.report import write_report
@@ -6,16 +6,8 @@
     model, history = models.find("log"), formats.read("history.jsonl")
     write_report(Path("report.html"), model, history, check(model, history.operations))
 
-``write_report`` is the page of a check, ``contradiction_text`` its contradiction for a terminal. The page loads
-nothing, works from disk, and the same history and verdict give the same bytes.
-
-How it is made: ``recording`` puts a history into words, lanes and groups; a report for a particular system, such as
-the chat, has a subclass. ``page`` has the sections of this page and ``document`` the frame, the charts and the
-contradiction of every page; ``rows``, ``drawing``, ``narrow`` and ``plain_text`` show the few operations that cannot
-all be true, ``reproduction`` makes a history of them, ``steps`` lists an order up to there; ``staircase`` is the
-length of a log over time; ``census`` counts violations and ``headline`` names them;
-``bands`` pairs faults and leaders; ``tables`` count; ``payload`` packs what the scripts in
-``assets/`` draw. ``text``, ``clock``, ``marks`` and ``palette`` are its words and signs."""
+``html_document``, ``line_plot`` and ``formatting`` are also the kit for the project's other pages.
+"""
 
 from __future__ import annotations
 
@@ -36,14 +28,13 @@ __all__ = ["contradiction_text", "write_report"]
 def write_report(
     target: Path, model: Model[Any], history: History, result: Result, command: str = "telegraft check"
 ) -> None:
-    """Write the page of ``result``, the verdict of checking ``history`` against ``model``.
+    """Atomically write the report of ``result``, the verdict on ``history``. Raises ``OSError``.
 
-    ``command`` runs the check from a shell, with all arguments but the file and ``--model``. The page appears whole or
-    not at all. Raises ``OSError``.
+    ``command`` is the shell command of the check without the file and ``--model``; the reproduction quotes it.
     """
     write_whole(target, page.render(model, history, result, command))
 
 
 def contradiction_text(model: Model[Any], history: History, result: Result) -> list[str]:
-    """The operations that cannot all be true, drawn for a terminal: lines; [] if the result names none."""
+    """Return the lines that draw the contradicting operations in a terminal; [] if there are none."""
     return as_text(page.rows_of(model, result), clock_of(history))

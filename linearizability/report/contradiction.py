@@ -19,23 +19,22 @@ from linearizability.report.formatting import NANOSECONDS, Clock, columns, escap
 from linearizability.report.outcome_symbols import Ending
 
 ROWS_MAX = 12
-"""The most rows. A contradiction that the checker could shrink has at most four; a longer one is cut."""
+"""Longer contradictions are truncated. One that the checker could minimize has at most four rows."""
 
 PADDING_SHARE = 0.03
-"""Share of the window shown before the first and after the last moment."""
+"""Padding on both sides of the time window, as a fraction of its length."""
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One operation; lists of rows are in the order of the calls. Instants are ticks of the page's clock.
+    """One operation of a contradiction. Rows are listed by call time, in ticks of the page's clock.
 
-    ``index``   its index in the history.
-    ``name``    the caller in a word or two: ``client 3``; ``who`` says that and more.
-    ``asked``, ``answered``  the request and the reply in words; ``answered`` is "" where ``asked`` says both.
-    ``call``    when it was called.
-    ``end``     when it had certainly happened, if ever; None: it may happen at any later time.
-    ``gave_up`` when the client stopped waiting for an operation without an end, if that was recorded.
-    ``note``    a further distinction from others, such as its transaction; "" if there is none.
+    ``index``     the operation's index in the history
+    ``name``      the caller, such as ``client 3``; ``who`` is the longer label
+    ``asked``     the request, and the response too if ``answered`` is empty
+    ``end``       when it had certainly taken effect; None if it may do so at any later time
+    ``gave_up``   when the client timed out, if that was recorded
+    ``note``      an optional detail, such as its transaction
     """
 
     index: int
@@ -60,7 +59,7 @@ class Precedence:
 
 
 def precedences(rows: Sequence[Row]) -> list[Precedence]:
-    """The real-time order among the operations, without precedences that follow from others."""
+    """Return the transitive reduction of the real-time order of the rows."""
     order = {
         (i, j): later.call - earlier.end
         for i, earlier in enumerate(rows)
@@ -75,7 +74,7 @@ def precedences(rows: Sequence[Row]) -> list[Precedence]:
 
 
 def window_of(rows: Sequence[Row]) -> tuple[int, int]:
-    """The stretch of time that is drawn: all operations, and a little on both sides."""
+    """Return the time range to draw: all operations, with padding."""
     start = min(row.call for row in rows)
     end = max(max(row.call, row.end or 0, row.gave_up or 0) for row in rows)
     padding = max(int((end - start) * PADDING_SHARE), 1)
@@ -193,20 +192,20 @@ def _paragraphs(css_class: str, *texts: str) -> str:
 
 
 WIDTH = 1080
-"""Units of the drawing; the page scales it."""
+"""The width of the drawing in SVG units; the page scales it."""
 
 PLOT_LEFT = 412
-"""The beginning of the time axis: the labels stand to its left."""
+"""Where the time axis starts. The labels are to its left."""
 
 MARGIN_LEFT = 78
 MARGIN_RIGHT = 146
-"""Room inside the plot on both sides, for the times written beside the first and the last interval."""
+"""Space inside the plot for the times next to the first and last bar."""
 
 LABEL_COLUMNS = 56
 """Columns of the page's fixed-width font that fit into one line left of the plot."""
 
 LABEL_LINES = 2
-"""Lines for the question and lines for the answer: a longer text is cut, and complete in the tooltip."""
+"""Lines for the request, and for the response. Longer text is truncated, and complete in the tooltip."""
 
 LINE = 18
 BAR = 20
@@ -215,23 +214,23 @@ CHAR = 7.2
 """Width of one fixed-width character at the size of labels: 0.6 of 12 units, as in every common monospaced font."""
 
 SMALL_CHAR = 6.6
-"""The same at the size of times."""
+"""The width of a character in the smaller font used for times."""
 
-BEND_APART = 19
-"""The distance between the arrows that leave one operation: a line of text fits in."""
+ARROW_SPACING = 19
+"""Vertical distance between arrows that leave one operation: room for a line of text."""
 
-ARROWS_WITH_WORDS = 10
-"""The labels of more arrows would overlap; ``plain_text`` has them all."""
+MAX_LABELED_ARROWS = 10
+"""With more arrows their labels would overlap, so only the plain text has them."""
 
 MIN_BAR = 3.0
-"""The least width of a bar, so that very short operations stay visible."""
+"""The minimum width of a bar, so that very short operations stay visible."""
 
 EXPECTED_DECIMALS = 3
 """Decimals of a second for which the margins above are wide enough."""
 
 
 def ticks_of(start: int, until: int, wanted: int) -> tuple[list[int], int]:
-    """Round instants inside the window, and the distance between them."""
+    """Return about ``wanted`` round axis ticks inside the window, and their spacing."""
     rough = max((until - start) / max(wanted, 1), 1)
     power = 10 ** floor(log10(rough))
     step = next(int(power * factor) for factor in (1, 2, 5, 10) if power * factor >= rough)
@@ -346,13 +345,13 @@ class _Drawing:
             bar_end = max(self.x(before.end), self.x(before.call) + MIN_BAR)
             x0, x1 = bar_end - 1.5, self.x(after.call) + 1.5
             y0, y1 = middles[arrow.before] + BAR / 2, middles[arrow.after] - BAR / 2
-            bend = y0 + 22 + BEND_APART * leaving[arrow.before]
+            bend = y0 + 22 + ARROW_SPACING * leaving[arrow.before]
             leaving[arrow.before] += 1
             self.parts.append(
                 f'<path d="M{x0:.1f} {y0:.1f} V{bend:.1f} H{x1:.1f} V{y1 - 1:.1f}" '
                 'class="arrow" marker-end="url(#head)"/>'
             )
-            if len(order) > ARROWS_WITH_WORDS:
+            if len(order) > MAX_LABELED_ARROWS:
                 continue
             words = f"{self.clock.duration(arrow.gap)} later"
             needs = columns(words) * CHAR + 12
@@ -383,7 +382,7 @@ class _Drawing:
                 )
 
     def band(self, start: int, end: int) -> tuple[float, float]:
-        """The ends of a band. One that extends beyond the window runs through the margin to the edge of the plot."""
+        """Return the x range of a strip. One that extends beyond the window runs to the edge of the plot."""
         x0 = self.x(start) if start > self.start else float(PLOT_LEFT)
         x1 = self.x(end) if end < self.until else float(WIDTH)
         return x0, x1

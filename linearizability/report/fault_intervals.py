@@ -1,16 +1,8 @@
-"""Faults and leaders during a run, as stretches of time.
+"""Turns a history's fault records and leader observations into time intervals.
 
-Theory of operation
--------------------
-*Faults.* The start and the end of a fault are two records of process ``nemesis``; they belong together when family
-(the record's ``f``), kind and nodes are the same, the oldest start first. A fault that is never ended lasts until the
-end of the recording. An end without a start, or a record without a phase, is kept as an instant, so that no record is
-missing from the page.
-
-*Leaders.* Each observation (``leader`` of process ``cluster``, with node and term) holds until another one differs.
-from it in node or term.
-
-Both are drawn as strips above the operations; faults shade the operations beneath them as well.
+The start and end of a fault are two ``nemesis`` records with the same family (``f``), kind and nodes; the oldest start
+is matched first. A fault without an end lasts until the end of the history. An unmatched end, or a record without a
+phase, is kept as an instant. A leader observation holds until one with a different node or term.
 """
 
 from __future__ import annotations
@@ -41,14 +33,14 @@ class Fault:
 
     @property
     def words(self) -> str:
-        """The fault in one line."""
+        """A one-line description of the fault."""
         done = self.description or " ".join([self.kind, ", ".join(self.nodes)]).strip()
         return f"{self.family}: {done}"
 
 
 @dataclass(frozen=True, slots=True)
 class Leadership:
-    """A stretch of time in which the same node was last seen to lead in the same term."""
+    """An interval in which one node was the last observed leader, in one term."""
 
     node: str
     term: int
@@ -62,7 +54,7 @@ class Leadership:
 
 @dataclass(frozen=True, slots=True)
 class Strip:
-    """A stretch of time with a name, above the rows of a drawing. ``slot_class``: its colour, such as "fault-2"."""
+    """A labeled interval above the rows of a drawing. ``slot_class`` is its color, such as "fault-2"."""
 
     slot_class: str
     words: str
@@ -72,24 +64,22 @@ class Strip:
 
 
 class FaultPairing:
-    """Pairs the records of faults, in the order in which they were recorded."""
+    """Matches the start and end records of faults, in recorded order."""
 
     def __init__(self) -> None:
         self._open: dict[tuple[str, str, tuple[str, ...]], deque[tuple[int, str]]] = {}
         self._faults: list[Fault] = []
 
     def take(self, at: int, family: str, value: Any) -> None:
-        """Take one record. Values of any shape are accepted: one that is not understood is drawn as an instant.
-
-        Raises ``ValueError`` if the nodes of a fault are no list."""
-        said: Mapping[str, Any] = value if isinstance(value, Mapping) else {}
-        nodes = said.get("nodes") or []
+        """Add a record. An unrecognized value becomes an instant. Raise ``ValueError`` if its nodes are not a list."""
+        fields: Mapping[str, Any] = value if isinstance(value, Mapping) else {}
+        nodes = fields.get("nodes") or []
         if not isinstance(nodes, Sequence) or isinstance(nodes, str):
             raise ValueError(f"the nodes of fault {family} are not a list")
-        key = (family, str(said.get("kind") or family), tuple(str(node) for node in nodes))
-        words = str(said.get("description") or "")
-        phase = said.get("phase")
-        if not said and value is not None:
+        key = (family, str(fields.get("kind") or family), tuple(str(node) for node in nodes))
+        words = str(fields.get("description") or "")
+        phase = fields.get("phase")
+        if not fields and value is not None:
             words = value if isinstance(value, str) else literal(value)
         if phase == "start":
             self._open.setdefault(key, deque()).append((at, words))
@@ -100,13 +90,13 @@ class FaultPairing:
             self._faults.append(Fault(*key, words, at, at))
 
     def faults(self) -> tuple[Fault, ...]:
-        """All of them, by their starts."""
+        """Return all faults, sorted by start."""
         unclosed = [Fault(*key, words, at, None) for key, starts in self._open.items() for at, words in starts]
         return tuple(sorted([*self._faults, *unclosed], key=lambda fault: fault.start))
 
 
 def leaderships(seen: Iterable[tuple[int, str, int]], recording_end: int) -> tuple[Leadership, ...]:
-    """Stretches from observations ``(at, node, term)`` in their order."""
+    """Merge chronological observations ``(time, node, term)`` into intervals."""
     changes: list[tuple[int, str, int]] = []
     for at, node, term in seen:
         if not changes or changes[-1][1:] != (node, term):
@@ -118,7 +108,7 @@ def leaderships(seen: Iterable[tuple[int, str, int]], recording_end: int) -> tup
 def strips(
     faults: Sequence[Fault], leaders: Sequence[Leadership], window: tuple[int, int], recording_end: int
 ) -> list[Strip]:
-    """The strips that overlap a window of time: leaders first, then faults."""
+    """Return the leaders and then the faults that overlap a time window."""
     start, until = window
     nodes = node_slots(leader.node for leader in leaders)
     families = family_slots(fault.family for fault in faults)

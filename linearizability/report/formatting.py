@@ -24,7 +24,7 @@ JOINER = "\u200d"
 
 
 def visible(text: str) -> str:
-    """``text`` with each character that hides, reorders or cannot be encoded written as an escape."""
+    """Escape each character that hides or reorders text, or cannot be encoded."""
     if text.isprintable():  # then there is none: Python counts all hidden categories as not printable
         return text
     return "".join(
@@ -34,18 +34,18 @@ def visible(text: str) -> str:
 
 
 def escaped(text: str) -> str:
-    """``text`` safe as HTML or SVG text and as a quoted attribute."""
+    """Escape text for HTML or SVG content and for quoted attributes."""
     return html.escape(visible(text), quote=True)
 
 
 def script_json(value: Any) -> str:
-    """``value`` as compact JSON that can stand inside a script element: no ``<``, ``>`` or ``&``, ASCII only."""
+    """Encode compact ASCII JSON without ``<``, ``>`` or ``&``, for use in a script element."""
     text = json.dumps(value, ensure_ascii=True, separators=(",", ":"), allow_nan=False)
     return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
 
 
 def columns(text: str) -> int:
-    """The number of columns that ``text`` takes in a fixed-width font."""
+    """Return the width of ``text`` in a fixed-width font."""
     if text.isascii():
         return len(text)
     return sum(
@@ -54,7 +54,7 @@ def columns(text: str) -> int:
 
 
 def prefix(text: str, limit: int) -> str:
-    """The longest beginning of ``text`` that takes at most ``limit`` columns."""
+    """Return the longest prefix of ``text`` that fits in ``limit`` columns."""
     used = 0
     for position, char in enumerate(text):
         used += columns(char)
@@ -64,14 +64,14 @@ def prefix(text: str, limit: int) -> str:
 
 
 def shortened(text: str, limit: int) -> str:
-    """``text`` in at most ``limit`` columns, cut with an ellipsis."""
+    """Truncate ``text`` to ``limit`` columns, with an ellipsis."""
     if 2 * len(text) <= limit or columns(text) <= limit:  # no character takes more than two
         return text
     return prefix(text, limit - 1).rstrip() + "…"
 
 
 def wrapped(text: str, limit: int, lines: int) -> list[str]:
-    """``text`` broken at spaces into at most ``lines`` lines of ``limit`` columns; the last is cut if need be."""
+    """Wrap ``text`` into at most ``lines`` lines of ``limit`` columns, truncating the last."""
     rows: list[str] = []
     rest = text.strip()
     while rest and len(rows) < lines - 1 and columns(rest) > limit:
@@ -87,7 +87,7 @@ def wrapped(text: str, limit: int, lines: int) -> list[str]:
 
 
 def duration(ns: float) -> str:
-    """A length of time in the unit that reads best: ``70 ns``, ``380 µs``, ``12.4 ms``, ``1.24 s``, ``2 min 05 s``."""
+    """Format nanoseconds in a suitable unit: ``70 ns``, ``380 µs``, ``12.4 ms``, ``1.24 s``, ``2 min 05 s``."""
     if 0 < ns < 1e3:
         return f"{ns:.0f} ns"
     if ns < 1e6:
@@ -105,7 +105,7 @@ def duration(ns: float) -> str:
 
 
 def instant(ns: int) -> str:
-    """A time of the run, to the millisecond: ``12.203 s``."""
+    """Format a time to the millisecond: ``12.203 s``."""
     return f"{ns / 1e9:.3f} s"
 
 
@@ -114,7 +114,7 @@ def count(number: int) -> str:
 
 
 def plural(number: int, one: str, many: str | None = None) -> str:
-    """``1 fault``, ``2 faults``."""
+    """Format a count with its noun: ``1 fault``, ``2 faults``."""
     return f"{number:,} {one if number == 1 else many or one + 's'}"
 
 
@@ -126,21 +126,21 @@ MOST_DECIMALS = 9
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """``tick_ns``: nanoseconds per tick; 0 if a tick is a ``unit`` of the recording, a line or a record."""
+    """Formats a history's times. ``tick_ns`` is 0 if it has no timestamps and counts a ``unit``, lines or records."""
 
     tick_ns: int = 1
     unit: str = "line"
 
     def duration(self, ticks: int) -> str:
-        """A length of time: ``12.4 ms``, ``3 lines``."""
+        """Format a duration: ``12.4 ms``, ``3 lines``."""
         return duration(ticks * self.tick_ns) if self.tick_ns else plural(ticks, self.unit)
 
     def instant(self, at: int, decimals: int = FEWEST_DECIMALS) -> str:
-        """An instant: ``12.203 s``, ``line 17``. ``decimals`` of a second, as ``decimals_for`` gives them."""
+        """Format a time: ``12.203 s``, ``line 17``."""
         return f"{at * self.tick_ns / NS_PER_S:.{decimals}f} s" if self.tick_ns else f"{self.unit} {at}"
 
     def decimals_for(self, span: int) -> int:
-        """The decimals needed to tell instants apart in a stretch of ``span`` ticks, to a thousandth of it."""
+        """Return the decimals of a second that resolve a thousandth of ``span`` ticks, and at least 3."""
         span_s = max(span, 1) * (self.tick_ns or 1) / NS_PER_S
         return min(MOST_DECIMALS, max(FEWEST_DECIMALS, 2 - floor(log10(span_s))))
 

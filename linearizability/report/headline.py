@@ -37,7 +37,7 @@ TERMS: Mapping[str, tuple[str, str]] = {
     "wrong-delivery": ("wrong delivery to a subscriber", "wrong deliveries to subscribers"),
     "wrong-membership": ("inconsistent membership", "inconsistent memberships"),
 }
-"""Singular and plural of the classes of anomaly whose names do not simply read as words."""
+"""Singular and plural terms for the anomaly classes whose names are not readable as they are."""
 
 TITLES = {
     "": "broken guarantee",
@@ -50,24 +50,24 @@ TITLES = {
 NO_FAULT_YET = "No fault had started yet."
 
 FAULTS_NAMED = 4
-"""The most faults that one sentence names."""
+"""The maximum number of faults listed in one sentence."""
 
 _QUOTED_OR_FULL_STOP = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z])""")
 
 
 def term(anomaly: str, number: int = 1) -> str:
-    """The usual name for ``number`` anomalies of a class: ``stale reads``."""
+    """Return the standard term for ``number`` anomalies of a class, such as ``stale reads``."""
     words = anomaly.replace("-", " ").replace("_", " ")
     return TERMS.get(anomaly, (words, f"{words}s"))[number != 1]
 
 
 def title(anomaly: str) -> str:
-    """The name of a violation of this class, in lower case."""
+    """Return the lowercase title of a violation of this class."""
     return TITLES.get(anomaly) or term(anomaly)
 
 
 def split_reason(reason: str, anomaly: str | None) -> tuple[str, str]:
-    """The first sentence of a reason, without the class that the title already names, and the remaining details."""
+    """Split a reason into its first sentence, without the leading anomaly class, and the remaining details."""
     if anomaly and reason.startswith(f"{anomaly} in "):
         reason = reason.removeprefix(f"{anomaly} ")
     stop = next((found for found in _QUOTED_OR_FULL_STOP.finditer(reason) if found[1]), None)
@@ -75,7 +75,7 @@ def split_reason(reason: str, anomaly: str | None) -> tuple[str, str]:
 
 
 def counted(violations: Mapping[str, int]) -> str:
-    """The counts by class in one sentence; empty if there are none. They are lower bounds (see ``census``)."""
+    """Return a sentence with the violation counts by class, which are lower bounds; empty if there are none."""
     kinds = [f"{number:,} {term(anomaly, number)}" for anomaly, number in violations.items()]
     if len(kinds) > 1:
         return f"Found at least {sum(violations.values()):,} violations: {', '.join(kinds)}."
@@ -83,15 +83,17 @@ def counted(violations: Mapping[str, int]) -> str:
 
 
 class FaultContext(NamedTuple):
-    """The faults that were active at a violation, and a sentence that says so, or what preceded it."""
+    """The faults active at a violation, and a sentence about them or about the last fault before it."""
 
     active: list[str]
     sentence: str
 
 
 def faults_at(faults: Sequence[Fault], core: Sequence[Operation], origin: int = 0) -> FaultContext:
-    """The faults during the operations of a contradiction, which is not empty. ``faults`` are sorted by their starts,
-    and their times count from ``origin``."""
+    """Describe the faults during the operations of a nonempty ``core``.
+
+    ``faults`` are sorted by start, with times relative to ``origin``.
+    """
     spans = [(op.call - origin, (op.call if op.ret is None else op.ret) - origin) for op in core]
     last = max(end for _, end in spans)
     started = [fault for fault in faults if fault.start <= last]

@@ -1,20 +1,11 @@
-"""A history as a page shows it: operations in words, in lanes and groups; faults and leaders.
+"""Prepares a history for display: operation text, client lanes, groups, faults and leaders.
 
-Theory of operation
--------------------
-The charts show what was *recorded*, in the same form for every model: the operation's name and value, and the reply.
-(Only the few operations of a contradiction are described by the model.) Of long values only the ends are shown: a page
-with every list that every read returned could not be loaded. A report for a particular system has a subclass with its
-own descriptions.
+Charts show the recorded requests and responses, in the same form for every model. Long values are abbreviated so that
+the page stays loadable. If the first timestamp is far from zero, as with Unix time, times are relative to it.
 
-*Times.* The times of a recording that counts from the start of its run are shown unchanged. If the first instant lies
-far from zero, because the clock counts from 1970 or from the start of the machine, the page counts from the first
-record, and says where that is.
-
-*Lanes* are the rows in which operations are drawn, one for each client. A client takes a new process number after each
-unknown outcome, so a long run has thousands of processes and a handful of clients. As in Jepsen, process *p* is client
-*p* modulo the number of clients; if that number is not given, it may follow from the process numbers (``clients_of``);
-otherwise every process has a lane. The operations that stand for an initial value have the last lane.
+Each client has one *lane*. A client takes a new process number after each unknown outcome; as in Jepsen, process p
+belongs to client p modulo the number of clients. If that number is neither given nor inferable (``clients_of``), every
+process has a lane. Operations that represent an initial value have the last lane.
 """
 
 from __future__ import annotations
@@ -34,16 +25,16 @@ from linearizability.report.outcome_symbols import Ending
 from linearizability.values import sorted_for_display
 
 WORDS = 120
-"""The most columns of one value that are shown and searched: a page of 100,000 operations stays loadable."""
+"""Values are truncated to this many columns, so that a page of 100,000 operations stays loadable."""
 
 ENDS = 3
 """The number of items of a long list that are shown at either end."""
 
 FAR_FROM_ZERO = 10_000 * NS_PER_S
-"""A first instant later than this (10,000 s) is not the time of a run: the page counts from it instead."""
+"""If the first timestamp is later than this, displayed times are relative to it."""
 
 KINDS_MAX = 60
-"""Kinds of operations told apart on a page; the others share one name."""
+"""The maximum number of operation kinds on a page; the rarest are merged."""
 
 OTHER_KINDS = "other"
 
@@ -63,11 +54,10 @@ NO_ANSWER = {
 
 
 class Recording:
-    """One history, as a page shows it.
+    """A history prepared for display. The report of a particular system subclasses it.
 
-    ``groups``    the names of the groups of operations; ``group`` is what one is called, such as partition.
-    ``group_of``  the number of an operation's group, by the operation's index.
-    ``clients``   the number of clients, if known.
+    ``groups`` names the groups of operations, such as partitions, and ``group_of`` maps an operation's index to its
+    group. ``clients`` is the number of clients, if known.
     """
 
     group = "partition"
@@ -97,18 +87,18 @@ class Recording:
 
     @property
     def where(self) -> str:
-        """How to find an operation in the recording: a phrase that its index completes."""
+        """A phrase that, followed by an index, locates an operation in the history file."""
         return f"In {self.name}: operation"
 
     def asked(self, op: Operation) -> str:
-        """The request as it was recorded, in visible words."""
+        """Format the recorded request."""
         if isinstance(op.input, tuple) and len(op.input) == 2 and isinstance(op.input[0], str):
             f, value = op.input
             return shown(f if value is None else f"{f} {spelled(value)}")
         return shown(spelled(op.input))
 
     def answered(self, op: Operation) -> str:
-        """The reply as it was recorded, or the outcome if there is none."""
+        """Format the recorded response, or the outcome if there is none."""
         if op.output is UNKNOWN or op.outcome is not Outcome.OK:
             return NO_ANSWER[op.outcome]
         return shown(spelled(op.output))
@@ -117,24 +107,23 @@ class Recording:
         return ENDINGS[op.outcome]
 
     def until(self, op: Operation) -> int | None:
-        """The instant at which the client got its reply or gave up; None if the history does not say."""
+        """Return when the client got its response or timed out; None if that was not recorded."""
         return op.ret
 
     # --- what is the same for all -----------------------------------------------------------------------------------
 
     @property
     def name(self) -> str:
-        """The file's name, without its folder: a page does not depend on where it was made."""
+        """The history's file name, without the folder, so that the page does not depend on it."""
         return Path(self.history.source).name or "a history"
 
     def ticks(self, at: int) -> int:
-        """An instant of the history as one of the page."""
+        """Convert a timestamp of the history to the page's time."""
         return at - self.origin
 
     @cached_property
     def kinds(self) -> list[str]:
-        """The names of the operations, the most frequent ones if there are very many. Their order does not depend on
-        when they occur, so that a kind has the same place and colour on the pages of similar runs."""
+        """The operation names, in a fixed order so that similar runs use the same colors."""
         times = Counter(map(name_of, self.operations))
         if len(times) <= KINDS_MAX:
             return sorted(times, key=self._place)
@@ -153,14 +142,14 @@ class Recording:
         return frozenset(self.kinds)
 
     def _lanes(self, clients: int | None) -> tuple[tuple[str, ...], dict[Process, int]]:
-        """The names of the lanes, and the lane of each process."""
-        everybody: list[Process] = list(dict.fromkeys(op.process for op in self.operations))
-        processes = [process for process in everybody if process != INITIAL]
+        """Return the lane names and the lane of each process."""
+        all_processes: list[Process] = list(dict.fromkeys(op.process for op in self.operations))
+        processes = [process for process in all_processes if process != INITIAL]
         unknown = {op.process for op in self.operations if op.outcome in (Outcome.UNKNOWN, Outcome.PENDING)}
         numbers = [process for process in processes if isinstance(process, int)]
         if clients is None and len(numbers) == len(processes):
-            told = clients_of(numbers, unknown)
-            clients = told if told is not None and told < len(numbers) else None
+            inferred = clients_of(numbers, unknown)
+            clients = inferred if inferred is not None and inferred < len(numbers) else None
         if clients is not None and len(numbers) == len(processes):
             names = tuple(f"client {lane}" for lane in range(clients))
             lane_of: dict[Process, int] = {process: process % clients for process in numbers}
@@ -171,14 +160,14 @@ class Recording:
             ]
             names = tuple(visible(f"process {process}") for process in ordered)
             lane_of = {process: lane for lane, process in enumerate(ordered)}
-        if len(processes) < len(everybody):
+        if len(processes) < len(all_processes):
             lane_of[INITIAL] = len(names)
             names += (INITIAL,)
         return names, lane_of
 
     @cached_property
     def faults(self) -> tuple[Fault, ...]:
-        """Faults, in ticks of the page. One whose nodes make no sense is shown without them."""
+        """The faults, in the page's time. One with invalid nodes is shown without them."""
         pairing = FaultPairing()
         for record in self.history.faults:
             try:
@@ -189,7 +178,7 @@ class Recording:
 
     @cached_property
     def leaders(self) -> tuple[Leadership, ...]:
-        """Leaders that were observed, in ticks of the page. Observations without node and term are left out."""
+        """The observed leaders, in the page's time. Observations without node and term are ignored."""
         seen = []
         for record in self.history.observations:
             value = record.value
@@ -200,10 +189,10 @@ class Recording:
 
 
 def clients_of(processes: Collection[int], unknown: Collection[Process]) -> int | None:
-    """The least number of clients that explains the numbers of the processes; None if there is none.
+    """Infer the smallest number of clients that explains the process numbers; None if there is none.
 
-    There are *c* clients if every number from *c* on is that of a process with an unknown outcome, plus *c*.
-    ``unknown`` are the processes with such an outcome: only their clients continue under another number."""
+    With c clients, every process p >= c must follow a process p - c that is in ``unknown``: it had an unknown outcome.
+    """
     numbers = sorted(processes)
     dense = next((i for i, number in enumerate(numbers) if number != i), len(numbers))  # clients count from 0
     return next(
@@ -212,7 +201,7 @@ def clients_of(processes: Collection[int], unknown: Collection[Process]) -> int 
 
 
 def name_of(op: Operation) -> str:
-    """The kind of an operation: the name under which it was recorded."""
+    """Return the recorded name of an operation, such as ``read``."""
     given = op.input
     return given[0] if isinstance(given, tuple) and given and isinstance(given[0], str) else "operation"
 
@@ -222,7 +211,7 @@ def shown(words: str) -> str:
 
 
 def spelled(value: Any, depth: int = 4) -> str:
-    """A value in JSON notation if it has one; of long lists only the ends, of long texts the beginning."""
+    """Format a value as JSON if possible, abbreviating long lists and strings."""
     if value is None:
         return "null"
     if isinstance(value, bool):

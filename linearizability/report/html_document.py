@@ -119,9 +119,9 @@ def table(columns: Sequence[Column], rows: Iterable[Sequence[str]], css_class: s
 
 
 def write_whole(target: Path, text: str) -> None:
-    """Write a file that appears whole or not at all. Raises ``OSError``.
+    """Write a file atomically. Raises ``OSError``.
 
-    Only a regular file is replaced: a link stays, and a device or a pipe is written into.
+    A symbolic link is followed, and a device or pipe is written directly.
     """
     if target.exists() and not target.is_file():
         _write(target, text)

@@ -1,24 +1,16 @@
-"""The contradiction as a history of its own: small enough for an issue, and the check can be run on it.
+"""Shrinks an invalid history to a small one that reproduces the same violation.
 
-Theory of operation
--------------------
-The operations of a core cannot all be true, so a history of only these is a violation too: without the others there are
-only fewer ways to explain them. But it may be a different violation: if nobody sent the first nineteen of twenty
-messages, a read that missed the last one is first of all a read of messages that nobody wrote.
+The operations of a core are a violation by themselves, but possibly a different one: without the first nineteen of
+twenty appends, a read that missed the last one is primarily a read of values that nobody wrote. A violation is the same
+if it has the same class. Without a class, its core must contain two operations from the original core or from the
+sources of its values, each of which is possible by itself.
 
-A violation is the same if it has the same class. Without a class, its reason has to name an operation of the core
-together with another one, or with the source of one of its values; and each of their replies has to be possible by
-itself, after some of the other calls.
+The candidates are the core alone; the core with the updates that mention its values; with the last few updates; and
+with all. Each is minimized by delta debugging, and the first that shows the same violation is returned. If none does
+within ``WORK_MAX``, the result is the entire prefix if that is short, and otherwise the core alone.
 
-These histories are tried: the core alone; the core with updates that name its values, such as the write of a value that
-was read too late; with the last few updates; with all. As many others as possible are removed: a half, a quarter, an
-eighth ... at a time. The result is the first history that shows the same violation. If none does within ``WORK_MAX``,
-it is the whole past if that is short, and else the core alone.
-
-Every result has been written as JSON lines, read again, checked, and found to be invalid. (The lines cannot express
-everything: neither that an operation is ok without a recorded reply, nor the reply that one of unknown outcome would
-have had.) The bounds are counted in operations and configurations, never in seconds, so that the same history always
-gives the same reproduction.
+Every result has been written as JSON Lines, parsed again and found invalid, because that format cannot express
+everything (such as ok without a recorded response). Limits count work, not time, so the result is deterministic.
 """
 
 from __future__ import annotations
@@ -42,34 +34,33 @@ from linearizability.report.history_view import name_of
 from linearizability.verdict import Result, Verdict
 
 CONFIGURATIONS = 20_000
-"""The most configurations for each check of a candidate: enough for any history that is small enough to be shown."""
+"""The search limit for each candidate: enough for any history that is small enough to show."""
 
 WORK_MAX = 20_000
-"""Operations that may be checked and configurations that may be visited, in all, while looking for a small history:
-about a second."""
+"""The total budget of checked operations and visited configurations: about a second."""
 
-EXPLAINING = 3
-"""A reason without a class takes about this many times as long as the verdict."""
+EXPLANATION_COST = 3
+"""Explaining a violation without a class costs about this many times the check."""
 
 OPERATIONS_MAX = 200
-"""The most operations of a reproduction: nobody copies a longer one."""
+"""The maximum length of a reproduction."""
 
 SOURCES_TRIED = 8
-"""Updates that name a value of the core and are tried one by one: the last may be about another key."""
+"""Updates that mention a value of the core are tried singly, because the last may be for another key."""
 
 LAST_TRIED = (*range(1, 13), 25, 50, 100)
-"""Numbers of the last updates that are tried. The first of them has to be possible from the start: an acquire, not a
-release."""
+"""Numbers of trailing updates to try. The first one must be valid in the initial state: an acquire, not a release."""
 
 ENDINGS = {Outcome.OK: "ok", Outcome.FAIL: "fail", Outcome.UNKNOWN: "info"}
 
 
 @dataclass(frozen=True, slots=True)
 class Reproduction:
-    """``lines``: a history as JSON lines; ``operations`` how many it has. ``shows``: the class of its violation.
+    """A small invalid history as JSON ``lines``, with the class (``shows``) and ``reason`` of its violation.
 
-    ``is_renumbered``: its indices are not those of the history, which then are in its records as ``was``.
-    ``reason``: what a check of it says. ``is_same``: whether that is the violation of the history."""
+    ``is_same`` is whether that is the original violation. If ``is_renumbered``, records have their old index in
+    ``was``.
+    """
 
     lines: str
     operations: int
@@ -79,40 +70,40 @@ class Reproduction:
     is_same: bool = True
 
 
-class _Unwritable(Exception):
-    """A history that JSON lines cannot hold, because some of its values are not JSON."""
+class _NotJson(Exception):
+    """A history cannot be written as JSON Lines, because a value is not JSON."""
 
 
 def reproduction(model: Model[Any], history: History, result: Result) -> Reproduction | None:
-    """A small history with the contradiction of ``result``; None if there is none, or none that can be written."""
+    """Return a small history with the violation of ``result``; None if none is found or can be written."""
     core = {op.index for op in result.core}
     recorded = [op for op in history.operations if op.index in core]
     if not recorded or len(recorded) > OPERATIONS_MAX:
         return None
     trials = _Trials(model, core, result.anomaly)
     alone: Reproduction | None = None
-    with suppress(_Unwritable):
+    with suppress(_NotJson):
         alone = trials.of(recorded)
         if alone is not None and alone.is_same:
             return alone
         end = max(max(op.call, op.ret or 0) for op in recorded)
         past = [op for op in history.operations if op.call <= end]
-        whole = trials.of(past) if len(past) <= OPERATIONS_MAX else None
+        prefix = trials.of(past) if len(past) <= OPERATIONS_MAX else None
         updates = [op for op in past if op.index not in core and not trials.only_reads(op)]
-        lately = (updates[-count:] for count in LAST_TRIED if count < len(updates))
+        recent = (updates[-count:] for count in LAST_TRIED if count < len(updates))
         last, earlier = _sources(recorded, updates)
         trials.sources = {op.index for op in last}
         singly = ([op] for op in (*last[:SOURCES_TRIED], *earlier))
-        for others in (*singly, last, *lately, updates):
-            if (made := _without_the_rest(trials, sorted([*recorded, *others], key=by_call))) is not None:
+        for others in (*singly, last, *recent, updates):
+            if (made := _minimize(trials, sorted([*recorded, *others], key=by_call))) is not None:
                 return made
-        if whole is not None and whole.shows == result.anomaly:
-            return replace(whole, is_same=True)
+        if prefix is not None and prefix.shows == result.anomaly:
+            return replace(prefix, is_same=True)
     return alone
 
 
 def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> tuple[list[Operation], list[Operation]]:
-    """Where the values of the core may come from: the last update that names each of them, and some earlier ones."""
+    """Return the last update that mentions each value of the core, and some earlier ones."""
     values = {value for op in core for value in _scalars((_value(op), op.output))}
     earlier: list[Operation] = []
     last: list[Operation] = []
@@ -130,7 +121,7 @@ def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> tuple[l
 
 
 def _scalars(value: Any) -> Iterator[str | int | float]:
-    """The texts and numbers in a value."""
+    """Yield the strings and numbers in a nested value."""
     todo = [value]
     while todo:
         value = todo.pop()
@@ -142,9 +133,8 @@ def _scalars(value: Any) -> Iterator[str | int | float]:
             todo.extend(value)
 
 
-def _without_the_rest(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None:
-    """The core with as few of the others as possible that show the same violation; None if all of them do not, or if
-    it takes too many."""
+def _minimize(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None:
+    """Remove as many non-core operations as possible. Return None if the violation differs or too many remain."""
 
     def shown(operations: Sequence[Operation]) -> Reproduction | None:
         made = trials.of(operations)
@@ -154,7 +144,7 @@ def _without_the_rest(trials: _Trials, kept: Sequence[Operation]) -> Reproductio
     size = (len(kept) + 1) // 2 if best is not None else 0
     while size:
         at = 0
-        while at < len(kept) and len(kept) - size <= trials.left:  # such a trial is still within the work allowed
+        while at < len(kept) and len(kept) - size <= trials.left:  # the trial fits in the remaining budget
             rest = [op for n, op in enumerate(kept) if not at <= n < at + size or op.index in trials.core]
             made = shown(rest) if len(rest) < len(kept) else None
             if made is not None:
@@ -165,30 +155,29 @@ def _without_the_rest(trials: _Trials, kept: Sequence[Operation]) -> Reproductio
     return best if len(kept) <= OPERATIONS_MAX else None
 
 
-HALF_A_CHARACTER = re.compile("[\ud800-\udfff]")
-"""Lone surrogates: text that was cut in the middle of a character may hold them, a file cannot."""
+LONE_SURROGATE = re.compile("[\ud800-\udfff]")
+"""Lone surrogates, which truncated text may contain but a UTF-8 file cannot."""
 
 
 class _Trials:
-    """Writes histories, reads them again and checks them, within ``WORK_MAX``."""
+    """Writes, parses and checks candidate histories, within ``WORK_MAX``."""
 
     def __init__(self, model: Model[Any], core: set[int], anomaly: str | None) -> None:
-        """``core`` and ``anomaly`` are the indices and the class of the violation that is to be shown."""
         self.model = model
         self.core = core
         self.anomaly = anomaly
-        self.sources: set[int] = set()  # where its values come from
+        self.sources: set[int] = set()  # indices of the updates that supply the core's values
         self.left = WORK_MAX
 
     def only_reads(self, op: Operation) -> bool:
-        """Whether the operation changes nothing, according to the model and the recorded request."""
+        """Return whether the model considers the operation read-only."""
         try:
             return self.model.only_reads(op.input, op.output)
         except Exception:  # the model may understand only the inputs that its partition makes
             return False
 
     def of(self, operations: Sequence[Operation]) -> Reproduction | None:
-        """These operations as a history, if it is invalid. Raises ``_Unwritable``."""
+        """Return the operations as a reproduction if they are invalid, otherwise None. Raises ``_NotJson``."""
         if self.left < len(operations):
             return None
         lines, is_renumbered = written(operations)
@@ -206,13 +195,17 @@ class _Trials:
         given = sorted((op for op in operations if op.outcome is not Outcome.FAIL), key=by_call)
         blamed = {op.index for op in result.core}
         named = {old.index: new for new, old in zip(again, given, strict=True) if new.index in blamed}
-        is_same = result.anomaly == self.anomaly and (self.anomaly is not None or self._is_between(named, again))
+        is_same = result.anomaly == self.anomaly and (
+            self.anomaly is not None or self._is_conflict_in_core(named, again)
+        )
         return Reproduction(lines, len(operations), result.anomaly, is_renumbered, result.reason, is_same)
 
-    def _is_between(self, named: dict[int, Operation], operations: Sequence[Operation]) -> bool:
-        """Whether a violation is one between operations of the core, and not that one of them is impossible. ``named``:
-        its operations, by their indices in the whole history."""
-        self.left -= EXPLAINING * len(operations)
+    def _is_conflict_in_core(self, named: dict[int, Operation], operations: Sequence[Operation]) -> bool:
+        """Return whether the violation is a conflict between core operations, rather than one impossible response.
+
+        ``named`` holds the violation's operations by their original index.
+        """
+        self.left -= EXPLANATION_COST * len(operations)
         if self.core.isdisjoint(named):
             return False
         known = [op for index, op in named.items() if index in self.core or index in self.sources]
@@ -221,11 +214,11 @@ class _Trials:
         )
 
     def _is_possible(self, held: Operation, operations: Sequence[Operation]) -> bool:
-        """Whether this reply can be true if each of the other operations happened as recorded, or not at all."""
+        """Return whether ``held`` is possible if each other operation may or may not have taken effect."""
         relaxed = [op if op is held else replace(op, outcome=Outcome.UNKNOWN) for op in operations]
         try:
             return self._checked(relaxed, explain=False).verdict is not Verdict.INVALID
-        except Exception:  # a model that was written for histories in which every call has its reply
+        except Exception:  # the model does not support unknown outcomes
             return True
 
     def _checked(self, operations: Sequence[Operation], *, explain: bool) -> Result:
@@ -235,10 +228,9 @@ class _Trials:
 
 
 def written(operations: Sequence[Operation]) -> tuple[str, bool]:
-    """The operations as JSON lines, and whether their indices had to change. Raises ``_Unwritable``.
+    """Return the operations as JSON Lines, and whether they were renumbered. Raises ``_NotJson``.
 
-    The indices stay if those of the calls leave room for those of the ends; otherwise all records are numbered anew.
-    This is also done if operations stand for an initial value, whose indices and times are below 0.
+    Indices are kept unless they leave no room for the completion records, or are negative, as for initial values.
     """
     start = min(0, *(op.call for op in operations))
     numbers = _numbers(operations)
@@ -270,19 +262,19 @@ def written(operations: Sequence[Operation]) -> tuple[str, bool]:
             record["was"] = op.index
         try:
             line = json.dumps(record, ensure_ascii=False, allow_nan=False)
-            if HALF_A_CHARACTER.search(line):
+            if LONE_SURROGATE.search(line):
                 line = json.dumps(record, allow_nan=False)
             same = json.loads(line)["value"] == record["value"]
         except (TypeError, ValueError) as error:
-            raise _Unwritable(str(error)) from error
+            raise _NotJson(str(error)) from error
         if not same and not isinstance(record["value"], tuple | list):
-            raise _Unwritable("a value changes when it is written down")
+            raise _NotJson("a value changes when it is written down")
         lines.append(line + "\n")
     return "".join(lines), not keeps
 
 
 def _numbers(operations: Sequence[Operation]) -> dict[Process, int]:
-    """Numbers for processes: their own, and the next ones for those that have names."""
+    """Number the processes: integers keep their value, and named processes get the next ones."""
     processes = dict.fromkeys(op.process for op in operations)
     numbers: dict[Process, int] = {process: process for process in processes if isinstance(process, int)}
     first = max(numbers.values(), default=-1) + 1
@@ -292,14 +284,13 @@ def _numbers(operations: Sequence[Operation]) -> dict[Process, int]:
 def _value(op: Operation) -> Any:
     given = op.input
     if not (isinstance(given, tuple) and len(given) == 2 and isinstance(given[0], str)):
-        raise _Unwritable(f"the request {given!r} is no pair of a name and a value")
+        raise _NotJson(f"the request {given!r} is no pair of a name and a value")
     return given[1]
 
 
 def _reply(op: Operation, kind: str) -> Any:
-    """The value of the record that ends an operation. The request is added if the reply itself looks like a request
-    with its reply."""
-    if kind != "ok" or (op.process == INITIAL and op.output is UNKNOWN):  # an update, and null says that it was done
+    """Return the value of a completion record, wrapping a response that itself looks like a request-reply pair."""
+    if kind != "ok" or (op.process == INITIAL and op.output is UNKNOWN):  # for an update, null means success
         return None
     if isinstance(op.output, dict) and "request" in op.output and "reply" in op.output:
         return {"request": op.input[1], "reply": op.output}

@@ -1,13 +1,7 @@
-"""The endings of operations in reports, and their signs: a bar in the lanes and a point in the latency plot.
+"""The outcomes that reports distinguish, and their symbols in the lanes and the latency plot.
 
-Theory of operation
--------------------
-To a checker a refusal with a reason is a reply like any other. Readers want to see it, so *rejected* is an ending of
-its own here, for reports that know which replies of their system are rejections. A call that was still open when the
-recording ended is drawn like any other of unknown outcome: it may still happen.
-
-The shapes carry the meaning; the colours repeat it. ok is solid, rejected is hollow, fail is cut by strokes, unknown
-is open to the right because it may still happen.
+To the checker a rejection is an ordinary response, but a report that can recognize rejections shows them separately. A
+pending call is drawn as unknown. Shapes carry the meaning, and colors repeat it.
 """
 
 from __future__ import annotations
@@ -16,19 +10,19 @@ from enum import StrEnum
 
 
 class Ending(StrEnum):
-    """The ending of an operation, as the client knows it. The scripts know them by their order here."""
+    """An operation's outcome as displayed. The scripts rely on this order."""
 
     OK = "ok"
-    REJECTED = "rejected"  # answered: no, and why
-    FAIL = "fail"  # certainly not done
-    UNKNOWN = "unknown"  # may be done, now or later
+    REJECTED = "rejected"  # refused by the service, with a reason
+    FAIL = "fail"  # certainly had no effect
+    UNKNOWN = "unknown"  # may take effect, now or later
 
 
 IN_WORDS = {
-    Ending.OK: "done and answered",
-    Ending.REJECTED: "answered by the service: no, with a reason",
-    Ending.FAIL: "certainly not done",
-    Ending.UNKNOWN: "may have been done, or may still be",
+    Ending.OK: "succeeded",
+    Ending.REJECTED: "refused by the service, with a reason",
+    Ending.FAIL: "certainly had no effect",
+    Ending.UNKNOWN: "may have taken effect, or may still",
 }
 
 _BARS = {
@@ -57,13 +51,13 @@ def point(ending: Ending) -> str:
 
 
 def colour(slot_class: str) -> str:
-    """A plain sample of a palette colour: ``fault-2``, ``kind-4``, ``node-0``."""
+    """Return a swatch of a palette color, such as ``fault-2``, ``kind-4`` or ``node-0``."""
     sample = f'<rect width="11" height="11" class="{slot_class}"/>'
     return f'<svg class="dot" viewBox="0 0 11 11" aria-hidden="true">{sample}</svg>'
 
 
 def line(width: float, dashes: str) -> str:
-    """A sample of a line in the latency plot."""
+    """Return a legend sample of a line in the latency plot."""
     return (
         '<svg class="swatch" viewBox="0 0 22 13" aria-hidden="true">'
         f'<path d="M0 6.5 H22" class="ink-line" style="stroke-width:{width};stroke-dasharray:{dashes}"/></svg>'

@@ -30,13 +30,13 @@ PARTITIONS_LISTED = 40
 
 
 STEPS_LISTED = 200
-"""The last steps are listed, and only these: what came long before is seldom of interest."""
+"""Only the last steps of the valid prefix are listed."""
 
 STEPS_OPEN = 10
-"""The last of them are shown at first, so that the impossible one is in sight."""
+"""The steps that are expanded at first, so that the impossible one is visible."""
 
 STATES_NAMED = 3
-"""The most states in one row, if the model is not deterministic."""
+"""The maximum number of states in a row, for nondeterministic models."""
 
 
 FACT_FIRST = (Outcome.OK, Outcome.UNKNOWN, Outcome.PENDING)
@@ -47,7 +47,7 @@ NO_REPRODUCTION = '<p class="note">No short history was found that shows this vi
 
 
 def render(model: Model[Any], history: History, result: Result, command: str = "telegraft check") -> str:
-    """The page as one HTML document. ``command`` runs the check; the reproduction quotes it."""
+    """Return the report as an HTML document. The reproduction quotes ``command`` as the way to run the check."""
     recording = _recording(model, history, result)
     logs, has_core = _logs(model, history, result), bool(result.core)
     is_invalid = result.verdict is Verdict.INVALID
@@ -71,7 +71,7 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
 
 
 def _recording(model: Model[Any], history: History, result: Result) -> Recording:
-    """The history with its partitions, if there are several."""
+    """Prepare the history for display, grouped by partition if there are several."""
     if len(result.partitions) < 2:
         return Recording(history)
     parts = model.partition(validated(history.operations))
@@ -97,7 +97,7 @@ def _logs(model: Model[Any], history: History, result: Result) -> list[log_lengt
 
 
 def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
-    """The core in the words of the model, in the order of the calls. ``origin`` is subtracted from all instants."""
+    """Return the core as rows described by the model, with times relative to ``origin``."""
     return [
         Row(
             index=op.index,
@@ -113,11 +113,11 @@ def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
     ]
 
 
-# --- what needs no script -------------------------------------------------------------------------------------
+# --- sections ---------------------------------------------------------------------------------------------------
 
 
 def headline(result: Result, anomaly: str) -> str:
-    """The verdict in one sentence. ``anomaly`` is the class of a violation."""
+    """Return the verdict in one sentence. ``anomaly`` is the class of the violation."""
     match result.verdict:
         case Verdict.VALID:
             each = " in each partition" if len(result.partitions) > 1 else ""
@@ -143,20 +143,22 @@ def banner(recording: Recording, result: Result, violations: Mapping[str, int]) 
     facts += [("duration", recording.clock.duration(recording.end - recording.start)), ("model", result.model)]
     if result.clock_error is not None:
         facts.append(("clock error that would excuse it", "± " + recording.clock.duration(result.clock_error)))
-    told = reason_lines(result)
+    sentences = reason_lines(result)
     if result.core:
-        told[0] = split_reason(told[0], result.anomaly)[0]
+        sentences[0] = split_reason(sentences[0], result.anomaly)[0]
     if violations:
-        told.append(counted(violations))
+        sentences.append(counted(violations))
     if result.core and recording.faults:
-        told.append(faults_at(recording.faults, result.core, recording.origin).sentence)
+        sentences.append(faults_at(recording.faults, result.core, recording.origin).sentence)
     if recording.origin:
-        told.append(f"times on this page count from the first record, which is at {recording.origin:,} ns of its clock")
-    return sections.banner(str(result.verdict), headline(result, next(iter(violations), "")), told, facts, "")
+        sentences.append(
+            f"times on this page count from the first record, which is at {recording.origin:,} ns of its clock"
+        )
+    return sections.banner(str(result.verdict), headline(result, next(iter(violations), "")), sentences, facts, "")
 
 
 def contradiction(model: Model[Any], recording: Recording, result: Result, command: str) -> str:
-    """The operations that cannot all be true, and the history that reproduces it; nothing without a core."""
+    """Return the sections with the contradiction and its reproduction; empty without a core."""
     if not result.core:
         return ""
     rows = rows_of(model, result, recording.origin)

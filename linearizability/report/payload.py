@@ -1,25 +1,17 @@
-"""The data that the browser draws from: one JSON object, columns instead of records.
+"""Packs a history into the JSON object from which the browser draws the charts.
 
-Theory of operation
--------------------
-A history of 100,000 operations has to load from disk in a moment, so each property of an operation is one array,
-times are differences from the operation before, and words that repeat (kinds, groups, lanes, answers) are stored once.
+To load 100,000 operations quickly, the layout is columnar, times are delta-encoded, and repeated strings are interned:
 
-The layout (``operations`` arrays have one element per operation, by time of call):
-
-    tick_ns           nanoseconds per unit of time; 0: time counts lines or records
-    unit              which of the two: "line" or "record"
-    kind_slots        the colour of each kind
+    tick_ns           nanoseconds per tick; 0 if time counts a ``unit``, "line" or "record"
     start, end        times of the first and the last record
-    kinds, outcomes, chats, lanes, answers     the values that the numbers below refer to
-    operations        index, process, lane, call (difference), dur (-1: never ended), kind, outcome,
-                      group (into chats; -1: none), asked (words), answer, and what a report adds
-    faults, leaders   stretches of time; a fault's end is null while it never ended
-    core              the operations that contradict each other, as positions
-    where             how to find an operation in the recording: a phrase that its index completes
-    stairs            the length of each log over time, see ``staircase``
-
-A report may add more columns: the harness adds the messages that reads returned.
+    kinds, outcomes, chats, lanes, answers     the strings that the columns refer to
+    kind_slots        the color of each kind
+    operations        columns, by call time: index, process, lane, call (delta), dur (-1: never ended), kind, outcome,
+                      group (into chats; -1: none), asked, answer, and any that the caller adds
+    faults, leaders   intervals; the end of a fault that never ended is null
+    core              positions of the contradicting operations
+    where             a phrase that, followed by an index, locates an operation in the history file
+    stairs            the length of each log over time; see ``log_length_plot``
 """
 
 from __future__ import annotations
@@ -38,10 +30,7 @@ from linearizability.report.palette import family_slots, kind_slots, node_slots
 def pack(
     recording: Recording, core: Collection[int], logs: Sequence[Stairs], more: Mapping[str, Sequence[Any]] | None = None
 ) -> dict[str, Any]:
-    """The object described above, made of JSON types only.
-
-    ``core`` are the indices of the operations that contradict each other, ``more`` are further columns.
-    """
+    """Return the chart data. ``core`` holds the indices of the contradicting operations, and ``more`` extra columns."""
     kind_number = {kind: number for number, kind in enumerate(recording.kinds)}
     ending_number = {ending: number for number, ending in enumerate(Ending)}
     answers: dict[str, int] = {}  # numbered as they first occur

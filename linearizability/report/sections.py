@@ -34,18 +34,15 @@ from linearizability.report.outcome_symbols import Ending
 from linearizability.report.palette import family_slots, kind_slots, node_slots
 
 SCRIPTS = ("copy.js", "tables.js", "model.js", "draw.js", "lanes.js", "plots.js", "staircase.js", "report.js")
-"""The parts of the script, in this order: each comes after the parts that it uses."""
+"""The script's parts, in dependency order."""
 
 QUANTILE_LINES = (("p50", 2.2, "none"), ("p95", 1.8, "7 3"), ("p99", 1.5, "2 3"), ("max", 0.9, "none"))
-"""Name, width and dashes of the quantile lines; assets/plots.js draws them in the same way."""
+"""Name, width and dash pattern of each quantile line; must match assets/plots.js."""
 
 LISTED = 400
-"""The most choices in one filter: a longer list helps nobody, and the search finds the others."""
+"""The maximum number of options in a filter. The search finds the others."""
 
-NO_SCRIPT = (
-    '<noscript><p class="note">The charts of this section are drawn by a script, which is switched off. Everything '
-    "else on this page does without it.</p></noscript>"
-)
+NO_SCRIPT = f"<noscript>{note('These charts need JavaScript. The rest of this page works without it.')}</noscript>"
 
 STAIRCASE = (
     '<div id="stairs-section"><h3>Length of the log</h3><div class="key">'
@@ -62,10 +59,9 @@ IMPOSSIBLE = (
 )
 
 ABOUT_LOGS = (
-    "<div><h3>Length of the log</h3><p>A log only grows. Up to the lower line it was certainly written at each "
-    "instant, because somebody had been told so; above the upper line it cannot have been, because nobody had asked "
-    "for it, or somebody still saw less. The true length is between the two. {impossible}A read is a dark line at the "
-    "length that it saw, as long as the read took.</p></div>"
+    "<div><h3>Length of the log</h3><p>The lower line is the length that responses had confirmed by that time. The "
+    "upper line is the greatest possible length, given the appends requested and later reads. The true length is "
+    "between them. {impossible}A read is a dark line at the length that it observed, over its duration.</p></div>"
 )
 
 ABOUT_IMPOSSIBLE = "Where the first lies above the second, no length is possible: that is the contradiction. "
@@ -83,14 +79,14 @@ _SIGNS = {
 
 
 QUANTILES = (0.50, 0.95, 0.99, 1.00)
-"""The quantiles of Jepsen's latency plots, which readers of such reports know."""
+"""The same quantiles as in Jepsen's latency plots."""
 
 FAULTS_LISTED = 1000
-"""Rows in the table of faults: beyond, the strips show them better."""
+"""The maximum number of rows in the table of faults."""
 
 
 def script() -> str:
-    """The whole script of a page: one function around all its parts, so that nothing leaks and nothing clashes."""
+    """Return the report's script: all its parts in one function scope."""
     return '(() => {\n"use strict";\n' + "\n".join(asset(name) for name in SCRIPTS) + "})();\n"
 
 
@@ -101,7 +97,7 @@ def page(*, title: str, brand: str, name: str, main: str, made_from: str, data: 
 
 
 def banner(verdict: str, headline: str, statements: Iterable[str], facts: Iterable[tuple[str, str]], rest: str) -> str:
-    """The verdict in a sentence, statements about it, counts, and HTML below them."""
+    """Return the verdict banner: a headline, statements, labeled counts, and the HTML ``rest``."""
     return (
         f'<section class="banner {verdict}" id="verdict"><h1>'
         f'<svg class="sign" viewBox="0 0 30 30" aria-hidden="true">{_SIGNS[verdict]}</svg>'
@@ -114,7 +110,7 @@ def banner(verdict: str, headline: str, statements: Iterable[str], facts: Iterab
 
 
 def copyable(caption: str, identity: str, words: str) -> str:
-    """A command that one click selects, with a button that copies it."""
+    """Return a command with a copy button."""
     named = f'<span class="caption">{escaped(caption)}</span>' if caption else ""
     return f'<div class="replay">{named}<code id="{identity}">{escaped(words)}</code>{copy_button(identity)}</div>'
 
@@ -124,7 +120,7 @@ def copy_button(identity: str) -> str:
 
 
 def statement(words: str) -> str:
-    """One statement of the banner. Of many lines, such as the end of a log, all but the first are folded away."""
+    """Return one statement of the banner, with all but its first line collapsed."""
     first, _, rest = words.strip().partition("\n")
     if not rest:
         return f'<p class="more">{escaped(sentence(first))}</p>'
@@ -146,7 +142,7 @@ def contradiction(recording: Recording, rows: Sequence[Row], details: str, rest:
 
 
 def timeline(recording: Recording, logs: Sequence[Stairs], has_core: bool) -> str:
-    """The controls and canvases of the charts over time. ``logs`` are those whose length is drawn."""
+    """Return the controls and canvases of the charts, including the length of ``logs``."""
     if not recording.operations:
         return note("There is nothing to draw: no operation was recorded.")
     endings, kinds = recording.endings, recording.kinds
@@ -164,13 +160,13 @@ def timeline(recording: Recording, logs: Sequence[Stairs], has_core: bool) -> st
         searched=escaped(recording.searched),
         jump='<button type="button" id="to-core">contradiction</button>' if has_core else "",
         shapes="".join(f'<span class="nowrap">{outcome_symbols.point(e)}{e.value}</span>' for e in endings)
-        + '<span class="soft">colour: kind, as in the filter above</span>',
+        + '<span class="soft">color: kind, as in the filter above</span>',
         quantiles="".join(
             f'<span class="nowrap">{outcome_symbols.line(width, dashes)}{name}</span>'
             for name, width, dashes in QUANTILE_LINES
         ),
         bars="".join(f'<span class="nowrap">{outcome_symbols.bar(e)}{e.value}</span>' for e in endings)
-        + "<span>operations that ended, per "
+        + "<span>completed operations per "
         + f"{'second' if recording.clock.tick_ns else f'1,000 {recording.clock.unit}s'}</span>",
         staircase=STAIRCASE.format(
             options=_options([stairs.name for stairs in logs]), impossible=IMPOSSIBLE if has_crossing else ""
@@ -190,7 +186,7 @@ def _chip(group: str, number: int, sample: str, words: str) -> str:
 
 
 def legend(recording: Recording, logs: Sequence[Stairs], has_core: bool) -> str:
-    """How to read the page: a box for each thing that is drawn, and only for that."""
+    """Return the legend of the charts that the page contains."""
     bars = "".join(
         f"<li>{outcome_symbols.bar(o)}<b>{o.value}</b>: {outcome_symbols.IN_WORDS[o]}</li>" for o in recording.endings
     )
@@ -210,19 +206,18 @@ def legend(recording: Recording, logs: Sequence[Stairs], has_core: bool) -> str:
     return (
         '<div class="legend">'
         f"<div><h3>Bars: one operation each</h3><ul>{bars}</ul></div>"
-        "<div><h3>Time</h3><p>A bar begins when the client asked and ends when it was answered. The service may have "
-        "acted at any instant in between, and every client must be able to believe that it acted at exactly one. An "
-        "unknown operation may act at any time after it began; its bar ends where the client stopped waiting, and "
-        "is open there. Where bars are too dense to tell apart, a column of pixels shows the worst outcome in it, and "
-        "trouble is taller than success.</p></div>"
-        "<div><h3>Clients</h3><p>A lane is a client. After an unknown outcome a client goes on under a new process "
-        "number, as in Jepsen’s histories; the numbers of its processes share its lane."
-        f"{' Operations of the contradiction wear a frame and a flag.' if has_core else ''}</p></div>"
-        f"<div><h3>Points of the latency plot</h3><ul>{points}</ul><p>Time of call against time to the end, "
-        "logarithmic. Quantile lines are taken over answered operations; an unknown operation stands at the "
-        "time its client waited.</p></div>"
-        f"<div><h3>Faults</h3>{families}<p>A fault has a strip of its own "
-        "above the lanes and shades every chart while it lasts. A strip that fades out was never ended.</p></div>"
+        "<div><h3>Time</h3><p>A bar runs from the request to the response. The operation must appear to take effect "
+        "at one instant in between. An unknown operation may take effect at any time after its request; its bar is "
+        "open where the client timed out. Where bars are too dense, each column of pixels shows its worst outcome, "
+        "and failures are taller than successes.</p></div>"
+        "<div><h3>Clients</h3><p>Each client has a lane. After an unknown outcome a client continues under a new "
+        "process number, as in Jepsen’s histories, and keeps its lane."
+        f"{' Operations of the contradiction are framed and flagged.' if has_core else ''}</p></div>"
+        f"<div><h3>Points of the latency plot</h3><ul>{points}</ul><p>Latency by call time, on a log scale. "
+        "Quantile lines cover operations with a response; an unknown operation is plotted at the time that its "
+        "client waited.</p></div>"
+        f"<div><h3>Faults</h3>{families}<p>Each fault has a strip "
+        "above the lanes and shades every chart while it lasts. A strip that fades out was never healed.</p></div>"
         f"<div><h3>Leaders</h3>{nodes}<p>The strip names node and term as "
         "last observed; a dotted line crosses every chart where they change, and every other term is shaded a little."
         f"</p></div>{about_logs}</div>"
@@ -230,12 +225,12 @@ def legend(recording: Recording, logs: Sequence[Stairs], has_core: bool) -> str:
 
 
 def quantile(ascending: Sequence[int], share: float) -> int | None:
-    """The smallest value that at least ``share`` of the values do not exceed; None if there are no values."""
+    """Return the nearest-rank quantile of sorted values; None if there are none."""
     return ascending[max(0, ceil(share * len(ascending)) - 1)] if ascending else None
 
 
 def operations_table(recording: Recording) -> str:
-    """Operations by kind and ending, with the latencies of those answered."""
+    """Return the counts of operations by kind and outcome, and the latencies of those with a response."""
     if not recording.operations:
         return note("No operation was recorded.")
     endings: dict[str | None, Counter[Ending]] = {kind: Counter() for kind in (*recording.kinds, None)}  # None: all

@@ -1,7 +1,5 @@
 """Counts the violations in an invalid history by class. The checker itself stops at the first one.
 
-Theory of operation
--------------------
 Each rule finds operations that are wrong in every order, in near-linear time. Violations that only a search can find
 are not counted, so every count is a lower bound. There are rules for the built-in registers, sets and queues; another
 model can implement ``CountsViolations``. The rules also classify a contradiction for which the model has no class.
@@ -33,23 +31,25 @@ from linearizability.values import as_value
 from linearizability.verdict import Result
 
 Found: TypeAlias = Iterator[tuple[str, Operation]]
-"""Violations: the class of each, and the operation that it is counted for."""
+"""Pairs of an anomaly class and the operation that it is counted for."""
 
 SAME_LOSS = "same-loss"
-"""In place of a class: another read that shows a lost write which is counted already."""
+"""A pseudo-class for further reads that show a lost write that is already counted."""
 
 
 @runtime_checkable
 class CountsViolations(Protocol):
     def count_violations(self, operations: Sequence[Operation]) -> Mapping[str, int]:
-        """A lower bound of the number of violations of each class in a whole history."""
+        """Return a lower bound on the number of violations of each class in a history."""
 
 
 def census(
     model: Model[Any], operations: Sequence[Operation], result: Result, deadline_s: float | None = None
 ) -> dict[str, int]:
-    """Violations by class: first the class of the invalid ``result``, then the most frequent. At the deadline, or at
-    the checker's memory cap, the counts so far are returned."""
+    """Count violations by class: first the class of the invalid ``result``, then the most frequent.
+
+    At the deadline or the memory limit, return the counts so far.
+    """
     counts: Counter[str] = Counter()
     first, core = result.anomaly, {op.index for op in result.core}
     with suppress(Exhausted):
@@ -68,7 +68,7 @@ def census(
 
 
 def violations(model: Model[Any], operations: Sequence[Operation]) -> Found:
-    """What the rules find in validated operations; nothing for a model without rules."""
+    """Yield the violations that the rules find in validated operations; none for a model without rules."""
     inner = model
     while isinstance(inner, Keyed | WithReplies):  # both accept no order that their model rejects
         inner = inner.model
@@ -86,7 +86,7 @@ def _acknowledged_at(op: Operation) -> float:
 
 
 def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
-    """Reads and compare-and-sets of a value that nobody wrote, or that was overwritten before they were called."""
+    """Find reads and compare-and-sets of a value that was never written, or was overwritten before the call."""
     written_until: dict[Hashable, float] = {}  # by value: when its last write returned
     written_from: dict[Hashable, int] = {}  # by value: when its first write was called
     acknowledged: list[tuple[float, int]] = []  # of each write: when it was acknowledged or read, and its call
@@ -127,7 +127,7 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
 
 
 def _set(operations: Sequence[Operation]) -> Found:
-    """Acknowledged adds that the last read lacks, and other reads that lack an add acknowledged before them."""
+    """Find acknowledged adds missing from the last read, and other reads that miss an earlier acknowledged add."""
     reads = [op for op in operations if op.input[0] == "read" and _is_answered(op)]
     if not reads or any(op.input[0] == "remove" for op in operations):
         return
@@ -148,7 +148,7 @@ def _set(operations: Sequence[Operation]) -> Found:
 
 
 def _queue(operations: Sequence[Operation]) -> Found:
-    """Values dequeued more often than enqueued, and acknowledged ones that were gone when the queue was empty."""
+    """Find values dequeued more often than enqueued, and acknowledged values missing when the queue was empty."""
     enqueued = Counter(as_value(op.input[1]) for op in operations if op.input[0] == "enqueue")
     dequeues = [op for op in operations if op.input[0] == "dequeue"]
     dequeued: Counter[Hashable] = Counter()

@@ -1,6 +1,6 @@
-// Copying a command or a recording. Without a script, one click on it selects it whole.
+// Adds copy buttons. Without a script, one click selects the whole text.
 document.documentElement.classList.add("scripted");
-// Browsers break lines after any hyphen. Keep each word of a command whole, unless it is wider than the line.
+// Browsers break lines after any hyphen. Keep each word of a command together, unless it is wider than the line.
 for (const code of document.querySelectorAll(".replay code")) {
   const word = (textContent) => Object.assign(document.createElement("span"), { textContent });
   code.replaceChildren(...code.textContent.split(/( +)/).map((part) => (part.trim() ? word(part) : part)));

@@ -1,7 +1,7 @@
-// Canvases that share one time axis, and what every chart has in common: grid, fault bands, leader changes.
-// A chart is painted only when something has changed, at most once per frame, and only what is in view. Each has a
-// ground (everything that depends on the view and the filters), kept on a canvas of its own, and a thin layer of marks
-// (hover, pin, selection) above it: moving the pointer over 100,000 operations copies one picture.
+// Canvases that share one time axis, and the parts common to all charts: grid, fault bands and leader changes.
+// A chart is repainted only after a change, at most once per frame, and only in the visible range. Its background
+// (everything that depends on the view and the filters) is cached on a separate canvas, under a layer of marks
+// (hover, pin, selection), so moving the pointer over 100,000 operations only copies one image.
 
 const GUTTER = 96; // room for names and scales left of the time axis
 const RIGHT = 12;
@@ -10,15 +10,15 @@ const FONT = "12px system-ui, -apple-system, 'Segoe UI', Roboto, 'Liberation San
 const charts = [];
 const byId = (id) => document.getElementById(id);
 
-// --- colours come from the style sheet, so that the page and the canvases agree, light, dark and on paper ---
+// --- colors come from the stylesheet, so that canvases match the page in light mode, dark mode and print ---
 
-let colours = {};
+let colors = {};
 
-function readColours() {
+function readColors() {
   const style = getComputedStyle(document.documentElement);
   const get = (name) => style.getPropertyValue(`--${name}`).trim();
   const palette = (name) => Array.from({ length: 8 }, (_, i) => get(`${name}-${i}`));
-  colours = {
+  colors = {
     ink: get("ink"), soft: get("soft"), faint: get("faint"), line: get("line"), strong: get("line-strong"),
     paper: get("paper"), card: get("card"), arrow: get("arrow"), focus: get("focus"), shade: Number(get("shade")),
     outcome: [get("ok"), get("rejected"), get("fail"), get("unknown")],
@@ -29,16 +29,16 @@ function readColours() {
 
 let hatches = new Map();
 
-// Patterns that tell the outcomes apart without colour: rejected dotted, fail cut, unknown striped upright.
+// Patterns that distinguish outcomes without color: rejected is dotted, fail is hatched, unknown is striped.
 function fillFor(ctx, which) {
-  if (which === OK) return colours.outcome[OK];
+  if (which === OK) return colors.outcome[OK];
   if (!hatches.has(which)) {
     const tile = document.createElement("canvas");
     tile.width = tile.height = 6;
     const t = tile.getContext("2d");
-    t.fillStyle = which === REJECTED ? colours.card : colours.outcome[which];
+    t.fillStyle = which === REJECTED ? colors.card : colors.outcome[which];
     t.fillRect(0, 0, 6, 6);
-    t.strokeStyle = t.fillStyle = which === REJECTED ? colours.outcome[REJECTED] : colours.card;
+    t.strokeStyle = t.fillStyle = which === REJECTED ? colors.outcome[REJECTED] : colors.card;
     t.lineWidth = 1.4;
     if (which === REJECTED) {
       t.fillRect(0, 0, 3, 3);
@@ -147,18 +147,18 @@ function paintBands(ctx, top, bottom) {
     const x = xOf(leader.start);
     if (position % 2) {
       ctx.globalAlpha = 0.035;
-      ctx.fillStyle = colours.ink;
+      ctx.fillStyle = colors.ink;
       ctx.fillRect(x, top, xOf(leader.end) - x, bottom - top);
     }
   });
-  ctx.globalAlpha = colours.shade;
+  ctx.globalAlpha = colors.shade;
   for (const fault of data.faults) {
     const x0 = xOf(fault.start);
-    ctx.fillStyle = colours.fault[fault.slot];
+    ctx.fillStyle = colors.fault[fault.slot];
     ctx.fillRect(x0, top, Math.max(xOf(fault.end ?? runEnd) - x0, 1), bottom - top);
   }
   ctx.globalAlpha = 0.75;
-  ctx.strokeStyle = colours.soft;
+  ctx.strokeStyle = colors.soft;
   ctx.setLineDash([2, 3]);
   ctx.lineWidth = 1;
   for (const leader of data.leaders) {
@@ -184,7 +184,7 @@ function timeTicks() {
 }
 
 function paintGrid(ctx, top, bottom) {
-  ctx.strokeStyle = colours.line;
+  ctx.strokeStyle = colors.line;
   ctx.lineWidth = 1;
   ctx.beginPath();
   for (const tick of timeTicks().ticks) {
@@ -199,7 +199,7 @@ const AXIS = 22; // height of the row of times
 
 function paintTimes(ctx, top) {
   const { ticks, step } = timeTicks();
-  ctx.fillStyle = colours.soft;
+  ctx.fillStyle = colors.soft;
   ctx.textAlign = "center";
   for (const tick of ticks) {
     const words = instant(tick, step);
@@ -210,7 +210,7 @@ function paintTimes(ctx, top) {
   ctx.textAlign = "left";
 }
 
-// The stretch that is being chosen with the pointer.
+// The time range being selected with the pointer.
 const selection = { from: null, to: null };
 
 function paintSelection(ctx, { x, height }) {
@@ -218,13 +218,13 @@ function paintSelection(ctx, { x, height }) {
   const x0 = x(Math.min(selection.from, selection.to)), x1 = x(Math.max(selection.from, selection.to));
   ctx.save();
   clipTime(ctx, height);
-  ctx.fillStyle = colours.focus;
+  ctx.fillStyle = colors.focus;
   ctx.globalAlpha = 0.16;
   ctx.fillRect(x0, 0, x1 - x0, height);
   ctx.restore();
 }
 
-// As much of the words as fits, by measured width.
+// Truncate text to a measured width.
 function fitted(ctx, words, width) {
   if (ctx.measureText(words).width <= width) return words;
   let low = 0, high = words.length;
@@ -235,7 +235,7 @@ function fitted(ctx, words, width) {
   return low > 1 ? `${words.slice(0, low)}…` : "";
 }
 
-// First position in the ascending list (of operations, by call) whose call is not before t.
+// Return the first position in a list sorted by call time whose call is not before t.
 function firstFrom(list, t) {
   let low = 0, high = list.length;
   while (low < high) {

@@ -1,9 +1,9 @@
-// The strips of leaders and faults, and a lane of operations per client.
+// Draws the strips of leaders and faults, and one lane of operations per client.
 
 // --- strips ---
 
 const STRIP = 18;
-const stripRows = []; // {name, blocks: [{start, end, colour(), words, tip, open}]}
+const stripRows = []; // {name, blocks: [{start, end, color(), words, tip, open}]}
 
 (function planStrips() {
   if (data.leaders.length) {
@@ -11,7 +11,7 @@ const stripRows = []; // {name, blocks: [{start, end, colour(), words, tip, open
       name: "leader",
       blocks: data.leaders.map((leader) => ({
         start: leader.start, end: leader.end, open: false,
-        colour: () => colours.node[leader.slot],
+        color: () => colors.node[leader.slot],
         words: `node ${leader.node} · term ${leader.term}`,
         tip: [`Leader: node ${leader.node}, term ${leader.term}`, `seen from ${instant(leader.start)} to ${instant(leader.end)}`],
       })),
@@ -19,14 +19,14 @@ const stripRows = []; // {name, blocks: [{start, end, colour(), words, tip, open
   }
   const families = new Map();
   for (const fault of data.faults) {
-    // Faults of one family that overlap stand below each other.
+    // Overlapping faults of one family are stacked.
     const rows = families.get(fault.family) ?? families.set(fault.family, []).get(fault.family);
     let row = rows.find((candidate) => candidate.at(-1).end <= fault.start);
     if (!row) rows.push((row = []));
     const until = fault.end === null ? "never ended" : `until ${instant(fault.end)} (${duration(fault.end - fault.start)})`;
     row.push({
       start: fault.start, end: fault.end ?? Infinity, open: fault.end === null,
-      colour: () => colours.fault[fault.slot],
+      color: () => colors.fault[fault.slot],
       words: fault.words || `${fault.kind} ${fault.nodes.join(", ")}`,
       tip: [`${fault.family}: ${fault.words || fault.kind}`, `${fault.kind}, nodes ${fault.nodes.join(", ") || "–"}`, `from ${instant(fault.start)}, ${until}`],
     });
@@ -41,7 +41,7 @@ addChart("strips", {
     paintGrid(ctx, 0, bottom);
     stripRows.forEach((row, n) => {
       const y = n * STRIP;
-      ctx.fillStyle = colours.soft;
+      ctx.fillStyle = colors.soft;
       ctx.fillText(row.name, 0, y + STRIP / 2);
       ctx.save();
       clipTime(ctx, height);
@@ -49,10 +49,10 @@ addChart("strips", {
         if (block.start > view.to || block.end < view.from) continue;
         const x0 = Math.max(xOf(block.start), GUTTER - 4), x1 = Math.min(xOf(Math.min(block.end, runEnd)), GUTTER + timeWidth);
         const wide = Math.max(x1 - x0, 2);
-        let fill = block.colour();
+        let fill = block.color();
         if (block.open) {
           fill = ctx.createLinearGradient(x1 - 46, 0, x1, 0);
-          fill.addColorStop(0, block.colour());
+          fill.addColorStop(0, block.color());
           fill.addColorStop(1, "transparent");
         }
         ctx.fillStyle = fill;
@@ -60,7 +60,7 @@ addChart("strips", {
         ctx.roundRect(x0 + 0.5, y + 1.5, Math.max(wide - 1, 1.5), STRIP - 4, 2.5);
         ctx.fill();
         if (wide > 40) {
-          ctx.fillStyle = colours.paper;
+          ctx.fillStyle = colors.paper;
           ctx.fillText(fitted(ctx, block.words, wide - 12), Math.max(x0, GUTTER) + 6, y + STRIP / 2);
         }
       }
@@ -79,18 +79,18 @@ addChart("strips", {
 // --- lanes ---
 
 const ROW = 24;
-const LANES_TALL = 620; // as in the style sheet: above it the lanes scroll
-const HEIGHTS = [13, 13, 17, 17]; // trouble is taller than success
-const WORST = [0, 1, 2, 3]; // which outcome a crowded column of pixels shows: the one to look at first
+const LANES_TALL = 620; // must match the stylesheet; taller lanes scroll
+const HEIGHTS = [13, 13, 17, 17]; // failures are taller than successes
+const WORST = [0, 1, 2, 3]; // priority of the outcomes that share a pixel column
 
 const lanesScroll = byId("lanes-scroll");
 const lanesTall = data.lanes.length * ROW;
 
 function paintOperation(ctx, i, y, x0, x1) {
   const tall = HEIGHTS[outcome[i]], top = y + (ROW - tall) / 2, wide = x1 - x0;
-  const colour = colours.outcome[outcome[i]];
+  const color = colors.outcome[outcome[i]];
   if (outcome[i] === UNKNOWN) {
-    ctx.strokeStyle = colour;
+    ctx.strokeStyle = color;
     ctx.lineWidth = 1.6;
     const tip = Math.min(5, wide / 2);
     ctx.beginPath();
@@ -105,16 +105,16 @@ function paintOperation(ctx, i, y, x0, x1) {
     }
     ctx.stroke();
   } else if (outcome[i] === REJECTED) {
-    ctx.fillStyle = colours.paper;
+    ctx.fillStyle = colors.paper;
     ctx.fillRect(x0, top, wide, tall);
-    ctx.strokeStyle = colour;
+    ctx.strokeStyle = color;
     ctx.lineWidth = 1.5;
     ctx.strokeRect(x0 + 0.75, top + 0.75, Math.max(wide - 1.5, 0.5), tall - 1.5);
   } else {
-    ctx.fillStyle = colour;
+    ctx.fillStyle = color;
     ctx.fillRect(x0, top, wide, tall);
     if (outcome[i] === FAIL && wide > 5) {
-      ctx.strokeStyle = colours.paper;
+      ctx.strokeStyle = colors.paper;
       ctx.lineWidth = 1.5;
       ctx.beginPath();
       for (let x = x0 + 3; x < Math.min(x1, x0 + 30) - 1; x += 7) {
@@ -127,7 +127,7 @@ function paintOperation(ctx, i, y, x0, x1) {
   if (wide > 44) {
     const from = Math.max(x0, GUTTER) + (outcome[i] === FAIL ? 34 : 5);
     const solid = outcome[i] === OK || outcome[i] === FAIL;
-    ctx.fillStyle = solid ? colours.paper : colours.ink;
+    ctx.fillStyle = solid ? colors.paper : colors.ink;
     const room = Math.min(x1, GUTTER + timeWidth) - from - 8;
     const words = room > 150 ? said(i) : data.kinds[kind[i]];
     if (room > 24) ctx.fillText(fitted(ctx, words, room), from, y + ROW / 2 + 0.5);
@@ -140,7 +140,7 @@ function paintLane(ctx, list, y) {
     if (column < 0) return;
     const tall = HEIGHTS[worst];
     ctx.globalAlpha = clear ? 1 : 0.16;
-    ctx.fillStyle = colours.outcome[worst];
+    ctx.fillStyle = colors.outcome[worst];
     const top = y + (ROW - tall) / 2;
     if (worst === REJECTED) { // hollow, as far as one pixel can be
       ctx.fillRect(column, top, 1, 3.5);
@@ -180,10 +180,10 @@ function paintLane(ctx, list, y) {
   ctx.globalAlpha = 1;
 }
 
-function frame(ctx, i, y, colour, flag) {
+function frame(ctx, i, y, color, flag) {
   if (end[i] < view.from || call[i] > view.to) return;
   const x0 = Math.max(xOf(call[i]), GUTTER - 9) - 2.5, x1 = Math.min(xOf(end[i]), GUTTER + timeWidth + 9) + 2.5;
-  ctx.strokeStyle = ctx.fillStyle = colour;
+  ctx.strokeStyle = ctx.fillStyle = color;
   ctx.lineWidth = 2;
   ctx.strokeRect(x0, y + 1.5, Math.max(x1 - x0, 7), ROW - 3);
   if (flag) {
@@ -206,9 +206,9 @@ const lanesChart = addChart("lanes", {
     const first = Math.floor(offset / ROW), last = Math.min(Math.ceil((offset + height) / ROW), data.lanes.length);
     for (let n = first; n < last; n++) {
       const y = n * ROW - offset;
-      ctx.fillStyle = filters.lane >= 0 && filters.lane !== n ? colours.faint : colours.soft;
+      ctx.fillStyle = filters.lane >= 0 && filters.lane !== n ? colors.faint : colors.soft;
       ctx.fillText(data.lanes[n], 0, y + ROW / 2);
-      ctx.strokeStyle = colours.line;
+      ctx.strokeStyle = colors.line;
       ctx.lineWidth = 1;
       ctx.beginPath();
       ctx.moveTo(0, Math.round(y + ROW) - 0.5);
@@ -224,12 +224,12 @@ const lanesChart = addChart("lanes", {
     const offset = lanesScroll.scrollTop;
     ctx.save();
     clipTime(ctx, height);
-    for (const i of framed) frame(ctx, i, lane[i] * ROW - offset, colours.arrow, true);
-    if (hovered >= 0) frame(ctx, hovered, lane[hovered] * ROW - offset, colours.soft, false);
-    if (pinned >= 0) frame(ctx, pinned, lane[pinned] * ROW - offset, colours.ink, false);
+    for (const i of framed) frame(ctx, i, lane[i] * ROW - offset, colors.arrow, true);
+    if (hovered >= 0) frame(ctx, hovered, lane[hovered] * ROW - offset, colors.soft, false);
+    if (pinned >= 0) frame(ctx, pinned, lane[pinned] * ROW - offset, colors.ink, false);
     ctx.restore();
   },
-  // The operation under the pointer; where several are, the most remarkable one, and how many others.
+  // Return the most notable operation under the pointer, and the number of others.
   hit(chart, x, y) {
     const list = laneOperations[Math.floor((y + lanesScroll.scrollTop) / ROW)];
     if (!list || x < GUTTER) return null;

@@ -1,19 +1,19 @@
-// The run as typed arrays, the stretch of time in view, and what the filters and the search leave.
+// Holds the run as typed arrays, the visible time range, and the results of the filters and the search.
 // Times are ticks from the start of the recording, each data.tick_ns long; 0: a tick is a data.unit. payload.py has the columns.
 
 const data = JSON.parse(document.getElementById("run-data").textContent);
 const columns = data.operations;
 const total = columns.index.length;
-if (total === 0) return; // nothing to draw: the page says so itself
+if (total === 0) return; // nothing to draw; the page has a note
 
 const OK = 0, REJECTED = 1, FAIL = 2, UNKNOWN = 3; // the order of data.outcomes
 
-const runStart = data.start; // of the first record: starting a cluster takes seconds in which nothing is asked
-const isOpen = columns.dur.includes(-1); // what was asked at the very end and never answered has to be seen, too
+const runStart = data.start; // the first record; there are no requests while a cluster starts
+const isOpen = columns.dur.includes(-1); // calls still pending at the end must be visible too
 const runEnd = Math.max(data.end + (isOpen ? (data.end - runStart) / 50 : 0), runStart + 1);
 const runSpan = runEnd - runStart;
 const call = new Float64Array(total);
-const end = new Float64Array(total); // of an operation without an end: where its lane goes on, or the end of the run
+const end = new Float64Array(total); // without a response: the next call in its lane, or the end of the run
 const ended = new Uint8Array(total);
 const lane = Uint32Array.from(columns.lane);
 const kind = Uint8Array.from(columns.kind);
@@ -28,7 +28,7 @@ for (let i = 0, at = 0; i < total; i++) {
   laneOperations[lane[i]].push(i);
 }
 for (const list of laneOperations) list.forEach((i, n) => { if (!ended[i] && n + 1 < list.length) end[i] = call[list[n + 1]]; });
-const FRAMED_MAX = 200; // a core that could not be shrunk is not read one by one
+const FRAMED_MAX = 200; // a larger core is not highlighted operation by operation
 const framed = data.core.slice(0, FRAMED_MAX);
 const isCore = new Uint8Array(total);
 for (const i of data.core) isCore[i] = 1;
@@ -36,11 +36,11 @@ for (const i of data.core) isCore[i] = 1;
 const answer = (i) => data.answers[columns.answer[i]];
 const said = (i) => answer(i) ? `${columns.asked[i]} → ${answer(i)}` : columns.asked[i];
 
-// --- the stretch of time in view ---
+// --- the visible time range ---
 
 const TICK_NS = data.tick_ns;
 const PER_SECOND = TICK_NS ? 1e9 / TICK_NS : 1e3; // ticks per second; without a clock, lines are counted by the thousand
-const SPAN_MIN = TICK_NS ? 20 : 4; // ticks: below the resolution of what was recorded nothing new appears
+const SPAN_MIN = TICK_NS ? 20 : 4; // ticks; zooming further shows nothing new
 const view = { from: runStart, to: runEnd };
 
 function setView(from, to) {
@@ -51,10 +51,10 @@ function setView(from, to) {
   repaint();
 }
 
-// Two axes: time to scale, or a step of equal width for each instant at which something happens. Where everything
-// happens in a burst now and then, the second shows what comes after what. The view is in time either way.
+// The axis is either time to scale, or one equal step per event time, which shows the order within bursts.
+// The view is stored as times in both cases.
 let byOrder = false;
-let stamps = null; // the distinct instants, made when they are first asked for
+let stamps = null; // the distinct event times, computed on first use
 
 function instantsOf() {
   if (stamps) return stamps;
@@ -67,7 +67,7 @@ function instantsOf() {
   return (stamps = all.filter((at, n) => n === 0 || at !== all[n - 1]));
 }
 
-// A time as a place on the axis, and back: the time itself, or how many instants come before it.
+// Convert between a time and its position on the axis: the time itself, or its rank among the event times.
 function placed(t) {
   if (!byOrder) return t;
   const all = instantsOf(), last = all.length - 1;
@@ -106,7 +106,7 @@ const filters = { kind: new Set(data.kinds.keys()), outcome: new Set(data.outcom
 const shown = new Uint8Array(total).fill(1); // passes the filters
 let found = null; // Uint8Array while a search is on: matches the words
 let foundList = []; // positions that pass the filters and match
-let version = 0; // counts changes of the filters, for what is computed once per change
+let version = 0; // counts filter changes, to invalidate caches
 
 function applyFilters() {
   for (let i = 0; i < total; i++) {
@@ -143,7 +143,7 @@ function search(words) {
   repaint();
 }
 
-// Reads that returned a message with these words, or with this transaction or message id.
+// Find the reads that returned a message with this text, transaction id or message id.
 function findReaders(needle) {
   if (!data.messages) return;
   const hit = new Uint32Array(data.messages.length + 1); // running count of hits, so that a range is one subtraction
@@ -163,7 +163,7 @@ function listFound() {
 
 const dimmed = (i) => found !== null && !found[i];
 
-// --- words for times ---
+// --- time formatting ---
 
 function duration(ticks) {
   if (!TICK_NS) return ticks === 1 ? `1 ${data.unit}` : `${Math.round(ticks).toLocaleString("en")} ${data.unit}s`;
@@ -176,7 +176,7 @@ function duration(ticks) {
   return `${(us / 1e6).toFixed(2)} s`;
 }
 
-// An instant, to the millisecond, or finer where the stretch in view is short; of an axis, as its steps need it.
+// Format a time to the millisecond, or more precisely if the visible range or the axis step is short.
 function instant(ticks, step = Math.max(Math.min(view.to - view.from, PER_SECOND) / 1e3, 1)) {
   if (!TICK_NS) return `${data.unit} ${Math.round(ticks).toLocaleString("en")}`;
   const decimals = Math.max(0, Math.min(9, -Math.floor(Math.log10(step / PER_SECOND) + 1e-9)));

@@ -1,4 +1,4 @@
-// The overview above everything, latency over time, and throughput over time.
+// Draws the overview, and latency and throughput over time.
 
 // --- operations that ended, per bin and outcome ---
 
@@ -31,27 +31,27 @@ addChart("overview", {
     const { counts } = overview;
     let top = 1;
     for (let b = 0; b < bins; b++) top = Math.max(top, counts[OK][b] + counts[REJECTED][b] + counts[FAIL][b] + counts[UNKNOWN][b]);
-    ctx.fillStyle = colours.soft;
+    ctx.fillStyle = colors.soft;
     ctx.fillText("whole run", 0, height / 2 + 3);
-    ctx.globalAlpha = colours.shade * 1.6;
+    ctx.globalAlpha = colors.shade * 1.6;
     for (const fault of data.faults) {
-      ctx.fillStyle = colours.fault[fault.slot];
+      ctx.fillStyle = colors.fault[fault.slot];
       ctx.fillRect(overviewX(fault.start), 0, Math.max(overviewX(fault.end ?? runEnd) - overviewX(fault.start), 1), height);
     }
     ctx.globalAlpha = 1;
     const wide = timeWidth / bins, room = height - 8;
     for (let b = 0; b < bins; b++) {
       const good = ((counts[OK][b] + counts[REJECTED][b]) / top) * room, bad = ((counts[FAIL][b] + counts[UNKNOWN][b]) / top) * room;
-      ctx.fillStyle = colours.faint;
+      ctx.fillStyle = colors.faint;
       ctx.fillRect(GUTTER + b * wide, height - good, Math.max(wide - 0.6, 0.6), good);
       if (bad > 0) {
-        ctx.fillStyle = colours.outcome[UNKNOWN];
+        ctx.fillStyle = colors.outcome[UNKNOWN];
         ctx.fillRect(GUTTER + b * wide, height - good - Math.max(bad, 1.5), Math.max(wide - 0.6, 1), Math.max(bad, 1.5));
       }
     }
     for (const i of framed) {
       const x = overviewX(call[i]);
-      ctx.fillStyle = colours.arrow;
+      ctx.fillStyle = colors.arrow;
       ctx.beginPath();
       ctx.moveTo(x - 5, 0);
       ctx.lineTo(x + 5, 0);
@@ -61,11 +61,11 @@ addChart("overview", {
     }
     const x0 = overviewX(view.from), x1 = overviewX(view.to);
     ctx.globalAlpha = 0.72;
-    ctx.fillStyle = colours.paper;
+    ctx.fillStyle = colors.paper;
     ctx.fillRect(GUTTER, 0, x0 - GUTTER, height);
     ctx.fillRect(x1, 0, GUTTER + timeWidth - x1, height);
     ctx.globalAlpha = 1;
-    ctx.strokeStyle = colours.soft;
+    ctx.strokeStyle = colors.soft;
     ctx.lineWidth = 1.5;
     ctx.strokeRect(x0 + 0.75, 0.75, Math.max(x1 - x0 - 1.5, 2), height - 1.5);
   },
@@ -99,7 +99,7 @@ const latencyY = (us) => {
   const inside = LATENCY_TALL - AXIS - 12;
   return 6 + inside * (1 - (Math.log10(Math.max(us, 1)) - decades.low) / (decades.high - decades.low));
 };
-// A power of ten of ticks, in the unit that it is round in.
+// Format a power of ten of ticks in the unit in which it is round.
 function decadeWords(d) {
   if (!TICK_NS) return `${(10 ** d).toLocaleString("en")}`;
   const ns = d + Math.round(Math.log10(TICK_NS));
@@ -139,9 +139,9 @@ function paintPoint(ctx, i, x, y, r) {
   ctx.stroke();
 }
 
-function paintRing(ctx, i, colour) {
+function paintRing(ctx, i, color) {
   if (!ended[i] || call[i] < view.from || call[i] > view.to) return;
-  ctx.strokeStyle = colour;
+  ctx.strokeStyle = color;
   ctx.lineWidth = 2;
   ctx.beginPath();
   ctx.arc(xOf(call[i]), latencyY(end[i] - call[i]), 7, 0, 7);
@@ -157,12 +157,12 @@ addChart("latency", {
     ctx.textAlign = "right";
     for (let d = decades.low; d <= decades.high; d++) {
       const y = Math.round(latencyY(10 ** d)) + 0.5;
-      ctx.strokeStyle = colours.strong;
+      ctx.strokeStyle = colors.strong;
       ctx.beginPath();
       ctx.moveTo(GUTTER, y);
       ctx.lineTo(GUTTER + timeWidth, y);
       ctx.stroke();
-      ctx.fillStyle = colours.soft;
+      ctx.fillStyle = colors.soft;
       const words = decadeWords(d);
       ctx.fillText(words, GUTTER - 8, Math.min(Math.max(y, 7), bottom - 6));
     }
@@ -177,9 +177,9 @@ addChart("latency", {
   marks({ front: ctx, height }) {
     ctx.save();
     clipTime(ctx, height - AXIS);
-    for (const i of framed) paintRing(ctx, i, colours.arrow);
-    if (hovered >= 0) paintRing(ctx, hovered, colours.soft);
-    if (pinned >= 0) paintRing(ctx, pinned, colours.ink);
+    for (const i of framed) paintRing(ctx, i, colors.arrow);
+    if (hovered >= 0) paintRing(ctx, hovered, colors.soft);
+    if (pinned >= 0) paintRing(ctx, pinned, colors.ink);
     ctx.restore();
   },
   hit(chart, x, y) {
@@ -195,7 +195,7 @@ addChart("latency", {
   },
 });
 
-// At most one point per outcome and two-by-two pixels; plain answers first, trouble on top. Colours are set only when
+// Draw at most one point per outcome and 2x2 pixels, with failures on top. Colors are set only when
 // they change: setting them costs more than drawing.
 function paintPoints(ctx, bottom) {
   const first = firstFrom(byCall, view.from), last = firstFrom(byCall, view.to);
@@ -204,7 +204,7 @@ function paintPoints(ctx, bottom) {
   const taken = new Uint8Array(cells * rows);
   ctx.lineWidth = 1.4;
   for (const troubled of [false, true]) {
-    let colour = -1, bright = null;
+    let color = -1, bright = null;
     for (let i = first; i < last; i++) {
       if (!shown[i] || !ended[i] || (outcome[i] !== OK) !== troubled) continue;
       const x = xOf(call[i]), y = latencyY(end[i] - call[i]);
@@ -216,9 +216,9 @@ function paintPoints(ctx, bottom) {
         bright = lit;
         ctx.globalAlpha = lit ? (troubled ? 0.95 : 0.7) : 0.18;
       }
-      if (kind[i] !== colour) {
-        colour = kind[i];
-        ctx.fillStyle = ctx.strokeStyle = colours.kind[data.kind_slots[colour]];
+      if (kind[i] !== color) {
+        color = kind[i];
+        ctx.fillStyle = ctx.strokeStyle = colors.kind[data.kind_slots[color]];
       }
       paintPoint(ctx, i, x, y, r);
     }
@@ -255,8 +255,8 @@ function paintQuantiles(ctx) {
   const bins = quantiles();
   ctx.lineJoin = "round";
   QUANTILES.forEach(({ width, dash }, q) => {
-    for (const [colour, extra, dashes] of [[colours.paper, 2.4, []], [colours.ink, 0, dash]]) {
-      ctx.strokeStyle = colour;
+    for (const [color, extra, dashes] of [[colors.paper, 2.4, []], [colors.ink, 0, dash]]) {
+      ctx.strokeStyle = color;
       ctx.globalAlpha = extra ? 0.6 : 0.9;
       ctx.lineWidth = width + extra;
       ctx.setLineDash(dashes);
@@ -302,12 +302,12 @@ addChart("rate", {
     paintGrid(ctx, 0, bottom);
     for (let rate = 0; rate <= most; rate += grid) {
       const at = Math.round(y(rate)) + 0.5;
-      ctx.strokeStyle = rate ? colours.line : colours.strong;
+      ctx.strokeStyle = rate ? colors.line : colors.strong;
       ctx.beginPath();
       ctx.moveTo(GUTTER, at);
       ctx.lineTo(GUTTER + timeWidth, at);
       ctx.stroke();
-      ctx.fillStyle = colours.soft;
+      ctx.fillStyle = colors.soft;
       ctx.textAlign = "right";
       ctx.fillText(`${rate.toLocaleString("en")}${TICK_NS ? " /s" : ""}`, GUTTER - 8, Math.min(at, bottom - 6));
     }

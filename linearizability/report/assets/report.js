@@ -1,4 +1,4 @@
-// Wiring: pointer, wheel, keys, filters, search, the tooltip and the pinned operation.
+// Event handling: pointer, wheel, keys, filters, search, the tooltip and the pinned operation.
 
 // --- tooltip and pinned operation ---
 
@@ -7,11 +7,11 @@ const tip = byId("tip"), panel = byId("pinned");
 function element(name, kindOf, words) {
   const made = document.createElement(name);
   if (kindOf) made.className = kindOf;
-  if (words !== undefined) made.textContent = words; // never markup: texts in a history come from anywhere
+  if (words !== undefined) made.textContent = words; // never markup, because history text is untrusted
   return made;
 }
 
-// The time of day, as logs have it, where the recording knows it.
+// Format the wall-clock time as in the logs, if it was recorded.
 function timeOfDay(t) {
   const step = data.utc?.findLast(([from]) => from <= t) ?? data.utc?.[0];
   return step ? new Date(step[1] + (t * TICK_NS) / 1e6).toISOString() : "";
@@ -47,7 +47,7 @@ function showTip(hit, x, y) {
   tip.style.top = `${y + 18 + box.height > innerHeight ? Math.max(8, y - box.height - 12) : y + 18}px`;
 }
 
-const MESSAGES_LISTED = 200; // of one read; a longer list is not read by anybody
+const MESSAGES_LISTED = 200; // the maximum listed for one read
 
 function pin(i) {
   pinned = i;
@@ -105,7 +105,7 @@ function showMatches() {
 
 // --- pointer ---
 
-const DRAG_MIN = 4; // pixels: below, it was a click
+const DRAG_MIN = 4; // pixels; a shorter drag is a click
 
 for (const chart of charts) {
   const { canvas } = chart;
@@ -182,7 +182,7 @@ for (const chart of charts) {
       event.preventDefault();
       move(event.deltaX / timeWidth);
     } else if (event.ctrlKey || document.activeElement === canvas) {
-      event.preventDefault(); // the page scrolls otherwise: a reader who only passes by is not held up
+      event.preventDefault(); // otherwise the wheel scrolls the page
       const { x } = place(event);
       zoom(Math.exp(Math.min(Math.max(event.deltaY, -200), 200) * 0.003), chart.id === "overview" ? undefined : timeAt(Math.max(x, GUTTER)));
     }
@@ -219,7 +219,7 @@ for (const name of ["chat", "lane"]) {
   });
 }
 
-const SEARCH_AFTER_MS = 150; // after the last key: typing stays fluent with 100,000 texts
+const SEARCH_AFTER_MS = 150; // debounce, so that typing stays responsive with 100,000 operations
 let typed = 0;
 byId("search").addEventListener("input", (event) => {
   clearTimeout(typed);
@@ -247,13 +247,13 @@ byId("to-core")?.addEventListener("click", () => {
   setView(from - padding, to + padding);
 });
 
-// --- size, colours, paper ---
+// --- resizing, color scheme and printing ---
 
 byId("lanes-full").style.height = `${lanesTall}px`;
 lanesScroll.addEventListener("scroll", repaint);
 
 function refresh() {
-  readColours();
+  readColors();
   fit();
   repaint();
 }
@@ -262,7 +262,7 @@ addEventListener("resize", refresh);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", refresh);
 addEventListener("beforeprint", () => {
   document.documentElement.classList.add("printing");
-  readColours();
+  readColors();
   fit();
   groundOld = true;
   paintNow();

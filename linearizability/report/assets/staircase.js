@@ -1,4 +1,4 @@
-// The length of a log over time: certain up to the lower line, possible up to the upper one, and what reads saw.
+// Draws the length of a log over time: certain up to the lower line, possible up to the upper one, and the reads.
 // Both lines rise, so a column of pixels costs two binary searches, however long the log is.
 
 const STAIRS_TALL = 300;
@@ -9,7 +9,7 @@ const stairs = (data.stairs ?? []).map((packed) => {
 let stair = stairs[0];
 let stairsScale = { low: 0, high: 1 }; // the lengths in view
 
-// How many of the ascending instants are not after t.
+// Return the number of sorted times that are not after t.
 function upTo(ascending, t) {
   let low = 0, high = ascending.length;
   while (low < high) {
@@ -33,7 +33,7 @@ function scaleStairs() {
   stairsScale = { low: Math.max(low - more, 0), high: high + more };
 }
 
-// Contradicting stretches: what is certain and not possible. Positions p with earliest[p] > latest[p], as runs.
+// Return the runs of positions p with earliest[p] > latest[p]: the contradiction.
 function crossings(s) {
   const found = [];
   for (let p = s.free; p < s.latest.length; p++) {
@@ -59,20 +59,20 @@ function paintStairs(ctx, chart) {
   }
   const along = (line) => { for (let c = 0; c <= columnsOf; c++) ctx.lineTo(GUTTER + c, line(c)); };
   const back = (line) => { for (let c = columnsOf; c >= 0; c--) ctx.lineTo(GUTTER + c, line(c)); };
-  const fill = (colour, alpha, upper, lower) => {
+  const fill = (color, alpha, upper, lower) => {
     ctx.globalAlpha = alpha;
-    ctx.fillStyle = colour;
+    ctx.fillStyle = color;
     ctx.beginPath();
     along(upper);
     back(lower);
     ctx.fill();
   };
-  fill(colours.outcome[OK], 0.2, (c) => certain[c], () => bottom);
-  fill(colours.outcome[UNKNOWN], 0.2, (c) => Math.min(possible[c], certain[c]), (c) => certain[c]);
+  fill(colors.outcome[OK], 0.2, (c) => certain[c], () => bottom);
+  fill(colors.outcome[UNKNOWN], 0.2, (c) => Math.min(possible[c], certain[c]), (c) => certain[c]);
   ctx.globalAlpha = 1;
   ctx.lineWidth = 1.2;
-  for (const [colour, line] of [[colours.outcome[UNKNOWN], possible], [colours.outcome[OK], certain]]) {
-    ctx.strokeStyle = colour;
+  for (const [color, line] of [[colors.outcome[UNKNOWN], possible], [colors.outcome[OK], certain]]) {
+    ctx.strokeStyle = color;
     ctx.beginPath();
     along((c) => line[c]);
     ctx.stroke();
@@ -80,10 +80,10 @@ function paintStairs(ctx, chart) {
   paintCrossings(ctx, columnsOf);
 }
 
-// Where more is certain than is possible: the stretch between the lines, and never less than can be seen.
+// Fill the area where the certain length exceeds the possible one, with a minimum visible size.
 function paintCrossings(ctx, columnsOf) {
   ctx.globalAlpha = 0.55;
-  ctx.fillStyle = colours.arrow;
+  ctx.fillStyle = colors.arrow;
   for (let c = 0; c < columnsOf; c++) {
     const t = timeAt(GUTTER + c + 0.5), certain = certainAt(t), possible = possibleAt(t);
     if (certain > possible) ctx.fillRect(GUTTER + c, stairsY(certain), 1, stairsY(possible) - stairsY(certain));
@@ -96,14 +96,14 @@ function paintCrossings(ctx, columnsOf) {
   }
 }
 
-// Where a look is drawn: at the length that it saw, or at the bound that it gave.
+// A read is drawn at the length that it observed, or at the bound that it implies.
 const lookLength = (s, n) => (s.most[n] >= 0 ? s.most[n] : s.least[n]);
 
 function paintLooks(ctx) {
   const order = looksBy(stair);
   const taken = new Set(); // one mark per three by three pixels
   let lit = null;
-  ctx.fillStyle = colours.ink;
+  ctx.fillStyle = colors.ink;
   for (let k = 0; k < order.length; k++) {
     const n = order[k], i = stair.looks[n];
     if (call[i] > view.to) break;
@@ -123,18 +123,18 @@ function paintLooks(ctx) {
   ctx.globalAlpha = 1;
 }
 
-function paintLookFrame(ctx, i, colour) {
+function paintLookFrame(ctx, i, color) {
   const n = stair.looks.indexOf(i), a = n < 0 ? stair.appends.indexOf(i) : -1;
   if (n < 0 && a < 0) return;
   const y = stairsY(n >= 0 ? lookLength(stair, n) : stair.at[a]);
   const x0 = Math.max(xOf(call[i]), GUTTER - 9), x1 = Math.min(ended[i] ? xOf(end[i]) : Infinity, GUTTER + timeWidth + 9);
   if (x1 < GUTTER || x0 > GUTTER + timeWidth) return;
-  ctx.strokeStyle = ctx.fillStyle = colour;
+  ctx.strokeStyle = ctx.fillStyle = color;
   ctx.lineWidth = 2;
   ctx.strokeRect(x0 - 3, y - 5, Math.max(x1 - x0, 1) + 6, 10);
   if (!isCore[i]) return;
   const words = `#${columns.index[i]}`, wide = ctx.measureText(words).width;
-  const below = data.core.indexOf(i) % 2; // two that are close have their names on either side
+  const below = data.core.indexOf(i) % 2; // alternate the labels of neighbors above and below
   ctx.fillText(words, Math.min(x0, GUTTER + timeWidth - wide - 4), y + (below ? 15 : -14));
 }
 
@@ -150,12 +150,12 @@ if (stair && byId("stairs-section")) {
       ctx.textAlign = "right";
       for (let n = Math.ceil(stairsScale.low / step) * step; n <= stairsScale.high; n += step) {
         const y = Math.round(stairsY(n)) + 0.5;
-        ctx.strokeStyle = colours.line;
+        ctx.strokeStyle = colors.line;
         ctx.beginPath();
         ctx.moveTo(GUTTER, y);
         ctx.lineTo(GUTTER + timeWidth, y);
         ctx.stroke();
-        ctx.fillStyle = colours.soft;
+        ctx.fillStyle = colors.soft;
         ctx.fillText(n.toLocaleString("en"), GUTTER - 8, Math.min(Math.max(y, 7), bottom - 6));
       }
       ctx.textAlign = "left";
@@ -169,12 +169,12 @@ if (stair && byId("stairs-section")) {
     marks({ front: ctx, height }) {
       ctx.save();
       clipTime(ctx, height - AXIS);
-      for (const i of framed) paintLookFrame(ctx, i, colours.arrow);
-      if (hovered >= 0) paintLookFrame(ctx, hovered, colours.soft);
-      if (pinned >= 0) paintLookFrame(ctx, pinned, colours.ink);
+      for (const i of framed) paintLookFrame(ctx, i, colors.arrow);
+      if (hovered >= 0) paintLookFrame(ctx, hovered, colors.soft);
+      if (pinned >= 0) paintLookFrame(ctx, pinned, colors.ink);
       ctx.restore();
     },
-    // The operation nearest to the pointer; away from all of them, what is known of the log at that instant.
+    // Return the operation nearest to the pointer, or else the length bounds at that time.
     hit(chart, x, y) {
       if (x < GUTTER) return null;
       const t = timeAt(x), reach = 5 * perPixel(x);

@@ -1,4 +1,4 @@
-// Each cell gets the name of its column: on narrow screens a row is shown as a list of names and values.
+// Labels each cell with its column name, so that narrow screens can show a row as a list of names and values.
 for (const table of document.querySelectorAll(".scroll > table")) {
   const names = [...(table.tHead?.rows ?? [])].at(-1)?.cells;
   if (!names) continue;

@@ -52,8 +52,8 @@ def node(node_id, leader_id, peers):
     def answer_to(request):
         if request.startswith(b"GET /metrics "):
             return answer(body=METRICS)
-        on_tick = {**STATUS, "node_id": node_id, "leader_id": leader_id, "membership": "voter", "peers": peers}
-        return answer(body=json.dumps(on_tick).encode())
+        fields = {**STATUS, "node_id": node_id, "leader_id": leader_id, "membership": "voter", "peers": peers}
+        return answer(body=json.dumps(fields).encode())
 
     return answer_to
 
@@ -199,11 +199,11 @@ def test_a_real_node_does_what_every_workload_asks(tmp_path, monkeypatch):
     assert check_history(forgetting(history), 60).verdict == "invalid"
 
 
-@pytest.mark.parametrize(("nodes", "leader", "asked"), [(3, 1, {0, 2}), (5, 4, {0, 1, 2, 3}), (1, 0, {0})])
-def test_sends_through_followers_leave_out_the_leader(nodes, leader, fetch):
+@pytest.mark.parametrize(("nodes", "leader", "used"), [(3, 1, {0, 2}), (5, 4, {0, 1, 2, 3}), (1, 0, {0})])
+def test_sends_through_followers_leave_out_the_leader(nodes, leader, used):
     sends = workloads.SendThroughFollower(Endpoints(tuple(range(nodes)), (("x", 1),) * nodes, leader), "run-12345")
     sends._users, sends._chat = iter(range(1, 9)), 1
-    assert {sends.next_request(client).node for client in range(8)} == fetch
+    assert {sends.next_request(client).node for client in range(8)} == used
 
 
 def test_a_batch_that_was_done_in_part_is_not_done():

@@ -113,8 +113,8 @@ def test_what_is_no_report_is_named(content, words, tmp_path):
 
 
 def test_a_report_of_another_format_is_refused(tmp_path):
-    on_tick = json.loads(msgspec.json.encode(results.make_report([], RUNS)))
-    (tmp_path / "x.json").write_text(json.dumps(on_tick | {"format": 2}))
+    fields = json.loads(msgspec.json.encode(results.make_report([], RUNS)))
+    (tmp_path / "x.json").write_text(json.dumps(fields | {"format": 2}))
     with pytest.raises(InputError, match="measure again"):
         results.read_report(tmp_path / "x.json")
 
@@ -125,7 +125,7 @@ NOT_DONE = json.dumps({"type": "urn:telegraft:problem:not-done", "reason": "no-l
 
 
 @pytest.mark.parametrize(
-    ("meaning", "answered", "sent", "outcome"),
+    ("command", "answered", "sent", "outcome"),
     [
         (SEND, answer(201, POSTED), True, "ok"),
         (SEND, answer(403, b'{"reason":"not-a-member","as_of":3}'), True, "ok"),
