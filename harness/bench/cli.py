@@ -139,7 +139,7 @@ def load_command(
     from harness.bench.load import report, results, runner, workloads
     from harness.bench.load.cluster import parse_url, temporary_cluster
     from impl.transport.tls.certificates import CertificateUnusable
-    from linearizability.report.html_document import write_whole
+    from linearizability.report.html_document import write_atomically
 
     loads = parse_loads(workload, clients, rate, workloads.WORKLOADS)
     if not cluster:
@@ -164,7 +164,7 @@ def load_command(
             )
             found = results.make_report(urls, [progress.finish(name, run) for name, run in runs], judgement)
         if out is not None:
-            write_whole(out, report.render(found))
+            write_atomically(out, report.render(found))
     show(report.results_table(found), json, found)
     if judgement is not None:
         raise typer.Exit(EXIT_CODES[judgement.verdict])

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from harness.report.data import ReportError, read_run
 from harness.report.page import contradiction_as_text, render
-from linearizability.report.html_document import write_whole
+from linearizability.report.html_document import write_atomically
 
 __all__ = ["ReportError", "contradiction_text", "write_report"]
 
@@ -20,7 +20,7 @@ def write_report(run_dir: Path) -> Path:
     target = run_dir / "report.html"
     text = render(read_run(run_dir))
     try:
-        write_whole(target, text)
+        write_atomically(target, text)
     except OSError as error:
         raise ReportError(f"{target} cannot be written: {error.strerror}.") from error
     return target

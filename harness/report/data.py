@@ -21,9 +21,9 @@ from linearizability.formats import jsonl
 from linearizability.formats.reader import numbered_lines, open_history
 from linearizability.history import History, HistoryError, Operation, Outcome, Record
 from linearizability.report.formatting import shortened, visible
-from linearizability.report.history_view import Recording
+from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import Stairs
-from linearizability.report.outcome_symbols import Ending
+from linearizability.report.outcome_symbols import DisplayOutcome
 
 RECORDINGS = {"chat": "harness.chat.report:ChatRecording"}
 """The subclass of ``RecordedRun`` for each model that has its own presentation, imported on demand."""
@@ -146,14 +146,14 @@ class Verdict(BaseModel):
     machine: Machine = Field(default_factory=Machine)
 
 
-class RecordedRun(Recording):
+class RecordedRun(HistoryView):
     """The data of a run's report. A workload can subclass it to present its operations (``RECORDINGS``).
 
     ``ends``  the record that ended each operation, by the operation's index; none while it is open.
     ``core``  the operations that an invalid verdict names, in the order of their calls.
     """
 
-    endings = tuple(Ending)
+    endings = tuple(DisplayOutcome)
     where = 'In history.jsonl: the record with "index":'
 
     def __init__(
@@ -217,9 +217,9 @@ class RecordedRun(Recording):
         why = ", ".join(str(value[key]) for key in ("error", "detail") if value.get(key)) or "no reason recorded"
         return f"{'not done' if op.outcome is Outcome.FAIL else 'outcome unknown'}: {short_text(why)}"
 
-    def ending(self, op: Operation) -> Ending:
+    def ending(self, op: Operation) -> DisplayOutcome:
         is_rejected = op.outcome is Outcome.OK and isinstance(op.output, dict) and op.output.get("type") == "rejected"
-        return Ending.REJECTED if is_rejected else super().ending(op)
+        return DisplayOutcome.REJECTED if is_rejected else super().ending(op)
 
     def until(self, op: Operation) -> int | None:
         end = self.ends.get(op.index)

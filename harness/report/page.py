@@ -17,7 +17,7 @@ from linearizability.report.contradiction import Row
 from linearizability.report.formatting import count, duration, plural
 from linearizability.report.headline import faults_at
 from linearizability.report.html_document import section
-from linearizability.report.outcome_symbols import Ending
+from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.payload import pack
 
 
@@ -133,7 +133,7 @@ def contradiction_rows(run: RecordedRun) -> list[Row]:
 
 def _row(run: RecordedRun, op: Operation, note: str) -> Row:
     lane, node = run.lanes[run.lane_of[op.process]], run.noted(op, "node")
-    is_open = run.ending(op) is Ending.UNKNOWN  # it may happen at any later time, whenever its client gave up
+    is_open = run.ending(op) is DisplayOutcome.UNKNOWN  # it may happen at any later time, whenever its client gave up
     return Row(
         index=op.index,
         name=lane,

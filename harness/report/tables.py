@@ -47,7 +47,7 @@ def families(run: RecordedRun) -> str:
         lasted = sum(fault.until(run.end) - fault.start for fault in mine)
         rows.append(
             '<tr><th scope="row" class="nowrap">'
-            f"{outcome_symbols.colour(f'fault-{slots[family]}')}{escaped(family)}</th>"
+            f"{outcome_symbols.swatch(f'fault-{slots[family]}')}{escaped(family)}</th>"
             f'<td class="n">{count(len(mine))}</td><td class="n">{duration(lasted) if mine else "–"}</td></tr>'
         )
     return (

@@ -107,12 +107,12 @@ def check_history(history: Path, deadline_s: float, model: str = "chat", partiti
     )
     if result.verdict is Verdict.INVALID:
         from linearizability.report.headline import faults_at
-        from linearizability.report.history_view import Recording
-        from linearizability.report.violation_counts import census
+        from linearizability.report.history_view import HistoryView
+        from linearizability.report.violation_counts import count_by_class
 
-        judgement.violations = census(judged_by, recorded.operations, result, COUNTING_S)
+        judgement.violations = count_by_class(judged_by, recorded.operations, result, COUNTING_S)
         if result.core:
-            recording = Recording(recorded)
+            recording = HistoryView(recorded)
             context = faults_at(recording.faults, result.core, recording.origin)
             judgement.active_faults, judgement.fault_context = context
     return judgement

@@ -13,7 +13,7 @@ from linearizability import Operation, Outcome, models
 from linearizability.formats import jsonl
 from linearizability.models.keyed import Keyed
 from linearizability.report.headline import faults_at
-from linearizability.report.history_view import Recording
+from linearizability.report.history_view import HistoryView
 from linearizability.report.violation_counts import violations
 
 SAME_EPISODE_S = 2.0
@@ -58,7 +58,7 @@ def lost_writes(history: Path) -> str:
     else:
         share = "all" if len(worst) == len(lost) else f"{len(worst):,}"
         words += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
-    recording = Recording(recorded)
+    recording = HistoryView(recorded)
     faults = faults_at(recording.faults, [write.operation for write in worst], recording.origin).active
     return f"{words}, during: {'; '.join(faults)}" if faults else words
 

@@ -19,7 +19,7 @@ from linearizability.model import Model
 from linearizability.report import page
 from linearizability.report.contradiction import as_text
 from linearizability.report.formatting import clock_of
-from linearizability.report.html_document import write_whole
+from linearizability.report.html_document import write_atomically
 from linearizability.verdict import Result
 
 __all__ = ["contradiction_text", "write_report"]
@@ -32,7 +32,7 @@ def write_report(
 
     ``command`` is the shell command of the check without the file and ``--model``; the reproduction quotes it.
     """
-    write_whole(target, page.render(model, history, result, command))
+    write_atomically(target, page.render(model, history, result, command))
 
 
 def contradiction_text(model: Model[Any], history: History, result: Result) -> list[str]:

@@ -16,7 +16,7 @@ from math import ceil, floor, log10
 
 from linearizability.report.fault_intervals import Strip
 from linearizability.report.formatting import NANOSECONDS, Clock, columns, escaped, shortened, visible, wrapped
-from linearizability.report.outcome_symbols import Ending
+from linearizability.report.outcome_symbols import DisplayOutcome
 
 ROWS_MAX = 12
 """Longer contradictions are truncated. One that the checker could minimize has at most four rows."""
@@ -44,7 +44,7 @@ class Row:
     answered: str
     call: int
     end: int | None
-    ending: Ending
+    ending: DisplayOutcome
     gave_up: int | None = None
     note: str = ""
 
@@ -325,7 +325,7 @@ class _Drawing:
             return
         width = max(self.x(row.end) - x0, MIN_BAR)
         self.parts.append(f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR}" rx="2" class="bar"/>')
-        if row.ending is Ending.FAIL:
+        if row.ending is DisplayOutcome.FAIL:
             self.parts.append(
                 f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR}" rx="2" class="hatched"/>'
             )

@@ -21,7 +21,7 @@ from linearizability.history import UNKNOWN, History, Operation, Outcome, Proces
 from linearizability.model import INITIAL
 from linearizability.report.fault_intervals import Fault, FaultPairing, Leadership, leaderships
 from linearizability.report.formatting import NANOSECONDS, NS_PER_S, clock_of, shortened, visible
-from linearizability.report.outcome_symbols import Ending
+from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.values import sorted_for_display
 
 WORDS = 120
@@ -39,10 +39,10 @@ KINDS_MAX = 60
 OTHER_KINDS = "other"
 
 ENDINGS = {
-    Outcome.OK: Ending.OK,
-    Outcome.FAIL: Ending.FAIL,
-    Outcome.UNKNOWN: Ending.UNKNOWN,
-    Outcome.PENDING: Ending.UNKNOWN,
+    Outcome.OK: DisplayOutcome.OK,
+    Outcome.FAIL: DisplayOutcome.FAIL,
+    Outcome.UNKNOWN: DisplayOutcome.UNKNOWN,
+    Outcome.PENDING: DisplayOutcome.UNKNOWN,
 }
 
 NO_ANSWER = {
@@ -53,7 +53,7 @@ NO_ANSWER = {
 }
 
 
-class Recording:
+class HistoryView:
     """A history prepared for display. The report of a particular system subclasses it.
 
     ``groups`` names the groups of operations, such as partitions, and ``group_of`` maps an operation's index to its
@@ -62,7 +62,7 @@ class Recording:
 
     group = "partition"
     searched = "a value, a key, #operation"
-    endings: tuple[Ending, ...] = (Ending.OK, Ending.FAIL, Ending.UNKNOWN)
+    endings: tuple[DisplayOutcome, ...] = (DisplayOutcome.OK, DisplayOutcome.FAIL, DisplayOutcome.UNKNOWN)
     first_kinds: tuple[str, ...] = ()  # listed in this order; all others follow by name
 
     def __init__(
@@ -94,16 +94,16 @@ class Recording:
         """Format the recorded request."""
         if isinstance(op.input, tuple) and len(op.input) == 2 and isinstance(op.input[0], str):
             f, value = op.input
-            return shown(f if value is None else f"{f} {spelled(value)}")
-        return shown(spelled(op.input))
+            return display_text(f if value is None else f"{f} {format_value(value)}")
+        return display_text(format_value(op.input))
 
     def answered(self, op: Operation) -> str:
         """Format the recorded response, or the outcome if there is none."""
         if op.output is UNKNOWN or op.outcome is not Outcome.OK:
             return NO_ANSWER[op.outcome]
-        return shown(spelled(op.output))
+        return display_text(format_value(op.output))
 
-    def ending(self, op: Operation) -> Ending:
+    def ending(self, op: Operation) -> DisplayOutcome:
         return ENDINGS[op.outcome]
 
     def until(self, op: Operation) -> int | None:
@@ -173,7 +173,7 @@ class Recording:
             try:
                 pairing.take(self.ticks(record.time), record.f, record.value)
             except ValueError:
-                pairing.take(self.ticks(record.time), record.f, spelled(record.value))
+                pairing.take(self.ticks(record.time), record.f, format_value(record.value))
         return pairing.faults()
 
     @cached_property
@@ -206,11 +206,11 @@ def name_of(op: Operation) -> str:
     return given[0] if isinstance(given, tuple) and given and isinstance(given[0], str) else "operation"
 
 
-def shown(words: str) -> str:
+def display_text(words: str) -> str:
     return visible(shortened(words, WORDS))
 
 
-def spelled(value: Any, depth: int = 4) -> str:
+def format_value(value: Any, depth: int = 4) -> str:
     """Format a value as JSON if possible, abbreviating long lists and strings."""
     if value is None:
         return "null"
@@ -224,14 +224,16 @@ def spelled(value: Any, depth: int = 4) -> str:
         return "…"
     if isinstance(value, Mapping):
         return (
-            "{" + ", ".join(f"{spelled(k, 1)}: {spelled(v, depth - 1)}" for k, v in list(value.items())[:WORDS]) + "}"
+            "{"
+            + ", ".join(f"{format_value(k, 1)}: {format_value(v, depth - 1)}" for k, v in list(value.items())[:WORDS])
+            + "}"
         )
     if isinstance(value, set | frozenset):
-        return spelled(sorted_for_display(value), depth)
+        return format_value(sorted_for_display(value), depth)
     if isinstance(value, Sequence) and not isinstance(value, bytes):
         if len(value) <= 2 * ENDS + 1:
-            return "[" + ", ".join(spelled(item, depth - 1) for item in value) + "]"
-        first = [spelled(item, depth - 1) for item in value[:ENDS]]
-        last = [spelled(item, depth - 1) for item in value[-ENDS:]]
+            return "[" + ", ".join(format_value(item, depth - 1) for item in value) + "]"
+        first = [format_value(item, depth - 1) for item in value[:ENDS]]
+        last = [format_value(item, depth - 1) for item in value[-ENDS:]]
         return "[" + ", ".join([*first, f"… {len(value) - 2 * ENDS:,} more …", *last]) + "]"
     return repr(value)

@@ -118,7 +118,7 @@ def table(columns: Sequence[Column], rows: Iterable[Sequence[str]], css_class: s
     return f'<div class="scroll"><table class="{css_class}">{head}<tbody>{body}</tbody></table></div>'
 
 
-def write_whole(target: Path, text: str) -> None:
+def write_atomically(target: Path, text: str) -> None:
     """Write a file atomically. Raises ``OSError``.
 
     A symbolic link is followed, and a device or pipe is written directly.

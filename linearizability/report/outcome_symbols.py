@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 
-class Ending(StrEnum):
+class DisplayOutcome(StrEnum):
     """An operation's outcome as displayed. The scripts rely on this order."""
 
     OK = "ok"
@@ -18,39 +18,39 @@ class Ending(StrEnum):
     UNKNOWN = "unknown"  # may take effect, now or later
 
 
-IN_WORDS = {
-    Ending.OK: "succeeded",
-    Ending.REJECTED: "refused by the service, with a reason",
-    Ending.FAIL: "certainly had no effect",
-    Ending.UNKNOWN: "may have taken effect, or may still",
+DESCRIPTIONS = {
+    DisplayOutcome.OK: "succeeded",
+    DisplayOutcome.REJECTED: "refused by the service, with a reason",
+    DisplayOutcome.FAIL: "certainly had no effect",
+    DisplayOutcome.UNKNOWN: "may have taken effect, or may still",
 }
 
 _BARS = {
-    Ending.OK: '<rect x="0" y="1" width="22" height="11" class="ok-fill"/>',
-    Ending.REJECTED: '<rect x="1" y="2" width="20" height="9" class="rejected-line"/>',
-    Ending.FAIL: (
+    DisplayOutcome.OK: '<rect x="0" y="1" width="22" height="11" class="ok-fill"/>',
+    DisplayOutcome.REJECTED: '<rect x="1" y="2" width="20" height="9" class="rejected-line"/>',
+    DisplayOutcome.FAIL: (
         '<rect x="0" y="1" width="22" height="11" class="fail-fill"/><path d="M4 13 L10 0 M11 13 L17 0" class="cut"/>'
     ),
-    Ending.UNKNOWN: '<path d="M15 2 H1 V11 H15 M15 0.5 L21 6.5 L15 12.5" class="unknown-line"/>',
+    DisplayOutcome.UNKNOWN: '<path d="M15 2 H1 V11 H15 M15 0.5 L21 6.5 L15 12.5" class="unknown-line"/>',
 }
 
 _POINTS = {
-    Ending.OK: '<circle cx="5.5" cy="5.5" r="3.2" class="ink-fill"/>',
-    Ending.REJECTED: '<path d="M5.5 1 L10 5.5 L5.5 10 L1 5.5 z" class="ink-line"/>',
-    Ending.FAIL: '<path d="M1.5 1.5 L9.5 9.5 M9.5 1.5 L1.5 9.5" class="ink-line"/>',
-    Ending.UNKNOWN: '<path d="M5.5 1 L10.3 9.8 H0.7 z" class="ink-line"/>',
+    DisplayOutcome.OK: '<circle cx="5.5" cy="5.5" r="3.2" class="ink-fill"/>',
+    DisplayOutcome.REJECTED: '<path d="M5.5 1 L10 5.5 L5.5 10 L1 5.5 z" class="ink-line"/>',
+    DisplayOutcome.FAIL: '<path d="M1.5 1.5 L9.5 9.5 M9.5 1.5 L1.5 9.5" class="ink-line"/>',
+    DisplayOutcome.UNKNOWN: '<path d="M5.5 1 L10.3 9.8 H0.7 z" class="ink-line"/>',
 }
 
 
-def bar(ending: Ending) -> str:
+def bar(ending: DisplayOutcome) -> str:
     return f'<svg class="swatch" viewBox="0 0 22 13" aria-hidden="true">{_BARS[ending]}</svg>'
 
 
-def point(ending: Ending) -> str:
+def point(ending: DisplayOutcome) -> str:
     return f'<svg class="dot" viewBox="0 0 11 11" aria-hidden="true">{_POINTS[ending]}</svg>'
 
 
-def colour(slot_class: str) -> str:
+def swatch(slot_class: str) -> str:
     """Return a swatch of a palette color, such as ``fault-2``, ``kind-4`` or ``node-0``."""
     sample = f'<rect width="11" height="11" class="{slot_class}"/>'
     return f'<svg class="dot" viewBox="0 0 11 11" aria-hidden="true">{sample}</svg>'

@@ -17,12 +17,12 @@ from linearizability.report import html_document, log_length_plot, sections
 from linearizability.report.contradiction import ROWS_MAX, Row
 from linearizability.report.formatting import count, escaped, plural
 from linearizability.report.headline import counted, faults_at, split_reason, term, title
-from linearizability.report.history_view import ENDINGS, Recording, shown
+from linearizability.report.history_view import ENDINGS, HistoryView, display_text
 from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.minimal_history import Reproduction, reproduction
 from linearizability.report.payload import pack
 from linearizability.report.sections import copyable
-from linearizability.report.violation_counts import census
+from linearizability.report.violation_counts import count_by_class
 from linearizability.verdict import Result, Verdict, reason_lines
 
 PARTITIONS_LISTED = 40
@@ -52,7 +52,7 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
     logs, has_core = _logs(model, history, result), bool(result.core)
     is_invalid = result.verdict is Verdict.INVALID
     main = [
-        banner(recording, result, census(model, history.operations, result) if is_invalid else {}),
+        banner(recording, result, count_by_class(model, history.operations, result) if is_invalid else {}),
         contradiction(model, recording, result, command),
         partitions(model, result),
         section("operations", "Operations", sections.operations_table(recording)),
@@ -70,20 +70,20 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
     )
 
 
-def _recording(model: Model[Any], history: History, result: Result) -> Recording:
+def _recording(model: Model[Any], history: History, result: Result) -> HistoryView:
     """Prepare the history for display, grouped by partition if there are several."""
     if len(result.partitions) < 2:
-        return Recording(history)
+        return HistoryView(history)
     parts = model.partition(validated(history.operations))
     group_of: dict[int, int] = {}
     for number, projected in enumerate(parts.values()):
         for op in projected:
             group_of.setdefault(op.index, number)
-    return Recording(history, [_name(model, label) for label in parts], group_of)
+    return HistoryView(history, [_name(model, label) for label in parts], group_of)
 
 
 def _name(model: Model[Any], label: Hashable) -> str:
-    return shown(model.describe_partition(label))
+    return display_text(model.describe_partition(label))
 
 
 def _logs(model: Model[Any], history: History, result: Result) -> list[log_length_plot.Stairs]:
@@ -128,7 +128,7 @@ def headline(result: Result, anomaly: str) -> str:
             return "Unknown: the check shows neither that every reply was right, nor that one was wrong."
 
 
-def banner(recording: Recording, result: Result, violations: Mapping[str, int]) -> str:
+def banner(recording: HistoryView, result: Result, violations: Mapping[str, int]) -> str:
     history = recording.history
     facts = [("operations", count(len(recording.operations)))]
     for outcome in FACT_FIRST:
@@ -157,7 +157,7 @@ def banner(recording: Recording, result: Result, violations: Mapping[str, int]) 
     return sections.banner(str(result.verdict), headline(result, next(iter(violations), "")), sentences, facts, "")
 
 
-def contradiction(model: Model[Any], recording: Recording, result: Result, command: str) -> str:
+def contradiction(model: Model[Any], recording: HistoryView, result: Result, command: str) -> str:
     """Return the sections with the contradiction and its reproduction; empty without a core."""
     if not result.core:
         return ""
@@ -237,7 +237,7 @@ def valid_prefix(model: Model[Any], result: Result) -> str:
         return ""
 
     def row(op: Operation, state: str) -> list[str]:
-        return [f"#{op.index} · process {op.process}", shown(model.describe_operation(op)), state]
+        return [f"#{op.index} · process {op.process}", display_text(model.describe_operation(op)), state]
 
     copying = CopyingModel(model)
     rows = [

@@ -1,8 +1,7 @@
-"""The colour slots of fault families, kinds of operations and nodes.
+"""Assigns color slots to fault families, operation kinds and nodes.
 
-The colours themselves are CSS variables (``--fault-0`` ...), light and dark, so that drawings made here and drawings
-made in the browser agree. The slots are those of a palette that people with any common colour blindness can tell
-apart; no meaning rests on colour alone: families have labelled strips, outcomes have shapes and patterns.
+The colors are CSS variables (``--fault-0`` ...), so that SVG and canvas drawings agree in light and dark mode. The
+palette is color-blind safe, and labels, shapes and patterns repeat every meaning.
 """
 
 from __future__ import annotations
@@ -10,20 +9,20 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 SLOTS = 8
-"""Colours per palette: as many as can be told apart side by side."""
+"""Colors per palette: as many as can be distinguished side by side."""
 
 FAMILY_SLOTS = {
     "kill": 0, "pause": 1, "partition": 2, "client-link": 3,
     "disk-full": 4, "disk-slow": 5, "disk-hung": 6, "membership": 7,
 }  # fmt: skip
-"""A family keeps its colour from one report to the next."""
+"""Fixed slots, so that a family has the same color in every report."""
 
 SHARED_SLOTS = {"partial-partition": 4, "slow-link": 5, "rolling-restart": 6}
-"""Families of runs that have no faults of disks, and take their colours."""
+"""Families that reuse the colors of disk faults in runs without those."""
 
 
 def family_slots(families: Iterable[str]) -> dict[str, int]:
-    """Family -> colour slot; families without a fixed one take the free slots, by name."""
+    """Return the color slot of each family. Families without a fixed slot take the free ones, by name."""
     present = sorted(set(families))
     slots = {family: FAMILY_SLOTS[family] for family in present if family in FAMILY_SLOTS}
     slots |= {family: slot for family, slot in SHARED_SLOTS.items() if family in present and slot not in slots.values()}
@@ -34,14 +33,14 @@ def family_slots(families: Iterable[str]) -> dict[str, int]:
 
 
 def node_slots(nodes: Iterable[str]) -> dict[str, int]:
-    """Node -> colour slot, in the order of the nodes' names."""
+    """Return the color slot of each node, in order of their names."""
     return {node: position % SLOTS for position, node in enumerate(sorted(set(nodes), key=lambda n: (len(n), n)))}
 
 
 SPREAD = (4, 5, 2, 7, 0, 6, 3, 1)
-"""The order in which slots are taken: the colours of a few kinds are far apart."""
+"""The order in which slots are assigned, so that the first few colors are far apart."""
 
 
 def kind_slots(count: int) -> list[int]:
-    """A colour slot for each of ``count`` kinds of operations."""
+    """Return a color slot for each of ``count`` operation kinds."""
     return [SPREAD[position % SLOTS] for position in range(count)]

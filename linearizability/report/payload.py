@@ -21,18 +21,21 @@ from typing import Any
 
 from linearizability.report import log_length_plot
 from linearizability.report.formatting import visible
-from linearizability.report.history_view import Recording
+from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import Stairs
-from linearizability.report.outcome_symbols import Ending
+from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.palette import family_slots, kind_slots, node_slots
 
 
 def pack(
-    recording: Recording, core: Collection[int], logs: Sequence[Stairs], more: Mapping[str, Sequence[Any]] | None = None
+    recording: HistoryView,
+    core: Collection[int],
+    logs: Sequence[Stairs],
+    more: Mapping[str, Sequence[Any]] | None = None,
 ) -> dict[str, Any]:
     """Return the chart data. ``core`` holds the indices of the contradicting operations, and ``more`` extra columns."""
     kind_number = {kind: number for number, kind in enumerate(recording.kinds)}
-    ending_number = {ending: number for number, ending in enumerate(Ending)}
+    ending_number = {ending: number for number, ending in enumerate(DisplayOutcome)}
     answers: dict[str, int] = {}  # numbered as they first occur
     names = ("index", "process", "lane", "call", "dur", "kind", "outcome", "group", "asked", "answer")
     rows: list[tuple[Any, ...]] = []
@@ -65,7 +68,7 @@ def pack(
         "end": recording.ticks(recording.end),
         "kinds": [visible(kind) for kind in recording.kinds],
         "kind_slots": kind_slots(len(recording.kinds)),
-        "outcomes": [ending.value for ending in Ending],
+        "outcomes": [ending.value for ending in DisplayOutcome],
         "chats": list(recording.groups),
         "lanes": list(recording.lanes),
         "answers": list(answers),

@@ -16,7 +16,7 @@ from linearizability.report import outcome_symbols
 from linearizability.report.contradiction import Contradiction, Row
 from linearizability.report.fault_intervals import strips
 from linearizability.report.formatting import count, escaped
-from linearizability.report.history_view import Recording
+from linearizability.report.history_view import HistoryView
 from linearizability.report.html_document import (
     Column,
     Html,
@@ -30,7 +30,7 @@ from linearizability.report.html_document import (
     table,
 )
 from linearizability.report.log_length_plot import Stairs
-from linearizability.report.outcome_symbols import Ending
+from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.palette import family_slots, kind_slots, node_slots
 
 SCRIPTS = ("copy.js", "tables.js", "model.js", "draw.js", "lanes.js", "plots.js", "staircase.js", "report.js")
@@ -127,7 +127,7 @@ def statement(words: str) -> str:
     return f'<details class="more"><summary>{escaped(first)}</summary><pre>{block(rest)}</pre></details>'
 
 
-def contradiction(recording: Recording, rows: Sequence[Row], details: str, rest: str = "") -> str:
+def contradiction(recording: HistoryView, rows: Sequence[Row], details: str, rest: str = "") -> str:
     """Return the section that draws the contradiction, followed by the text ``details`` and the HTML ``rest``."""
     drawing = Contradiction(rows, recording.clock)
     bands = strips(recording.faults, recording.leaders, (drawing.start, drawing.until), recording.ticks(recording.end))
@@ -141,16 +141,18 @@ def contradiction(recording: Recording, rows: Sequence[Row], details: str, rest:
     )
 
 
-def timeline(recording: Recording, logs: Sequence[Stairs], has_core: bool) -> str:
+def timeline(recording: HistoryView, logs: Sequence[Stairs], has_core: bool) -> str:
     """Return the controls and canvases of the charts, including the length of ``logs``."""
     if not recording.operations:
         return note("There is nothing to draw: no operation was recorded.")
     endings, kinds = recording.endings, recording.kinds
     has_crossing = any(stairs.crosses for stairs in logs)
     return NO_SCRIPT + Template(asset("timeline.html")).substitute(
-        outcomes="".join(_chip("outcome", list(Ending).index(e), outcome_symbols.bar(e), e.value) for e in endings),
+        outcomes="".join(
+            _chip("outcome", list(DisplayOutcome).index(e), outcome_symbols.bar(e), e.value) for e in endings
+        ),
         kinds="".join(
-            _chip("kind", i, outcome_symbols.colour(f"kind-{slot}"), kind)
+            _chip("kind", i, outcome_symbols.swatch(f"kind-{slot}"), kind)
             for i, (kind, slot) in enumerate(zip(kinds, kind_slots(len(kinds)), strict=True))
         ),
         group=escaped(recording.group),
@@ -185,18 +187,19 @@ def _chip(group: str, number: int, sample: str, words: str) -> str:
     return f'<label class="chip">{box}{sample}{escaped(words)}</label>'
 
 
-def legend(recording: Recording, logs: Sequence[Stairs], has_core: bool) -> str:
+def legend(recording: HistoryView, logs: Sequence[Stairs], has_core: bool) -> str:
     """Return the legend of the charts that the page contains."""
     bars = "".join(
-        f"<li>{outcome_symbols.bar(o)}<b>{o.value}</b>: {outcome_symbols.IN_WORDS[o]}</li>" for o in recording.endings
+        f"<li>{outcome_symbols.bar(o)}<b>{o.value}</b>: {outcome_symbols.DESCRIPTIONS[o]}</li>"
+        for o in recording.endings
     )
     points = "".join(f"<li>{outcome_symbols.point(o)}{o.value}</li>" for o in recording.endings)
     families = "".join(
-        f"<li>{outcome_symbols.colour(f'fault-{slot}')}{escaped(family)}</li>"
+        f"<li>{outcome_symbols.swatch(f'fault-{slot}')}{escaped(family)}</li>"
         for family, slot in family_slots(fault.family for fault in recording.faults).items()
     )
     nodes = "".join(
-        f"<li>{outcome_symbols.colour(f'node-{slot}')}node {escaped(node)} leads</li>"
+        f"<li>{outcome_symbols.swatch(f'node-{slot}')}node {escaped(node)} leads</li>"
         for node, slot in node_slots(leader.node for leader in recording.leaders).items()
     )
     about_crossing = ABOUT_IMPOSSIBLE if any(stairs.crosses for stairs in logs) else ""
@@ -229,15 +232,17 @@ def quantile(ascending: Sequence[int], share: float) -> int | None:
     return ascending[max(0, ceil(share * len(ascending)) - 1)] if ascending else None
 
 
-def operations_table(recording: Recording) -> str:
+def operations_table(recording: HistoryView) -> str:
     """Return the counts of operations by kind and outcome, and the latencies of those with a response."""
     if not recording.operations:
         return note("No operation was recorded.")
-    endings: dict[str | None, Counter[Ending]] = {kind: Counter() for kind in (*recording.kinds, None)}  # None: all
+    endings: dict[str | None, Counter[DisplayOutcome]] = {
+        kind: Counter() for kind in (*recording.kinds, None)
+    }  # None: all
     latencies: dict[str | None, list[int]] = {kind: [] for kind in endings}
     for op in recording.operations:
         kind, ending = recording.kind(op), recording.ending(op)
-        is_answered = ending in (Ending.OK, Ending.REJECTED) and op.ret is not None
+        is_answered = ending in (DisplayOutcome.OK, DisplayOutcome.REJECTED) and op.ret is not None
         for counted in (kind, None):
             endings[counted][ending] += 1
             if is_answered:
@@ -254,7 +259,7 @@ def operations_table(recording: Recording) -> str:
         return f'<tr class="{style}"><th scope="row" class="nowrap">{sample}{name}</th>{cells}</tr>'
 
     slots = zip(recording.kinds, kind_slots(len(recording.kinds)), strict=True)
-    body = "".join(row(kind, outcome_symbols.colour(f"kind-{slot}")) for kind, slot in slots) + row(None, "", "total")
+    body = "".join(row(kind, outcome_symbols.swatch(f"kind-{slot}")) for kind, slot in slots) + row(None, "", "total")
     heads = "".join(f'<th class="n" scope="col">{outcome_symbols.bar(e)}{e.value}</th>' for e in recording.endings)
     return (
         '<div class="scroll"><table><thead>'
@@ -266,7 +271,7 @@ def operations_table(recording: Recording) -> str:
     )
 
 
-def faults_table(recording: Recording) -> str:
+def faults_table(recording: HistoryView) -> str:
     """Return the table of faults with their times."""
     faults, clock = recording.faults, recording.clock
     if not faults:
@@ -276,7 +281,7 @@ def faults_table(recording: Recording) -> str:
     columns += [Column("from", "n"), Column("until", "n"), Column("duration", "n"), Column("description", "words")]
     rows = [
         [
-            Html(outcome_symbols.colour(f"fault-{slots[fault.family]}") + escaped(fault.family)),
+            Html(outcome_symbols.swatch(f"fault-{slots[fault.family]}") + escaped(fault.family)),
             fault.kind,
             ", ".join(fault.nodes),
             clock.instant(fault.start),

@@ -43,7 +43,7 @@ class CountsViolations(Protocol):
         """Return a lower bound on the number of violations of each class in a history."""
 
 
-def census(
+def count_by_class(
     model: Model[Any], operations: Sequence[Operation], result: Result, deadline_s: float | None = None
 ) -> dict[str, int]:
     """Count violations by class: first the class of the invalid ``result``, then the most frequent.

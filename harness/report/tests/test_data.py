@@ -9,7 +9,7 @@ import pytest
 
 from harness.report.data import RecordedRun, ReportError, read_run
 from harness.report.tests.fixtures import MS, History
-from linearizability.report.outcome_symbols import Ending
+from linearizability.report.outcome_symbols import DisplayOutcome
 
 
 def test_outcomes_and_latencies(tmp_path: Path) -> None:
@@ -24,7 +24,13 @@ def test_outcomes_and_latencies(tmp_path: Path) -> None:
     history.add(90, 0, "info", "leave", {"request": request, "error": "timeout"})
     history.add(95, 2, "invoke", "join", request)
     run = read_run(history.write(tmp_path))
-    endings = [Ending.OK, Ending.REJECTED, Ending.FAIL, Ending.UNKNOWN, Ending.UNKNOWN]
+    endings = [
+        DisplayOutcome.OK,
+        DisplayOutcome.REJECTED,
+        DisplayOutcome.FAIL,
+        DisplayOutcome.UNKNOWN,
+        DisplayOutcome.UNKNOWN,
+    ]
     assert [run.ending(op) for op in run.operations] == endings
     assert [run.until(op) for op in run.operations] == [14 * MS, 21 * MS, 31 * MS, 90 * MS, None]
     assert [run.answered(op) for op in run.operations[2:]] == [

@@ -21,11 +21,11 @@ from harness.run.params import RunParams
 from harness.run.summary import headline, headline_text, show
 from harness.run.verdict import Findings, verdict_record
 from linearizability import HistoryError, Verdict
-from linearizability.report.violation_counts import census
+from linearizability.report.violation_counts import count_by_class
 
 
 def counts(script: Script) -> dict[str, int]:
-    return census(chat_model(), script.operations, judged(script.operations))
+    return count_by_class(chat_model(), script.operations, judged(script.operations))
 
 
 def test_every_duplicate_is_counted_once_however_many_rules_it_breaks() -> None:

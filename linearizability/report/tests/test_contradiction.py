@@ -18,12 +18,12 @@ from linearizability.report.contradiction import (
 )
 from linearizability.report.fault_intervals import Strip
 from linearizability.report.formatting import LINES, NANOSECONDS
-from linearizability.report.outcome_symbols import Ending
+from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.palette import FAMILY_SLOTS, SLOTS, family_slots
 
 
 def row(index: int, call: int, end: int | None, asked: str = "x", gave_up: int | None = None) -> Row:
-    ending = Ending.UNKNOWN if end is None else Ending.OK
+    ending = DisplayOutcome.UNKNOWN if end is None else DisplayOutcome.OK
     return Row(index, f"process {index}", f"#{index}", asked, "", call, end, ending, gave_up)
 
 
@@ -61,7 +61,7 @@ def test_operations_are_drawn_below_each_other_and_faults_above_them():
     assert sorted(heights.keys() & set(names), key=heights.get) == names
 
 
-def test_every_family_of_faults_has_a_colour():
+def test_every_family_of_faults_has_a_color():
     slots = family_slots(["kill", "mine", "yours"])
     assert slots["kill"] == FAMILY_SLOTS["kill"]
     assert len(set(slots.values())) == len(slots) == 3

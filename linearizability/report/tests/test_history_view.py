@@ -10,7 +10,7 @@ from linearizability import Operation, Outcome, models
 from linearizability.model import initial_operations
 from linearizability.report import sections
 from linearizability.report.fault_intervals import FaultPairing, leaderships
-from linearizability.report.history_view import KINDS_MAX, OTHER_KINDS, Recording, clients_of, spelled
+from linearizability.report.history_view import KINDS_MAX, OTHER_KINDS, HistoryView, clients_of, format_value
 from linearizability.report.tests.fixtures import done, history, lost
 
 
@@ -30,11 +30,11 @@ from linearizability.report.tests.fixtures import done, history, lost
     ],
 )
 def test_values_are_spelled_like_json_and_long_ones_by_their_ends(value: object, words: str) -> None:
-    assert spelled(value) == words
+    assert format_value(value) == words
 
 
 def test_requests_and_replies_in_words() -> None:
-    shown = Recording(history([]))
+    shown = HistoryView(history([]))
     words = [
         (shown.asked(op), shown.answered(op))
         for op in (
@@ -53,7 +53,7 @@ def test_requests_and_replies_in_words() -> None:
 
 
 def test_very_many_kinds_share_a_name() -> None:
-    recording = Recording(history([done(n, n, n, n + 1, f"f{n % 100}", None, None) for n in range(200)]))
+    recording = HistoryView(history([done(n, n, n, n + 1, f"f{n % 100}", None, None) for n in range(200)]))
     assert len(recording.kinds) == KINDS_MAX
     assert recording.kinds[-1] == OTHER_KINDS
     assert {recording.kind(op) for op in recording.operations} == set(recording.kinds)
@@ -80,7 +80,7 @@ def test_how_many_clients_the_numbers_tell_of(processes: list[int], unknown: lis
 def test_a_client_keeps_its_lane_under_its_new_number() -> None:
     operations = [done(n, n, 0, 10, "size", None, 0) for n in (0, 2)]
     operations += [lost(1, 1, 0, "append", "x"), done(4, 4, 11, 12, "size", None, 0)]
-    recording = Recording(history(operations))
+    recording = HistoryView(history(operations))
     assert recording.lanes == ("client 0", "client 1", "client 2")
     assert recording.lane_of == {0: 0, 1: 1, 2: 2, 4: 1}
 
@@ -88,7 +88,7 @@ def test_a_client_keeps_its_lane_under_its_new_number() -> None:
 def test_an_initial_value_has_a_lane_beside_those_of_the_clients() -> None:
     calls = [done(0, 0, 0, 10, "read", None, 0), lost(1, 1, 0, "write", 1), done(4, 3, 11, 12, "read", None, 0)]
     model = models.find("register")
-    recording = Recording(history([*initial_operations(model, 0, calls), *calls]))
+    recording = HistoryView(history([*initial_operations(model, 0, calls), *calls]))
     assert recording.lanes == ("client 0", "client 1", "initial")
     assert recording.lane_of == {0: 0, 1: 1, 3: 1, "initial": 2}
 
@@ -106,6 +106,6 @@ def test_a_leader_that_is_seen_again_still_leads() -> None:
 
 
 def test_operations_that_are_called_all_are_counted_once() -> None:
-    recording = Recording(history([done(0, 0, 0, 1, "all", None, []), done(2, 0, 2, 3, "one", 1, 1)]))
+    recording = HistoryView(history([done(0, 0, 0, 1, "all", None, []), done(2, 0, 2, 3, "one", 1, 1)]))
     rows = re.findall(r'<th scope="row".*?</tr>', sections.operations_table(recording))
     assert [re.findall(r'<td class="n">(\d+)', row)[0] for row in rows] == ["1", "1", "2"]

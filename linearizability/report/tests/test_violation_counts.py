@@ -11,7 +11,7 @@ from linearizability import Operation, Verdict, check
 from linearizability.models import find
 from linearizability.models.reply_modes import WithReplies
 from linearizability.report.tests.fixtures import done, fault, history, lost, page_of
-from linearizability.report.violation_counts import census, violations
+from linearizability.report.violation_counts import count_by_class, violations
 
 Call = tuple[str, Any, Any]
 
@@ -55,20 +55,20 @@ def in_sequence(calls: list[Call]) -> list[Operation]:
 )
 def test_counts_begin_with_the_class_of_the_contradiction(model: str, calls: list[Call], expected: Any) -> None:
     operations = in_sequence(calls)
-    found = census(find(model), operations, check(find(model), operations))
+    found = count_by_class(find(model), operations, check(find(model), operations))
     assert list(found.items()) == list(expected.items())
 
 
 def test_a_read_is_stale_once_another_read_has_seen_a_newer_value() -> None:
     operations = [*in_sequence([("write", 1, None)]), lost(1, 1, 10, "write", 2)]
     operations += [done(2, 0, 20, 21, "read", None, 2), done(3, 0, 30, 31, "read", None, 1)]
-    assert census(find("register"), operations, check(find("register"), operations)) == {"stale-read": 1}
+    assert count_by_class(find("register"), operations, check(find("register"), operations)) == {"stale-read": 1}
 
 
 def test_violations_are_named_and_counted_if_replies_have_a_meaning() -> None:
     model = WithReplies(find("register"), "old-value")
     operations = in_sequence([("write", 1, None), ("write", 2, 1), ("read", None, 1), ("read", None, 1)])
-    assert census(model, operations, check(model, operations)) == {"stale-read": 2}
+    assert count_by_class(model, operations, check(model, operations)) == {"stale-read": 2}
 
 
 def drawn(name: str, rng: random.Random) -> Call:

@@ -102,7 +102,7 @@ def test_every_client_asks_again_when_it_has_its_answer():
         own = [exchange for exchange in exchanges if exchange.client == client]
         assert [exchange.command for exchange in own] == [(client, n) for n in range(1, len(own) + 1)]
         assert all(then.ended_s <= now.began_s for then, now in pairwise(own))
-        assert {exchange.answer for exchange in own} == {answer(201), answer(200)}
+        assert {exchange.response for exchange in own} == {answer(201), answer(200)}
 
 
 def test_what_gets_no_answer_after_the_run_is_an_error():
@@ -110,7 +110,7 @@ def test_what_gets_no_answer_after_the_run_is_an_error():
     with served(lambda request: held.wait() and None) as address:
         stats = Generator([address], Asks(), 2, on_exchange=exchanges.append).run(0.01)
         held.set()
-    assert [(exchange.client, exchange.answer) for exchange in exchanges] == [(0, b""), (1, b"")]
+    assert [(exchange.client, exchange.response) for exchange in exchanges] == [(0, b""), (1, b"")]
     assert (stats.answered, stats.errors) == (0, {"no answer": 2})
 
 
@@ -139,7 +139,7 @@ def test_no_server_and_no_answer():
         stats = until(lambda stats: stats.errors, load)
         held.set()
     assert stats.errors.keys() == {"timeout"}
-    assert all(exchange.sent and exchange.answer == b"" for exchange in exchanges)
+    assert all(exchange.sent and exchange.response == b"" for exchange in exchanges)
 
 
 def test_at_a_fixed_rate_no_client_has_two_requests_and_the_rest_is_counted(monkeypatch):
