@@ -107,7 +107,7 @@ def _plot(
         parts += [_marker(number, x, y) for x, y in points]
         parts += [_text(x + 10, y + 4, line.name) for x, y in points[-1:] if with_names]
         parts.append("</g>")
-    return "\n".join(parts)
+    return "".join(parts)
 
 
 def _text(x: float, y: float, text: str, anchor: str = "start") -> str:
