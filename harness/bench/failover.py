@@ -126,8 +126,7 @@ class LeaderWatch:
         return await status_of(self._http, "http://{}:{}".format(*self._cluster.nodes[node].http))
 
     async def wait_until_healthy(self, without: Collection[int] = ()) -> tuple[int, int]:
-        """Wait until all nodes except ``without`` follow one leader and have caught up. Return the leader and its term.
-        """
+        """Wait until all nodes except ``without`` have caught up with one leader. Return its id and term."""
         with trio.move_on_after(self._timeout_s):
             while True:
                 seen = [await self._status(node) for node in self._cluster.node_ids if node not in without]

@@ -153,8 +153,7 @@ async def _register(registrar: Client, new: Account) -> int:
 
 
 async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
-    """Run the calls, ``CONCURRENCY`` at a time, and return their results in order. Raises the first ``BenchmarkError``.
-    """
+    """Run ``CONCURRENCY`` calls at a time and return the results in order. Raises the first ``BenchmarkError``."""
     made: dict[int, T] = {}
     failed: list[BenchmarkError] = []
     left = iter(enumerate(calls))

@@ -199,8 +199,7 @@ class _Client:
 
 
 class Generator:
-    """Runs one load. ``rate`` is in requests/s, or 0 for a closed loop. ``on_exchange`` receives each finished request.
-    """
+    """Runs one load. ``rate`` is in requests/s, or 0 for a closed loop. ``on_exchange`` gets each result."""
 
     def __init__(
         self,

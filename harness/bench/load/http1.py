@@ -98,8 +98,7 @@ def tls_context() -> ssl.SSLContext:
 
 
 def connect_tls(tls: ssl.SSLContext, host: str, family: socket.AddressFamily, address: Any) -> socket.socket:
-    """Connect and complete the handshake, blocking. On failure, return an unconnected socket, whose first write fails.
-    """
+    """Connect and complete the handshake, blocking. On failure, return a socket whose first write fails."""
     opened = socket.socket(family, socket.SOCK_STREAM)
     try:
         opened.settimeout(HANDSHAKE_S)

@@ -249,8 +249,7 @@ class ManyChats(ChatWorkload):
 
 
 class Original(ChatWorkload):
-    """Each client is a user in several shared chats, and alternates reads and sends in a random chat at a random node.
-    """
+    """Each client is a user in several chats, and alternates reads and sends in a random chat at a random node."""
 
     def __init__(self, endpoints: Endpoints, run: str) -> None:
         super().__init__(endpoints, run)
