@@ -38,7 +38,7 @@ from harness.bench.results import Figure
 from impl.chat.commands import CreateChat, CreateUser, Send, Write, encode_command
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshot_import import prepare_state
+from impl.chat.store.snapshots import prepare_state
 from impl.raft.messages import Entry, HardState
 from impl.runtime.checksum import crc32c
 from impl.storage.codec import encode_record, frame_bytes

@@ -53,7 +53,7 @@ from impl.chat.store.logical_state import (
     progress_of,
     rows_of,
 )
-from impl.chat.store.snapshot_import import (
+from impl.chat.store.snapshots import (
     SCRATCH_SUFFIX,
     PreparedState,
     place_database,

@@ -30,7 +30,7 @@ from impl.api.rate_limiter import Attempts, writes_of_users
 from impl.chat.node.node import ChatNode
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
-from impl.chat.store.snapshot_format import SnapshotUnusable
+from impl.chat.store.snapshots import SnapshotUnusable
 from impl.http.counters import Traffic
 from impl.http.https import Https
 from impl.http.lazy_app import LateApplication

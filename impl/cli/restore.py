@@ -30,9 +30,7 @@ import msgspec
 from impl.chat.node.data_directory import DATABASE
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_reader
 from impl.chat.store.logical_state import RETENTION_MS
-from impl.chat.store.snapshot_export import StateSnapshot
-from impl.chat.store.snapshot_format import SnapshotUnusable
-from impl.chat.store.snapshot_import import prepare_state
+from impl.chat.store.snapshots import SnapshotUnusable, StateSnapshot, prepare_state
 from impl.node.data_directory import SNAPSHOTS
 from impl.raft.configuration import founding
 from impl.raft.messages import Base, Configuration, HardState, NodeId

@@ -18,7 +18,7 @@ from impl.chat.rules import accounts, chats, dispatch, idempotency
 from impl.chat.state_machine import ChatStateMachine, EntryReply
 from impl.chat.store.cache import TableCache
 from impl.chat.store.change_log import Change
-from impl.chat.store.snapshot_export import StateSnapshot
+from impl.chat.store.snapshots import StateSnapshot
 from impl.chat.subscriptions.dispatcher import Feed
 from impl.chat.subscriptions.subscriber import Gap, Listener, Live
 from impl.node.service import NotDone, OutcomeUnknown

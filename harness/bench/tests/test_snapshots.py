@@ -9,7 +9,7 @@ import pytest
 from harness.bench import storage
 from harness.bench.storage import APPLY_BATCH, SnapshotTimes, measure_snapshot
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshot_export import StateSnapshot
+from impl.chat.store.snapshots import StateSnapshot
 from impl.node.state_machine import SnapshotAbandoned
 
 

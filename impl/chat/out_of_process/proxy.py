@@ -59,8 +59,7 @@ from impl.chat.search_index import Question
 from impl.chat.state_machine import ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
 from impl.chat.store.change_log import News
 from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.snapshot_format import decode_footer, read_blocks
-from impl.chat.store.snapshot_import import PreparedState, place_database, prepare_state
+from impl.chat.store.snapshots import PreparedState, decode_footer, place_database, prepare_state, read_blocks
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 from impl.storage.disk import RealDisk

@@ -60,7 +60,7 @@ from impl.chat.out_of_process.protocol import (
 from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import StateUnusable
-from impl.chat.store.snapshot_export import StateSnapshot
+from impl.chat.store.snapshots import StateSnapshot
 from impl.runtime.log_config import configure_logging
 from impl.runtime.output import explain
 from impl.storage.initialization import STATE_FILE

@@ -14,7 +14,7 @@ from pathlib import Path
 from impl.chat.recovery import verify
 from impl.chat.store.database import Origin, open_read_only
 from impl.chat.store.logical_state import UnusableEntry, progress_of
-from impl.chat.store.snapshot_format import SnapshotUnusable
+from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.doctor.inspection import NotComparable
 from impl.plugin.process import CustomProcess, ProcessFailed
 from impl.storage.disk import Disk

@@ -22,7 +22,7 @@ PACKAGES = ("harness", "impl", "model_checks", "spec")
 MOVED = {
     "harness.systems.adapters.chat": "harness.chat.system",
     "harness.tests.public_surface": "harness.tools.public_surface",
-    "impl.chat.snapshot": "impl.chat.store.snapshot_export",
+    "impl.chat.snapshot": "impl.chat.store.snapshots",
     "impl.client.sync": "impl.client.client",
     "impl.http.tests.judged": "harness.tools.api_fuzzing",
     "impl.http.tests.reference": "harness.tools.api_reference",

@@ -18,7 +18,7 @@ import trio.testing
 from msgspec.structs import replace
 
 from harness.simulation.memory_cluster import InPlace, MemoryCluster
-from impl.chat.store.snapshot_format import decode_header, read_blocks
+from impl.chat.store.snapshots import decode_header, read_blocks
 from impl.node import snapshot_transfer
 from impl.node.applier import MAX_APPLY_ENTRIES
 from impl.node.data_directory import SNAPSHOTS

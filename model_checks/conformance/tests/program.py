@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshot_import import prepare_state
+from impl.chat.store.snapshots import prepare_state
 from model_checks.conformance.chat import Lockstep
 from spec import chat as spec
 

@@ -30,7 +30,7 @@ from impl.chat.commands import Send
 from impl.chat.rules import idempotency
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import Progress
-from impl.chat.store.snapshot_import import PreparedState, prepare_state
+from impl.chat.store.snapshots import PreparedState, prepare_state
 from impl.storage.disk import Disk
 from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat import NO_OP, Divergence, Lockstep, LogCommand, same, to_impl, to_spec

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from impl.chat import search_index as search
 from impl.chat.search_index import Question, SearchIndex, words_in
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.snapshot_import import prepare_state
+from impl.chat.store.snapshots import prepare_state
 from model_checks.conformance.chat import Lockstep
 from spec import chat as spec
 from spec.chat import accounts

@@ -31,7 +31,7 @@ from impl.chat.store.database import (
     StateUnusable,
     is_corruption,
 )
-from impl.chat.store.snapshot_import import prepare_state
+from impl.chat.store.snapshots import prepare_state
 from impl.chat.tests.logs import LENGTH, applied, digest_after, the_log
 from impl.raft.messages import Entry
 

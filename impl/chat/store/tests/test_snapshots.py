@@ -15,8 +15,7 @@ from impl.chat.commands import CreateChat, CreateUser, Send
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
 from impl.chat.store import checkpoints
 from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.snapshot_format import SnapshotUnusable
-from impl.chat.store.snapshot_import import place_database, prepare_state
+from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state
 from impl.chat.tests.logs import (
     LENGTH,
     MIDDLE,

@@ -1,0 +1,536 @@
+"""Exports the chat state as a snapshot while entries are being applied, and builds a database from a snapshot.
+
+*Format.* A snapshot is a header, the rows of each logical table in order, and a footer::
+
+    block   = length (4 bytes, little-endian, of the body) | CRC32C of length and body (4) | body
+    body    = kind (1 byte) | content
+    header  = Header: cluster and group of the state, and the progress row
+    rows    = number of the table (1 byte) | a msgpack array of rows
+    footer  = Footer: the row count of each table, and the digest of the logical state
+
+Every replica writes the same bytes for the same index, and neither side holds more than one block in memory. The block
+checksums are written only for nodes of release 0.1.0, which verify them; the enclosing file
+(``impl.storage.snapshot_file``) detects corruption. A release reads earlier format versions and refuses later ones.
+
+*Export.* ``StateSnapshot`` holds a read transaction on a second connection, so the writer never waits, but the -wal
+file grows until the snapshot is closed. If it grows too large, the state machine abandons the snapshot. An in-memory
+database is copied instead.
+
+*Import.* ``prepare_state`` builds a new database next to the old one, with all constraints, compares the digest of its
+tables with the footer, and syncs it. ``place_database`` then renames it into place. The next attempt or node start
+removes what a crash leaves behind.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import struct
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+from sqlite_utils import Database
+
+from impl.chat.store.database import (
+    COMPANIONS,
+    IN_MEMORY,
+    Origin,
+    create_tables,
+    make_private,
+    mark_format_2,
+    open_reader,
+)
+from impl.chat.store.logical_state import (
+    FORMAT_2_TABLES,
+    LOGICAL_TABLES,
+    RETENTION_MS,
+    ROWS_AT_ONCE,
+    SAVE_PROGRESS,
+    Digest,
+    LogicalTable,
+    ProgressRow,
+    Rows,
+    digest_of,
+    encode_rows,
+    progress_of,
+    tables_of,
+)
+from impl.chat.store.mentions import catch_up
+from impl.node.state_machine import SnapshotAbandoned
+from impl.runtime.checksum import crc32c, extend_crc32c
+from impl.storage.disk import Disk, RealDisk
+
+# --- format -----------------------------------------------------------------------------------------------------
+
+MAGIC: Final = "telegraft chat state"
+
+SNAPSHOT_FORMAT: Final = 2
+
+LATEST_FORMAT: Final = 3
+"""The format of a state that has rows in ``FORMAT_2_TABLES``.
+
+Raise it when a table or a column is added. Format 1, which no release wrote, is refused because it measures log time
+differently.
+"""
+
+BLOCK_BYTES: Final = 256 * 1024
+"""The size at which a block of rows ends."""
+
+MAX_BODY_BYTES: Final = 64 * 1024 * 1024
+"""The greatest valid block length. A body exceeds ``BLOCK_BYTES`` by at most a few dozen rows."""
+
+HEADER, ROWS, FOOTER = 1, 2, 3
+
+_PREFIX: Final = struct.Struct("<II")
+_LENGTH: Final = struct.Struct("<I")
+_ARRAY: Final = struct.Struct(">BI")
+_ARRAY_32: Final = 0xDD
+"""The msgpack type byte of an array with a 32-bit length."""
+
+
+class SnapshotUnusable(Exception):
+    """A snapshot cannot be imported. The current state is unchanged."""
+
+
+class Header(msgspec.Struct, frozen=True, array_like=True):
+    """The first block: the cluster, the Raft group and the progress row. A new field goes last and has a default."""
+
+    magic: str
+    format: int
+    cluster: str
+    group: int
+    applied_index: int
+    applied_term: int
+    last_id: int
+    time_ms: int
+    users: int
+    stamp_ms: int
+
+
+class Footer(msgspec.Struct, frozen=True, array_like=True):
+    """The last block: the row count of each table, and the digest of the logical state in hex."""
+
+    rows: tuple[int, ...]
+    digest: str
+
+
+class Block(NamedTuple):
+    """A block read from a snapshot. ``place`` identifies it in error messages."""
+
+    place: str
+    kind: int
+    content: memoryview
+
+
+_encoder = msgspec.msgpack.Encoder()
+_header_decoder = msgspec.msgpack.Decoder(Header)
+_footer_decoder = msgspec.msgpack.Decoder(Footer)
+_any_decoder = msgspec.msgpack.Decoder(list[object])
+
+
+def encode_block(kind: int, *content: bytes | memoryview) -> bytes:
+    """Encode a block with its length and checksum."""
+    body = b"".join((bytes((kind,)), *content))
+    if len(body) > MAX_BODY_BYTES:
+        raise ValueError(f"a block of {len(body)} bytes cannot be read again: blocks have up to {MAX_BODY_BYTES}")
+    checksum = extend_crc32c(crc32c(_LENGTH.pack(len(body))), body)
+    return b"".join((_PREFIX.pack(len(body), checksum), body))
+
+
+def encode_header(header: Header) -> bytes:
+    return encode_block(HEADER, _encoder.encode(header))
+
+
+def encode_rows_block(table: int, count: int, data: bytes | memoryview) -> bytes:
+    """Encode a block of ``count`` rows of the table with this number, given their concatenated encodings."""
+    return encode_block(ROWS, bytes((table,)), _ARRAY.pack(_ARRAY_32, count), data)
+
+
+def encode_footer(footer: Footer) -> bytes:
+    return encode_block(FOOTER, _encoder.encode(footer))
+
+
+def decode_header(block: Block) -> Header:
+    """Decode the header. Raises ``SnapshotUnusable`` for another kind of block or an unsupported format."""
+    try:
+        fields = _any_decoder.decode(block.content) if block.kind == HEADER else []
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        fields = []
+    if fields[:1] != [MAGIC]:
+        raise SnapshotUnusable(f"{block.place} is not the beginning of a snapshot of the chat state")
+    if fields[1:2] not in ([SNAPSHOT_FORMAT], [LATEST_FORMAT]):
+        raise SnapshotUnusable(
+            f"the snapshot has format {fields[1] if len(fields) > 1 else 'none'}, this release reads the formats "
+            f"{SNAPSHOT_FORMAT} and {LATEST_FORMAT}: run the release that wrote it, or a newer one"
+        )
+    try:
+        return _header_decoder.decode(block.content)
+    except msgspec.MsgspecError as error:
+        raise SnapshotUnusable(f"the header in {block.place} cannot be read: {error}") from error
+
+
+def decode_footer(block: Block) -> Footer:
+    """Decode the footer. Raises ``SnapshotUnusable``."""
+    try:
+        return _footer_decoder.decode(block.content)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise SnapshotUnusable(f"the footer in {block.place} cannot be read: {error}") from error
+
+
+def read_blocks(pieces: Iterable[bytes]) -> Iterator[Block]:
+    """Yield the blocks of a stream that arrives in pieces of any size. Raises ``SnapshotUnusable``."""
+    buffer = bytearray()
+    number = 1
+    for piece in pieces:
+        buffer += piece
+        while len(buffer) >= _PREFIX.size:
+            length, _ = _PREFIX.unpack_from(buffer)
+            if not 1 <= length <= MAX_BODY_BYTES:
+                raise SnapshotUnusable(f"block {number} of the snapshot has the length {length}: fetch it again")
+            end = _PREFIX.size + length
+            if len(buffer) < end:
+                break
+            body = bytes(memoryview(buffer)[_PREFIX.size : end])
+            del buffer[:end]
+            yield Block(f"block {number}", body[0], memoryview(body)[1:])
+            number += 1
+    if buffer:
+        raise SnapshotUnusable(f"the snapshot ends within block {number}: fetch it again, or take an older one")
+
+
+# --- export -----------------------------------------------------------------------------------------------------
+
+
+class StateSnapshot:
+    """The state at one applied index, which one thread can read once while the machine continues.
+
+    ``ChatStateMachine.open_snapshot`` creates it. It pins disk space until it is closed or read to the end.
+    """
+
+    def __init__(self, connection: sqlite3.Connection, origin: Origin, horizon_ms: int) -> None:
+        """Take ownership of a connection that sees the state. Responses before the log time ``horizon_ms`` have
+        expired."""
+        self._connection = connection
+        self._cursor = connection.cursor()
+        self._origin = origin
+        self._horizon_ms = horizon_ms
+        self._lock = threading.Lock()
+        self._ended = ""
+        self._started = False
+        self.is_read = False
+        """Whether the snapshot was read to the end."""
+        with ExitStack() as on_failure:
+            on_failure.callback(self.close)
+            self.progress: Final[ProgressRow] = progress_of(connection)
+            self._tables = tables_of(connection)
+            on_failure.pop_all()
+
+    @classmethod
+    def of(cls, database: Database, path: Path | None, origin: Origin, horizon_ms: int) -> StateSnapshot:
+        """Pin the current state of a database; ``path`` is None in memory."""
+        return cls(snapshot_connection(database, path), origin, horizon_ms)
+
+    @property
+    def applied_index(self) -> int:
+        """The index of the last entry in this state."""
+        return self.progress.applied_index
+
+    @property
+    def applied_term(self) -> int:
+        """The term of the last entry in this state."""
+        return self.progress.applied_term
+
+    @property
+    def is_open(self) -> bool:
+        return not self._ended
+
+    def __enter__(self) -> StateSnapshot:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the connection. Idempotent and thread-safe."""
+        self.end("it was closed")
+
+    def end(self, reason: str) -> None:
+        """Close the snapshot after the current fetch, so that further reads raise ``SnapshotAbandoned`` with this
+        reason."""
+        with self._lock:
+            if not self._ended:
+                self._ended = reason
+                # SQLite defers closing a connection, and keeps its read transaction, while a query is unfinished.
+                self._cursor.close()
+                self._connection.close()
+
+    def blocks(self) -> Iterator[bytes]:
+        """Yield the snapshot in blocks of about ``BLOCK_BYTES``. Call it only once.
+
+        Raises ``SnapshotAbandoned`` if the snapshot is ended meanwhile, and ``sqlite3.Error`` if the file is
+        unreadable.
+        """
+        if self._started:
+            raise ValueError("a snapshot can be read only once: open another one")
+        self._started = True
+        try:
+            yield encode_header(
+                Header(MAGIC, format_of(self._tables), self._origin.cluster, self._origin.group, *self.progress)
+            )
+            digest = Digest(self.progress)
+            counts = []
+            for number, table in enumerate(self._tables):
+                count = 0
+                for rows in self._row_blocks(table):
+                    digest.add(rows.data)
+                    count += rows.number
+                    yield encode_rows_block(number, rows.number, rows.data)
+                digest.end_table()
+                counts.append(count)
+            self.is_read = True
+            yield encode_footer(Footer(tuple(counts), digest.hexdigest()))
+        finally:
+            self.close()
+
+    def write_to(self, write: Callable[[bytes], object]) -> int:
+        """Pass all blocks to ``write``, close the snapshot, and return their size. Raises as ``blocks`` does."""
+        total = 0
+        for block in self.blocks():
+            write(block)
+            total += len(block)
+        return total
+
+    def _row_blocks(self, table: LogicalTable) -> Iterator[Rows]:
+        """Yield the rows of one table, grouped into blocks."""
+        pending: list[memoryview] = []
+        count = size = 0
+        for rows in self._fetch_rows(table):
+            pending.append(rows.data)
+            count += rows.number
+            size += len(rows.data)
+            if size >= BLOCK_BYTES:
+                yield Rows(count, memoryview(b"".join(pending)))
+                pending, count, size = [], 0, 0
+        if count:
+            yield Rows(count, memoryview(b"".join(pending)))
+
+    def _fetch_rows(self, table: LogicalTable) -> Iterator[Rows]:
+        is_started = False
+        while True:
+            with self._lock:
+                if self._ended:
+                    raise SnapshotAbandoned(
+                        f"the snapshot of entry {self.applied_index} cannot be read any further: {self._ended}"
+                    )
+                if not is_started:
+                    self._cursor.execute(table.select, {"horizon_ms": self._horizon_ms})
+                    is_started = True
+                fetched = self._cursor.fetchmany(ROWS_AT_ONCE)
+            if not fetched:
+                return
+            yield encode_rows(fetched)
+
+
+def snapshot_connection(database: Database, path: Path | None) -> sqlite3.Connection:
+    """Return a connection for another thread that sees the committed state; a copy if ``path`` is None. Close it
+    soon, because it pins disk space."""
+    if path is not None:
+        return open_reader(path)
+    copy = sqlite3.connect(IN_MEMORY, isolation_level=None, check_same_thread=False)
+    database.conn.backup(copy)
+    return copy
+
+
+def format_of(tables: tuple[LogicalTable, ...]) -> int:
+    """Return the earliest snapshot format that has these tables."""
+    return SNAPSHOT_FORMAT if tables == LOGICAL_TABLES else LATEST_FORMAT
+
+
+# --- import -----------------------------------------------------------------------------------------------------
+
+NEW_SUFFIX: Final = ".new"
+"""The suffix of a database that is being built to replace ``chat.db``."""
+
+SCRATCH_SUFFIX: Final = ".verify"
+"""The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.verify`` builds."""
+
+IMPORT_CACHE_KIB: Final = 32 * 1024
+"""The size of the page cache during an import, which fills the indexes out of order."""
+
+
+class PreparedState(msgspec.Struct, frozen=True):
+    """A verified, durable database built from a snapshot, which is not yet in place. ``path`` is None in memory."""
+
+    origin: Origin
+    progress: ProgressRow
+    digest: str
+    path: Path | None
+    database: sqlite3.Connection | None = None
+
+    @property
+    def applied_index(self) -> int:
+        """The index of the last entry in this state."""
+        return self.progress.applied_index
+
+    def discard(self, disk: Disk | None = None) -> None:
+        """Delete the prepared database. Raises ``OSError``."""
+        if self.database is not None:
+            self.database.close()
+        if self.path is not None:
+            remove_database(disk or RealDisk(), self.path)
+
+
+def prepare_state(
+    path: str | Path, blocks: Iterable[bytes] | None, origin: Origin, disk: Disk | None = None
+) -> PreparedState:
+    """Build a database from a snapshot to replace the one at ``path``, which is not accessed and may be in use.
+
+    ``blocks`` is the stream in pieces of any size, or None for the initial state. Only one call may run for a ``path``
+    at a time. It needs disk space for the new database and a few dozen megabytes of memory.
+
+    Raises ``SnapshotUnusable``, ``sqlite3.Error``, ``OSError`` or whatever ``blocks`` raises, and then leaves no file
+    behind.
+    """
+    disk = disk or RealDisk()
+    new = None if str(path) == IN_MEMORY else Path(path).with_name(Path(path).name + NEW_SUFFIX)
+    if new is not None:
+        remove_database(disk, new)  # a crash may have left one
+        make_private(new)
+    connection = sqlite3.connect(new or IN_MEMORY, isolation_level=None, check_same_thread=False)
+    try:
+        try:
+            progress, digest = _fill(connection, blocks, origin)
+            if new is None:
+                connection.execute("PRAGMA journal_mode = MEMORY")  # from now on a batch may be rolled back
+                connection.isolation_level = "DEFERRED"  # required by sqlite-utils
+                return PreparedState(origin, progress, digest, None, connection)
+            connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
+        except BaseException:
+            connection.close()
+            raise
+        connection.close()
+        file = disk.open_file(new)
+        try:
+            file.sync()
+        finally:
+            file.close()
+        disk.sync_directory(new.parent)
+    except BaseException:
+        if new is not None:
+            with suppress(OSError):  # the next attempt removes it; report the first error
+                remove_database(disk, new)
+        raise
+    return PreparedState(origin, progress, digest, new)
+
+
+def remove_leftovers(disk: Disk, path: Path) -> None:
+    """Remove the temporary databases that a killed process left next to ``path``, ignoring errors. No process may be
+    building one."""
+    for suffix in (NEW_SUFFIX, SCRATCH_SUFFIX + NEW_SUFFIX):
+        with suppress(OSError):
+            remove_database(disk, path.with_name(path.name + suffix))
+
+
+def place_database(disk: Disk, new: Path, path: Path) -> None:
+    """Replace the closed database at ``path`` with the complete database ``new``. Raises ``OSError``.
+
+    After a crash at any point, either the old or the new database is intact. The old auxiliary files are durably
+    removed before the rename, because SQLite would replay them into the new database.
+    """
+    _remove_all(disk, path, COMPANIONS)
+    disk.sync_directory(path.parent)
+    disk.rename(new, path)
+    disk.sync_directory(path.parent)
+
+
+def remove_database(disk: Disk, path: Path) -> None:
+    """Remove a database and its auxiliary files, if they exist. Raises ``OSError``."""
+    _remove_all(disk, path, (*COMPANIONS, ""))
+
+
+def _remove_all(disk: Disk, path: Path, suffixes: Iterable[str]) -> None:
+    for suffix in suffixes:
+        with suppress(FileNotFoundError):
+            disk.remove(path.with_name(path.name + suffix))
+
+
+def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin: Origin) -> tuple[ProgressRow, str]:
+    """Fill an empty database from a snapshot, or with the initial state. Return its progress row and digest."""
+    # An incomplete database is discarded after a crash, so it needs no journal.
+    connection.execute("PRAGMA journal_mode = OFF")
+    connection.execute("PRAGMA synchronous = OFF")
+    connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+    connection.execute(f"PRAGMA cache_size = -{IMPORT_CACHE_KIB}")
+    connection.execute("BEGIN")
+    create_tables(connection, origin)
+    footer = None if blocks is None else _load(connection, blocks, origin)
+    catch_up(connection)
+    connection.execute("COMMIT")
+    progress = progress_of(connection)
+    digest = digest_of(connection, progress.time_ms - RETENTION_MS)
+    if footer is not None and footer.digest != digest:
+        raise SnapshotUnusable(
+            f"the snapshot of entry {progress.applied_index} does not hold the state that was exported (digest "
+            f"{digest} instead of {footer.digest}): take a new one on another node"
+        )
+    return progress, digest
+
+
+def _load(connection: sqlite3.Connection, pieces: Iterable[bytes], origin: Origin) -> Footer:
+    """Insert all rows of the stream, checking that it is complete and in order, and return its footer."""
+    stream = read_blocks(pieces)
+    first = next(stream, None)
+    if first is None:
+        raise SnapshotUnusable("the snapshot is empty: fetch it again")
+    header = decode_header(first)
+    if (header.cluster, header.group) != (origin.cluster, origin.group):
+        raise SnapshotUnusable(
+            f"the snapshot is that of group {header.group} of cluster {header.cluster!r}, and this node belongs to "
+            f"{origin}: take one of its own cluster"
+        )
+    progress = ProgressRow(
+        header.applied_index, header.applied_term, header.last_id, header.time_ms, header.users, header.stamp_ms
+    )
+    _insert(connection, first, SAVE_PROGRESS, [progress])
+    tables = (*LOGICAL_TABLES, *FORMAT_2_TABLES) if header.format == LATEST_FORMAT else LOGICAL_TABLES
+    counts = [0] * len(tables)
+    reached = 0
+    footer: Footer | None = None
+    for block in stream:
+        if footer is not None:
+            raise SnapshotUnusable(f"{block.place} follows the end of the snapshot: fetch it again")
+        if block.kind == FOOTER:
+            footer = decode_footer(block)
+            continue
+        if block.kind != ROWS or not block.content or not reached <= block.content[0] < len(tables):
+            raise SnapshotUnusable(f"{block.place} is out of order: fetch the snapshot again")
+        reached = block.content[0]
+        counts[reached] += _insert_rows(connection, block, tables[reached])
+    if footer is None:
+        raise SnapshotUnusable("the snapshot has no footer: fetch it again")
+    if tables_of(connection) != LOGICAL_TABLES:
+        mark_format_2(connection)
+    if (*footer.rows, *[0] * (len(tables) - len(footer.rows))) != tuple(counts):  # the snapshot may predate some tables
+        raise SnapshotUnusable(
+            f"the snapshot has {counts} rows by table, and {footer.rows} were exported: fetch it again"
+        )
+    return footer
+
+
+def _insert_rows(connection: sqlite3.Connection, block: Block, table: LogicalTable) -> int:
+    try:
+        rows = table.rows.decode(block.content[1:])  # skip the table number
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise SnapshotUnusable(f"{block.place} does not hold rows of the table {table.name}: {error}") from error
+    _insert(connection, block, table.insert, rows)
+    return len(rows)
+
+
+def _insert(connection: sqlite3.Connection, block: Block, statement: str, rows: list[tuple[object, ...]]) -> None:
+    try:
+        connection.executemany(statement, rows)
+    except (sqlite3.IntegrityError, OverflowError) as error:
+        raise SnapshotUnusable(f"{block.place} holds invalid data ({error}): take a new snapshot") from error
