@@ -40,10 +40,10 @@ from harness.run.recorded_calls import Caller, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow
 from impl.cli.connection_hints import view_of_nodes, ways_in
+from impl.client.accounts import user_header
 from impl.client.client import Client
 from impl.client.connections import open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.identity import user_header
 from impl.node.service import NodeStatus
 from impl.runtime.config import NodeConfig
 

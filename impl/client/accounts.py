@@ -1,10 +1,14 @@
-"""Defines the session records that the account endpoints return."""
+"""Identifies a client to the cluster: session records, tokens, and the user header of a development cluster."""
 
 from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TypeAlias
 
 import msgspec
 
 from impl.http.tokens import read_token
+from impl.http.wire import USER_HEADER
 
 
 class OpenSession(msgspec.Struct, frozen=True):
@@ -36,3 +40,11 @@ def session_of(token: str) -> int:
 
 decode_opened = msgspec.json.Decoder(OpenSession).decode
 decode_sessions = msgspec.json.Decoder(SessionList, strict=False).decode  # ids arrive as strings
+
+Credentials: TypeAlias = Callable[[int], Mapping[str, str]]
+"""A function from a user id to the request headers that identify that user."""
+
+
+def user_header(user_id: int) -> dict[str, str]:
+    """Return the ``Telegraft-User`` header, which a development cluster trusts."""
+    return {USER_HEADER: str(user_id)}

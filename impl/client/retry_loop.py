@@ -36,8 +36,8 @@ import trio
 from impl.chat.commands import ChatCommand, Command, Posted, Rejected, Reply, Send
 from impl.chat.commands.replies import masks_stored_response
 from impl.client import outcomes
+from impl.client.accounts import Credentials
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.identity import Credentials
 from impl.client.node_selection import Nodes
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request, request_of, requests_of_many

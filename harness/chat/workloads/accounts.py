@@ -19,9 +19,9 @@ from typing import Final
 import trio
 
 from harness.run.recorded_calls import RecordedCaller, SetUpFailed
+from impl.client.accounts import user_header
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.identity import user_header
 
 PASSWORD: Final = "a password for a run"
 

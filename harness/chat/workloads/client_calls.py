@@ -28,9 +28,9 @@ from harness.recorder import EndType, Value
 from harness.run.recorded_calls import Completion
 from impl.chat import commands
 from impl.chat.commands import ChatCommand
+from impl.client.accounts import Credentials, user_header
 from impl.client.client import CALL_TIMEOUT_S, Answer, Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.identity import Credentials, user_header
 
 
 def command_of(f: str, request: Value) -> ChatCommand:

@@ -4,7 +4,7 @@ Theory of operation
 -------------------
 Every endpoint that acts for a user calls ``identify``. If the request has a token, the application has already looked
 up its user (``impl.api.auth.sessions``). Otherwise the header ``Telegraft-User`` is trusted; a group that has an
-administrator refuses such requests. The client's counterpart is ``impl.client.identity``.
+administrator refuses such requests. The client's counterpart is ``impl.client.accounts``.
 """
 
 from __future__ import annotations
