@@ -164,14 +164,14 @@ def contradiction(model: Model[Any], recording: HistoryView, result: Result, com
     rows = rows_of(model, result, recording.origin)
     rest = ""
     if not result.core_is_minimal:
-        rest += '<p class="note">It was not shown that every one of these operations is needed.</p>'
+        rest += '<p class="note">This set of operations may not be minimal.</p>'
     if len(rows) > ROWS_MAX:
-        rest += f'<p class="note">Drawn are the first {ROWS_MAX} of {plural(len(rows), "operation")}.</p>'
+        rest += f'<p class="note">Showing the first {ROWS_MAX} of {plural(len(rows), "operation")}.</p>'
     if result.clock_error is not None:
         off = recording.clock.duration(result.clock_error)
         rest += (
-            f"<p>Clocks that were off by {escaped(off)} each way would excuse it. If those of the recording hosts "
-            "cannot be, the system did it.</p>"
+            f"<p>Clocks that were off by {escaped(off)} each way would excuse it. If the recording hosts’ clocks "
+            "are more accurate, the system is at fault.</p>"
         )
     rest += valid_prefix(model, result)
     made = reproduction(model, recording.history, result)
@@ -184,19 +184,19 @@ def _reproduction(made: Reproduction, result: Result, command: str) -> str:
     words = f"A history of {plural(made.operations, 'operation')} with this contradiction."
     if is_other:
         words = (
-            f"A history of {plural(made.operations, 'operation')} from this contradiction. What came before is not in "
-            f"it, so its check says something else: {html_document.sentence(made.reason)} "
+            f"A history of {plural(made.operations, 'operation')} from this contradiction. It lacks the earlier "
+            f"operations, so its check says something else: {html_document.sentence(made.reason)} "
             "For the reason above, check the "
             "whole history."
         )
     others = made.operations - len(result.core)
     if others > 0:
-        words += f" {plural(others, 'operation is', 'operations are')} there for the others to be possible at all."
+        words += f" {plural(others, 'operation is', 'operations are')} included to make the others possible."
     if made.shows != result.anomaly:
         shows = f"as “{term(made.shows)}”" if made.shows else "without a class"
-        words += f" By itself it is found {shows}, because what the others depend on is not in it."
+        words += f" Alone it is reported {shows}, because it lacks operations that these depend on."
     if made.is_renumbered:
-        words += " Its records are numbered anew; “was” is the number in the whole history."
+        words += " Records are renumbered; “was” is the original index."
     run = f"{command} {REPRODUCTION_FILE} --model {result.model} --explain"
     return section(
         "reproduction",
@@ -249,7 +249,7 @@ def valid_prefix(model: Model[Any], result: Result) -> str:
     if len(rows) > STEPS_OPEN:
         omitted = len(order) - len(rows)
         html = f"<details><summary>{plural(len(rows) - STEPS_OPEN, 'earlier step')}</summary>"
-        html += note(f"{count(omitted)} more before these are left out.") if omitted else ""
+        html += note(f"{count(omitted)} earlier steps are omitted.") if omitted else ""
         html += table(columns, rows[:-STEPS_OPEN], "steps-taken") + "</details>"
     html += table(columns, [*rows[-STEPS_OPEN:], row(offending, "impossible here")], "steps-taken")
     if offending.index not in {op.index for op in result.core}:

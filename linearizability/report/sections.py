@@ -54,9 +54,7 @@ STAIRCASE = (
     "</canvas></div>"
 )
 
-IMPOSSIBLE = (
-    '<span class="nowrap"><span class="sample impossible"></span>certain, and not possible: the contradiction</span>'
-)
+IMPOSSIBLE = '<span class="nowrap"><span class="sample impossible"></span>impossible: the contradiction</span>'
 
 ABOUT_LOGS = (
     "<div><h3>Length of the log</h3><p>The lower line is the length that responses had confirmed by that time. The "

@@ -27,7 +27,7 @@ def test_of_a_long_order_the_impossible_step_is_in_sight_and_the_earlier_ones_un
     checked(text)
     folded, last = without_script(text).partition("Step by step: ")[2].split("</details>")[:2]
     assert "<summary>190 earlier steps</summary>" in folded
-    assert "101 more before these are left out" in folded
+    assert "101 earlier steps are omitted" in folded
     assert re.findall(r"#(\d+) · process", folded + last) == [str(n) for n in range(101, 302)]
     assert last.count("· process") == 11
     assert "impossible here" in last
