@@ -58,9 +58,9 @@ explore(Counting(2, 30), None, workers=2, crew_from=50, limits=limits)
 """
 
 CONTRACT = """
-from model_checks.contracts.run import explored
+from model_checks.contracts.run import explore_in_worker
 
-explored(SimpleNamespace(predicate=SimpleNamespace(__module__="stand_in"), name="any"), 100.0)
+explore_in_worker(SimpleNamespace(predicate=SimpleNamespace(__module__="stand_in"), name="any"), 100.0)
 """
 
 
