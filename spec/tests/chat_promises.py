@@ -12,7 +12,7 @@ from typing import NamedTuple
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
-from harness.chat.oracle.commands import BY_NAME, DIRECTORY, entry_of, subject
+from harness.chat.oracle.commands import BY_NAME, DIRECTORY, entry_of, log_of
 from spec import chat as spec
 from spec.chat import LOG_TIME_STEP_MS, RETENTION_MS, TIME_SHIFT, State, Write
 
@@ -205,8 +205,8 @@ def as_of_is_the_length_of_the_log(step: Transition) -> None:
     length = len(step.after.users)
     if isinstance(reply, spec.ChatCreated):
         length = 1
-    elif subject(command) != DIRECTORY:
-        length = spec.chat_of(step.after, subject(command)).as_of
+    elif log_of(command) != DIRECTORY:
+        length = spec.chat_of(step.after, log_of(command)).as_of
     if is_repeated(step):
         assert reply.as_of <= length
     else:
@@ -345,7 +345,7 @@ def a_write_says_what_it_did(step: Transition) -> None:
     if not isinstance(step.reply, spec.Posted) or effects(step.after) == effects(step.before):
         return
     left = entry_of(step.command, step.reply.seq, step.reply.message_id)
-    assert spec.chat_of(step.after, subject(step.command)).messages[-1] == left
+    assert spec.chat_of(step.after, log_of(step.command)).messages[-1] == left
 
 
 def reads_show_the_log(step: Transition) -> None:

@@ -11,9 +11,9 @@ import random
 from typing import Any
 
 from harness.bench.histories.simulation import NS_PER_MS, Request, Shape, Simulation, Subject
-from harness.chat.oracle.commands import DIRECTORY, entry_of, made_by
+from harness.chat.oracle.commands import DIRECTORY, acknowledged_entry, entry_of
 from harness.chat.oracle.history_records import command_of, reply_record
-from harness.chat.oracle.incremental_spec import GrowingService
+from harness.chat.oracle.incremental_spec import IncrementalSpec
 from linearizability import Operation
 from spec import chat as spec
 
@@ -51,7 +51,7 @@ class _Chat(Subject):
     def __init__(self, shape: Shape) -> None:
         self.shape = shape
         self.simulation = Simulation(shape)
-        self.service = GrowingService(())
+        self.service = IncrementalSpec(())
         self.messages: dict[str, list[dict[str, Any]]] = {}
         self.txn_count = 0
         self.users: list[str] = []  # by client, like the next two
@@ -135,7 +135,7 @@ class _Chat(Subject):
         f, arguments = request
         command = command_of(f, arguments)
         reply = self.service.apply(command, (1 + self.simulation.now // NS_PER_MS) << spec.TIME_SHIFT)
-        made = made_by(command, reply)
+        made = acknowledged_entry(command, reply)
         if made is not None and made.log != DIRECTORY:
             entry = entry_of(command, made.seq, made.message_id)
             message = {**entry._asdict(), "message_id": str(entry.message_id), "author": str(entry.author)}

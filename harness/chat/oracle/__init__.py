@@ -1,42 +1,28 @@
-"""The chat service as a model for the checker of linearizability: is this history one that ``spec.chat`` explains?
+"""The chat oracle: a linearizability model that checks histories against ``spec.chat``.
 
     result = check(chat_model(), jsonl.read("history.jsonl").operations)
 
 Theory of operation
 -------------------
-``spec.chat`` is the judge. The table in ``commands`` holds all that the engines need to know of each command, and says
-how to add one. Nearly every history of the harness that the specification explains is decided at once, in time in
-proportion to its length:
+``commands`` describes each command in one table row, and ``history_records`` decodes operations. A check has four
+stages:
 
-    records      JSON -> commands and replies of the specification, and back
-    deletions    texts of deleted messages; the steps below get a history without them
-    beside       look-ups of users and refusals, compared with other answers; the steps below get the other operations
-    whole        one order of all operations, by the check of logs, carried out by the specification
-    plain, gathered, unseen, chain, growing   its parts; ``whole`` says which does what
+1. ``side_checks`` checks and removes the replies that report no log length. 2. ``evidence`` collects what the other
+replies claim (``claims``) about each log: each chat and the user directory. 3. ``total_order`` looks for one order of
+all operations (``global_log``) and replays it (``incremental_spec``). This
+   proves nearly every valid history valid in linear time.
+4. Otherwise ``projection`` splits the history into one partition per log for the exact search (``spec_steps``), and
+   rules look for a small contradiction (``contradictions``, ``cross_log_checks``), which ``explanation`` classifies. In
+   a long history, ``single_chat_check`` first tries one chat at a time.
 
-In a long history without such an order, the violation is looked for in one chat after the other (``one_chat``). All
-other histories, and with them most violations, go to the search, where each step is one call of ``spec.chat.apply``:
+*Exactness.* A history that the specification allows is never reported as invalid: each partition claims no more than
+was recorded, and each contradiction is a violation by itself. Every violation is found for one chat and the directory,
+and for several chats except in the cases listed in ``projection`` and ``cross_log_checks``. The tests compare the
+oracle with a brute-force search.
 
-    claims          the claim of one answer about one log: a window of lengths, entries, facts about members
-    knowledge       the claims of all answers about each log; operations of unknown outcome bound to their entries
-    projection      the history of each log, as a partition of its own; names what is lost, and why that is harmless
-    sequential      the step of a partition: ``spec.chat.apply``, pruned by this knowledge
-    contradictions  a few operations that cannot all be true, whatever the others did
-    across          the same between logs: ids and time
-    explanation     classes of anomaly and reasons in words
-    counting        how many violations of each class the rules find
-
-*Exactness.* ``whole`` can only find a history ``valid``, and shows the order; ``one_chat`` can only find it
-``invalid``, and shows operations that cannot all be true. In all other cases, a history that the specification explains
-is always found valid: each partition is an exact check of operations that say no more than what was recorded, and each
-contradiction is a violation by itself. In the other direction the check is exact for one chat and the directory, and
-for several chats except for the cases that ``projection`` and ``across`` name. The tests compare with a search on the
-whole state of ``spec.chat``.
-
-*Why rules beside a search.* Nearly every reply tells its length (``as_of``), so nearly every violation is two
-operations with contradicting windows, or one to three with contradicting contents. Rules find these in linear time,
-where the search would only say that it failed, and name the few operations to look at. They are given to the checker
-as one more partition: the verdict ``invalid`` is always the checker's.
+*Why rules as well as a search.* Nearly every violation is two operations with conflicting lengths, or up to three with
+conflicting contents. The rules find and name these in linear time, whereas the search only reports that it failed. A
+contradiction is passed to the checker as one more partition, so every ``invalid`` verdict comes from the checker.
 """
 
 from __future__ import annotations
@@ -48,5 +34,5 @@ __all__ = ["ANOMALIES", "ChatModel", "OpenWorld", "chat_model"]
 
 
 def chat_model() -> ChatModel:
-    """The model ``chat``, for the entry point ``linearizability.models``."""
+    """Return the ``chat`` model; registered in the entry point group ``linearizability.models``."""
     return ChatModel()

@@ -1,28 +1,29 @@
-"""Claims: the facts about one log that follow from one answered operation alone.
+"""Derives claims: what the reply to one operation proves about a log.
 
 Theory of operation
 -------------------
-A chat is an append-only log, and so is the directory (its entries are the users, in the order of their creation). The
-state of a log is a function of its length, and nearly every reply tells that length. So each operation makes a claim
-of four parts:
+The state of an append-only log is a function of its length, and nearly every reply reports that length. A claim has
+three parts:
 
-* a *window*: at its instant the log had at most ``most`` entries, and afterwards it has at least ``least``. A read
-  with ``as_of = n`` says (n, n); a send acknowledged at ``seq = p`` says (p - 1, p). The answer to a *repeated*
-  transaction may be the first answer given again, any time later: it says only that the log had reached the length of
-  that answer (no ``most``).
-* entries that it *shows*: position and content;
-* *facts* about members: "user u was a member when the log had n entries". A user who may read at length n is a member
-  there; an entry ``join`` says non-member before and member after it; and so on. Facts are about lengths, not about
-  instants: they hold for a repeated answer too.
-* a *flaw*, if the reply is one that its request can never have, whatever the state.
+* A *window*: the log had at most ``most`` entries when the operation took effect, and at least ``least`` afterwards. A
+  read as of n claims (n, n); a send acknowledged at position p claims (p - 1, p). The reply to a *repeated* transaction
+  may be a stored response from any earlier time, so it claims no ``most``.
+* The entries that the reply shows.
+* A *flaw*, if the request cannot get this reply in any state.
 
-A transaction is called repeated if another operation of the history, whatever its outcome, has the same scope (actor,
-chat, transaction id): only then can an answer be an old one. This is why claims are made from a whole history, while
-any subset of them may be judged.
+Replies and entries also imply *memberships*: "user u was a member at length n". These refer to lengths, not to
+instants, so they hold for a stored response too.
+
+A transaction is repeated if any other operation of the history has the same scope (actor, chat, transaction id). So
+claims are derived from a complete history, but any subset of them can be checked.
 """
 
 from __future__ import annotations
 
+import bisect
+import functools
+import itertools
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from harness.chat.oracle.commands import (
@@ -31,25 +32,26 @@ from harness.chat.oracle.commands import (
     DIRECTORY,
     MEMBERSHIP,
     MESSAGE_KINDS,
-    About,
+    Target,
+    acknowledged_entry,
     entry_of,
-    is_refused,
+    is_rejected,
     is_reuse,
-    made_by,
+    log_of,
 )
 from harness.chat.oracle.history_records import Call, reply_record
 from spec import chat as spec
 
 
 class Flaw(NamedTuple):
-    """The reason why a reply is impossible by itself: a class of anomaly and a sentence about the operation."""
+    """The anomaly class and the reason of a reply that is impossible in every state."""
 
     anomaly: str
-    words: str
+    reason: str
 
 
-class Fact(NamedTuple):
-    """``user`` was (or was not) a member when the chat had ``length`` messages."""
+class Membership(NamedTuple):
+    """States whether a user was a member when the chat had ``length`` messages."""
 
     user: int
     length: int
@@ -57,102 +59,115 @@ class Fact(NamedTuple):
 
 
 class Claim(NamedTuple):
-    """An operation's claim about one log; see the module's theory of operation. ``most`` None: no upper bound."""
+    """What one reply proves about one log."""
 
-    most: int | None = None
+    most: int | None = None  # None: no upper bound
     least: int = 0
-    shows: tuple[spec.Message, ...] = ()
-    facts: tuple[Fact, ...] = ()
-    all_members: frozenset[int] | None = None  # every other user was no member at length ``least``
+    entries: tuple[spec.Message, ...] = ()
     flaw: Flaw | None = None
 
 
-NOTHING = Claim()
-"""The claim of an operation of unknown outcome that left no trace."""
+NO_CLAIM = Claim()
 
 
-def facts_shown(message: spec.Message) -> tuple[Fact, ...]:
-    """The facts about members before and after an entry of a chat that follow from it."""
+class Claimed(NamedTuple):
+    """An operation and its claim about one log."""
+
+    call: Call
+    claim: Claim
+
+
+def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
+    """Return the memberships that a message implies for the lengths before and after it."""
     before, after = MEMBERSHIP.get(message.kind, (True, None))
     users = spec.moved_by(message)
     facts = [(user, message.seq + n, member) for user in users for n, member in ((-1, before), (0, after))]
     if message.author not in users:
         facts.append((message.author, message.seq - 1, True))
-    return tuple(Fact(user, length, member) for user, length, member in facts if member is not None)
+    return tuple(Membership(user, length, member) for user, length, member in facts if member is not None)
 
 
-def claim_about(call: Call, log: int, repeated: bool) -> Claim:
-    """The claim of ``call``, which was answered, about the log ``log`` (a chat's id, or ``DIRECTORY``)."""
+def claims_of(call: Call, repeated: bool) -> dict[int, Claim]:
+    """Return the claims of an answered operation by log, except for chats that a chat list omits."""
     command, reply = call.command, call.reply
     assert reply is not None
-    flaw = flaw_of(command, reply, repeated)
-    if flaw is not None:
-        return Claim(flaw=flaw)
-    about = BY_TYPE[type(command)].about
-    made = made_by(command, reply)
-    if made is not None:
-        if made.log != log:  # the directory keeps the first answer to the creation of a chat
-            return NOTHING
-        return Claim(None if repeated else made.seq - 1, made.seq, (entry_of(command, made.seq, made.message_id),))
+    flaw = _flaw(command, reply, repeated)
+    flawed = None if flaw is None else Claim(flaw=flaw)
     length = reply.as_of
-    actor = getattr(command, "actor", 0)
-    facts: tuple[Fact, ...] = ()
-    members: frozenset[int] | None = None
-    if about is About.OWN_CHATS and log != DIRECTORY:
-        assert isinstance(reply, spec.Chats)
-        length = next(item.as_of for item in reply.items if item.chat_id == log)
-        facts = (Fact(actor, length, True),)
-    elif isinstance(reply, spec.Messages):
-        return Claim(length, length, reply.items, (Fact(actor, length, True),))
-    elif isinstance(reply, spec.Members):
-        members = frozenset(reply.user_ids)
-        facts = tuple(Fact(user, length, True) for user in reply.user_ids)
-    elif isinstance(reply, spec.Unchanged):
-        facts = (Fact(actor, length, not isinstance(command, spec.Leave)),)
-    elif is_refused(reply, "not-a-member"):
-        facts = (Fact(actor, length, False),)
-    # A refusal for reuse is never kept as an answer: it is always fresh.
-    is_old = repeated and not call.is_query and not is_reuse(reply)
-    return Claim(None if is_old else length, length, facts=facts, all_members=members)
+    if isinstance(reply, spec.Chats) and call.target is Target.OWN_CHATS:
+        claims = {DIRECTORY: flawed or _exactly(length)}
+        for item in reply.items:
+            claims[item.chat_id] = flawed or _exactly(item.as_of)
+        return claims
+    entry = acknowledged_entry(command, reply)
+    if entry is not None:
+        log, seq, message_id = entry
+        claim = flawed or Claim(None if repeated else seq - 1, seq, (entry_of(command, seq, message_id),))
+        if not (isinstance(reply, spec.ChatCreated) and call.target is Target.NEW_CHAT):
+            return {log_of(command): claim}
+        return {log: claim, DIRECTORY: flawed or NO_CLAIM} if repeated else {log: claim}  # the directory stores it
+    may_be_stored = repeated and not is_reuse(reply)  # ``transaction-reused`` is never stored
+    entries = reply.items if isinstance(reply, spec.Messages) else ()
+    return {log_of(command): flawed or Claim(None if may_be_stored else length, length, entries)}
 
 
-def flaw_of(command: spec.Command, reply: spec.Reply, repeated: bool) -> Flaw | None:
-    """The reason why ``command`` cannot have ``reply`` in any state; None if it can."""
-    kind = BY_TYPE[type(command)]
-    if isinstance(reply, spec.Rejected):
-        return _flaw_of_refusal(command, reply, repeated)
-    if not isinstance(reply, kind.replies):
-        return Flaw("impossible-reply", f"a {kind.name} cannot be answered with {reply_record(reply)['type']}")
-    if isinstance(reply, spec.Posted) and (reply.seq < 2 or reply.as_of != reply.seq):
-        return Flaw(
-            "impossible-reply",
-            f"message {reply.seq} was acknowledged as of {reply.as_of}: a message is the last one when it is posted, "
-            "and message 1 is the creation",
-        )
-    if isinstance(reply, spec.ChatCreated) and reply.as_of != 1:
-        return Flaw("impossible-reply", f"a new chat has 1 message, not {reply.as_of}")
-    if isinstance(reply, spec.Unchanged | spec.UserCreated | spec.Members) and reply.as_of < 1:
-        return Flaw("impossible-reply", "as of 0 there is nothing that could be answered like this")
-    if isinstance(reply, spec.Messages):
-        assert isinstance(command, spec.ReadMessages)
-        return _flaw_of_messages(command, reply)
+@functools.lru_cache(maxsize=1 << 14)
+def _exactly(length: int) -> Claim:
+    """Return the claim of an exact length. It is cached because a chat list makes one for every chat."""
+    return Claim(length, length)
+
+
+def memberships_in(call: Call, claim: Claim) -> tuple[tuple[Membership, ...], frozenset[int] | None]:
+    """Return the memberships that a reply proves at the claimed length of a chat, and all members if it lists them."""
+    reply, length = call.reply, claim.least
+    if length == 0:  # the reply is flawed or missing, or does not show this chat
+        return (), None
+    actor = getattr(call.command, "actor", 0)
     if isinstance(reply, spec.Members):
-        assert isinstance(command, spec.ListMembers)
-        if list(reply.user_ids) != sorted(set(reply.user_ids)) or command.actor not in reply.user_ids:
-            return Flaw("impossible-reply", "the members are not in ascending order, each once, with the asker")
+        return tuple(Membership(user, length, True) for user in reply.user_ids), frozenset(reply.user_ids)
+    if isinstance(reply, (spec.Messages, spec.Chats, spec.Unchanged)):
+        return (Membership(actor, length, not isinstance(call.command, spec.Leave)),), None
+    return ((Membership(actor, length, False),) if is_rejected(reply, "not-a-member") else ()), None
+
+
+def _flaw(command: spec.Command, reply: spec.Reply, repeated: bool) -> Flaw | None:
+    """Return why the command cannot get this reply in any state, or None if it can."""
+    info = BY_TYPE[type(command)]
+    if isinstance(reply, spec.Rejected):
+        return _rejection_flaw(command, reply, repeated)
+    if not isinstance(reply, info.replies):
+        return Flaw("impossible-reply", f"{info.name} cannot return a reply of type {reply_record(reply)['type']}")
     if isinstance(reply, spec.Chats):
         ids = [item.chat_id for item in reply.items]
-        if ids != sorted(set(ids)) or any(item.as_of < 1 for item in reply.items):
-            return Flaw("impossible-reply", "the chats are not in ascending order, each once, with a message at least")
+        if ids != sorted(set(ids)) or min([item.as_of for item in reply.items], default=1) < 1:
+            return Flaw("impossible-reply", "the chat list is unsorted, has duplicates or shows an empty chat")
+    elif isinstance(reply, spec.Messages):
+        assert isinstance(command, spec.ReadMessages)
+        return _page_flaw(command, reply)
+    elif isinstance(reply, spec.Posted):
+        if reply.seq < 2 or reply.as_of != reply.seq:
+            return Flaw(
+                "impossible-reply",
+                f"message {reply.seq} was acknowledged as of {reply.as_of}: a new message is always the last one, "
+                "and message 1 is the creation",
+            )
+    elif isinstance(reply, spec.ChatCreated) and reply.as_of != 1:
+        return Flaw("impossible-reply", f"a new chat has 1 message, not {reply.as_of}")
+    elif isinstance(reply, spec.Unchanged | spec.UserCreated | spec.Members) and reply.as_of < 1:
+        return Flaw("impossible-reply", "this reply is impossible as of 0, when the log is empty")
+    elif isinstance(reply, spec.Members):
+        assert isinstance(command, spec.ListMembers)
+        if list(reply.user_ids) != sorted(set(reply.user_ids)) or command.actor not in reply.user_ids:
+            return Flaw("impossible-reply", "the member list is unsorted, has duplicates or omits the caller")
     return None
 
 
-def _flaw_of_refusal(command: spec.Command, reply: spec.Rejected, repeated: bool) -> Flaw | None:
-    kind = BY_TYPE[type(command)]
-    if reply.reason not in kind.refusals:
-        return Flaw("wrong-rejection", f"a {kind.name} is never refused with {reply.reason}")
-    if reply.reason == "transaction-reused" and not repeated:
-        return Flaw("wrong-rejection", "it was refused with transaction-reused, yet no other operation used that")
+def _rejection_flaw(command: spec.Command, reply: spec.Rejected, repeated: bool) -> Flaw | None:
+    info = BY_TYPE[type(command)]
+    if reply.reason not in info.rejections:
+        return Flaw("wrong-rejection", f"{info.name} is never rejected with {reply.reason}")
+    if is_reuse(reply) and not repeated:
+        return Flaw("wrong-rejection", "it was rejected with transaction-reused, but no other operation used that id")
     if (reply.reason == "unknown-chat" and reply.as_of > 0) or (
         reply.reason in ("not-a-member", "username-taken") and reply.as_of < 1
     ):
@@ -160,7 +175,7 @@ def _flaw_of_refusal(command: spec.Command, reply: spec.Rejected, repeated: bool
     return None
 
 
-def _flaw_of_messages(command: spec.ReadMessages, reply: spec.Messages) -> Flaw | None:
+def _page_flaw(command: spec.ReadMessages, reply: spec.Messages) -> Flaw | None:
     seqs = [m.seq for m in reply.items]
     first = command.after + 1
     wanted = min(command.limit, max(reply.as_of - command.after, 0))
@@ -176,4 +191,32 @@ def _flaw_of_messages(command: spec.ReadMessages, reply: spec.Messages) -> Flaw 
     for message in reply.items:
         if (message.seq == 1) != (message.kind in CREATIONS) or message.kind not in MESSAGE_KINDS:
             return Flaw("impossible-reply", f"message {message.seq} cannot be of kind {message.kind!r}")
+        if message.kind in MEMBERSHIP:
+            try:
+                spec.moved_by(message)
+            except ValueError:
+                return Flaw("impossible-reply", f"the text of message {message.seq} is not a user id")
     return None
+
+
+def first_window_conflict(claimed: Sequence[Claimed]) -> tuple[Claimed, Claimed] | None:
+    """Return the first detectable pair of ``window_conflicts``, or None if some schedule satisfies all windows.
+
+    A log only grows, so the write times of its entries form a chain, and bounds on a chain are consistent if and only
+    if each pair is.
+    """
+    return min(window_conflicts(claimed), key=lambda pair: (pair[1].call.end_ns, pair[1].call.index), default=None)
+
+
+def window_conflicts(claimed: Sequence[Claimed]) -> Iterator[tuple[Claimed, Claimed]]:
+    """Yield (earlier, later) for each operation that saw a shorter log than an earlier one had already returned."""
+    calls = sorted((c for c in claimed if c.claim.most is not None), key=lambda c: c.call.operation.call)
+    returns = sorted(
+        (c for c in claimed if c.claim.least > 0 and c.call.operation.ret is not None),
+        key=lambda c: c.call.operation.ret or 0,
+    )
+    floors = list(itertools.accumulate((c.claim.least for c in returns), max))
+    for later in calls:
+        first = bisect.bisect_right(floors, later.claim.most or 0)  # the first return that reported a longer log
+        if first < len(returns) and returns[first].call.operation.precedes(later.call.operation):
+            yield returns[first], later

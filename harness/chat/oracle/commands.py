@@ -1,19 +1,10 @@
-"""The commands of the chat service in one table: all that the engines need to know of each.
+"""The command table: everything that the oracle needs to know about each chat command.
 
-How to add a command
---------------------
-1. Specify it in ``spec.chat``: its class, its reply, and what it does in ``write`` or ``query``.
-2. Add its row to ``COMMANDS``. For an edit of a message, say::
+To add a command, specify it in ``spec.chat`` and add one row to ``COMMANDS``. Histories are decoded from the field
+types of the specification, and the specification computes every effect, so no other module here changes. A command that
+changes who is a member also needs its message kind in ``MEMBERSHIP``.
 
-       Kind("edit", spec.Edit, About.CHAT, (spec.Posted,), (*OF_A_MEMBER, REUSED), appends="edit", text="text")
-
-   If its entry changes who is a member, ``MEMBERSHIP`` needs a row for that kind of message too.
-3. Let clients ask for it: a method and a weight in ``harness.chat.workloads.chat``.
-
-No other module of this package has to change: histories are read and written by the types of the specification's fields
-(``records``), and the effect of a command is always computed by the specification.
-
-A chat is a log, and so is the directory of users. Its entries are written as messages of the kind ``user``.
+Each chat is a log, and so is the user directory, whose entries are represented as messages of the kind ``user``.
 """
 
 from __future__ import annotations
@@ -25,108 +16,67 @@ from typing import Any, NamedTuple, TypeAlias
 from spec import chat as spec
 
 DIRECTORY = -1
-"""The key of the directory among the logs; chats have their ids, which are not negative."""
+"""The log key of the user directory. The key of a chat is its id."""
 
 Scope: TypeAlias = tuple[int | str, ...]
-"""The scope in which a transaction id is unique: ``spec.scope_of``."""
+"""Identifies a transaction: its id and the scope in which that is unique (``spec.scope_of``)."""
 
 
-class About(enum.Enum):
-    """The log that a command touches. Its reply tells the length of that log."""
+class Target(enum.Enum):
+    """The log that a command accesses, and whose length its reply reports."""
 
     CHAT = "the chat that it names"
-    NEW_CHAT = "the chat that it creates; the directory if it is refused"
+    NEW_CHAT = "the chat that it creates; the directory if it is rejected"
     DIRECTORY = "the directory"
     OWN_CHATS = "the directory, and the chats of which the actor is a member"
-    USERS = "users, whatever the length of the directory: checked beside the logs"
+    USERS = "users, at any length of the directory: see ``side_checks``"
 
 
-class Kind(NamedTuple):
-    """One command.
+class CommandInfo(NamedTuple):
+    """One row of the command table."""
 
-    ``name``      its name in a history;
-    ``appends``   the kind of the entry that it leaves in its log, unless the command has a ``kind``; empty for a query;
-    ``text``      the field or property of the command that becomes the text of that entry;
-    ``replies``   the types of its replies besides a refusal;
-    ``refusals``  the reasons for which it may be refused;
-    ``is_listed`` whether lists of chats show its text.
-    """
-
-    name: str
+    name: str  # in a history
     command: type[Any]
-    about: About
-    replies: tuple[type, ...]
-    refusals: tuple[str, ...] = ()
-    appends: str = ""
-    text: str = ""
-    is_listed: bool = False
+    target: Target
+    replies: tuple[type, ...]  # other than ``Rejected``
+    rejections: tuple[str, ...] = ()
+    kinds: tuple[str, ...] = ()  # of the entry that it appends; if several, the command's ``kind`` selects one
+    text: str = ""  # the attribute of the command that becomes the text of that entry
+    is_listed: bool = False  # whether chat lists show that text
 
 
-ON_A_CHAT = ("unknown-user", "unknown-chat")
-OF_A_MEMBER = (*ON_A_CHAT, "not-a-member")
 REUSED = "transaction-reused"
+NOT_FOUND = ("unknown-user", "unknown-chat")
+MEMBER_READ = (*NOT_FOUND, "not-a-member")
+MEMBER_WRITE = (*MEMBER_READ, REUSED)
+PRIVILEGED = (*MEMBER_WRITE, "not-allowed")
+POSTED = (spec.Posted,)
+IDEMPOTENT = (spec.Posted, spec.Unchanged)
 
+# fmt: off
 COMMANDS = (
-    Kind(
-        *("create_user", spec.CreateUser, About.DIRECTORY, (spec.UserCreated,), ("username-taken",)),
-        appends="user",
-        text="username",
-    ),
-    Kind(
-        *("create_chat", spec.CreateChat, About.NEW_CHAT, (spec.ChatCreated,), ("unknown-user", REUSED)),
-        appends="create",
-        text="name",
-    ),
-    Kind(
-        *("open_direct", spec.OpenDirect, About.NEW_CHAT, (spec.ChatCreated, spec.ChatFound)),
-        ("unknown-user", "no-such-user", REUSED),
-        appends="direct",
-        text="text",
-    ),
-    Kind(
-        *("join", spec.Join, About.CHAT, (spec.Posted, spec.Unchanged), (*ON_A_CHAT, "not-invited", REUSED)),
-        appends="join",
-    ),
-    Kind(
-        *("leave", spec.Leave, About.CHAT, (spec.Posted, spec.Unchanged), (*ON_A_CHAT, "not-allowed", REUSED)),
-        appends="leave",
-    ),
-    Kind("send", spec.Send, About.CHAT, (spec.Posted,), (*OF_A_MEMBER, REUSED), appends="text", text="text"),
-    Kind(
-        *("make_private", spec.MakePrivate, About.CHAT, (spec.Posted, spec.Unchanged)),
-        (*OF_A_MEMBER, "not-allowed", REUSED),
-        appends="private",
-    ),
-    Kind(
-        *("invite", spec.Invite, About.CHAT, (spec.Posted,), (*OF_A_MEMBER, "not-allowed", REUSED)),
-        appends="invite",
-        text="text",
-    ),
-    Kind(
-        *("manage", spec.Manage, About.CHAT, (spec.Posted, spec.Unchanged)),
-        (*OF_A_MEMBER, "not-allowed", "no-such-member", REUSED),
-        appends="manage",
-        text="text",
-    ),
-    Kind(
-        *("describe", spec.Describe, About.CHAT, (spec.Posted, spec.Unchanged)),
-        (*OF_A_MEMBER, "not-allowed", REUSED),
-        appends="describe",
-        text="text",
-        is_listed=True,
-    ),
-    Kind(
-        *("send_about", spec.SendAbout, About.CHAT, (spec.Posted,)),
-        (*OF_A_MEMBER, "no-such-message", "not-the-author", "not-allowed", REUSED),
-        appends="about",
-        text="text",
-    ),
-    Kind("read", spec.ReadMessages, About.CHAT, (spec.Messages,), OF_A_MEMBER),
-    Kind("list_members", spec.ListMembers, About.CHAT, (spec.Members,), OF_A_MEMBER),
-    Kind("list_chats", spec.ListChats, About.OWN_CHATS, (spec.Chats,), ("unknown-user",)),
-    Kind("look_up_users", spec.LookUpUsers, About.USERS, (spec.Users,), ("unknown-user",)),
-    Kind("find_user", spec.FindUser, About.USERS, (spec.Users,)),
+    CommandInfo("create_user", spec.CreateUser, Target.DIRECTORY, (spec.UserCreated,), ("username-taken",),
+                ("user",), "username"),
+    CommandInfo("create_chat", spec.CreateChat, Target.NEW_CHAT, (spec.ChatCreated,), ("unknown-user", REUSED),
+                ("create",), "name"),
+    CommandInfo("open_direct", spec.OpenDirect, Target.NEW_CHAT, (spec.ChatCreated, spec.ChatFound),
+                ("unknown-user", "no-such-user", REUSED), ("direct",), "text"),
+    CommandInfo("join", spec.Join, Target.CHAT, IDEMPOTENT, (*NOT_FOUND, "not-invited", REUSED), ("join",)),
+    CommandInfo("leave", spec.Leave, Target.CHAT, IDEMPOTENT, (*NOT_FOUND, "not-allowed", REUSED), ("leave",)),
+    CommandInfo("send", spec.Send, Target.CHAT, POSTED, MEMBER_WRITE, ("text",), "text"),
+    CommandInfo("make_private", spec.MakePrivate, Target.CHAT, IDEMPOTENT, PRIVILEGED, ("private",)),
+    CommandInfo("invite", spec.Invite, Target.CHAT, POSTED, PRIVILEGED, ("invite",), "text"),
+    CommandInfo("manage", spec.Manage, Target.CHAT, IDEMPOTENT, (*PRIVILEGED, "no-such-member"), spec.MANAGE, "text"),
+    CommandInfo("describe", spec.Describe, Target.CHAT, IDEMPOTENT, PRIVILEGED, spec.DESCRIBE, "text", is_listed=True),
+    CommandInfo("send_about", spec.SendAbout, Target.CHAT, POSTED, (*PRIVILEGED, "no-such-message", "not-the-author"),
+                spec.ABOUT, "text"),
+    CommandInfo("read", spec.ReadMessages, Target.CHAT, (spec.Messages,), MEMBER_READ),
+    CommandInfo("list_members", spec.ListMembers, Target.CHAT, (spec.Members,), MEMBER_READ),
+    CommandInfo("list_chats", spec.ListChats, Target.OWN_CHATS, (spec.Chats,), ("unknown-user",)),
+    CommandInfo("look_up_users", spec.LookUpUsers, Target.USERS, (spec.Users,), ("unknown-user",)),
+    CommandInfo("find_user", spec.FindUser, Target.USERS, (spec.Users,)),
 )
+# fmt: on
 
 MEMBERSHIP: Mapping[str, tuple[bool | None, bool | None]] = {
     "create": (None, True),
@@ -135,22 +85,16 @@ MEMBERSHIP: Mapping[str, tuple[bool | None, bool | None]] = {
     "leave": (True, False),
     "remove": (True, False),
 }
-"""By kind of message: whether users whose membership it changes were members before, and whether they are afterwards.
-The author of any other message is a member and stays one."""
-
-CREATIONS = frozenset({"create", "direct"})
-"""Kinds of the first message of a chat."""
+"""By message kind, whether the affected users are members before and after. Other messages are written by members."""
 
 NEW_ID: Mapping[type, str] = {spec.UserCreated: "user_id", spec.ChatCreated: "chat_id", spec.Posted: "message_id"}
-"""By reply that acknowledges an entry: the field with the id of that entry."""
+"""For each reply type that acknowledges an entry, the field with the id of that entry."""
 
-BY_NAME: Mapping[str, Kind] = {kind.name: kind for kind in COMMANDS}
-BY_TYPE: Mapping[type, Kind] = {kind.command: kind for kind in COMMANDS}
-OF_COMMANDS_WITH_A_KIND = frozenset({"about", "describe", "manage"})
-MESSAGE_KINDS = frozenset(
-    (*(kind.appends for kind in COMMANDS if kind.appends), *spec.ABOUT, *spec.MANAGE, *spec.DESCRIBE)
-) - {"user", *OF_COMMANDS_WITH_A_KIND}
-QUERIES = frozenset(kind.name for kind in COMMANDS if not kind.appends)
+BY_NAME: Mapping[str, CommandInfo] = {info.name: info for info in COMMANDS}
+BY_TYPE: Mapping[type, CommandInfo] = {info.command: info for info in COMMANDS}
+QUERIES = frozenset(info.name for info in COMMANDS if not info.kinds)
+MESSAGE_KINDS = frozenset(kind for info in COMMANDS if info.target is not Target.DIRECTORY for kind in info.kinds)
+CREATIONS = frozenset(kind for info in COMMANDS if info.target is Target.NEW_CHAT for kind in info.kinds)
 
 
 def name_of(command: spec.Command) -> str:
@@ -161,58 +105,57 @@ def actor_of(command: spec.Command) -> int | None:
     return getattr(command, "actor", None)
 
 
-def subject(command: spec.Command) -> int:
-    """The log whose length a refusal, or the reply to a query, tells."""
+def log_of(command: spec.Command) -> int:
+    """Return the key of the log whose length a rejection or a query reports."""
     return getattr(command, "chat_id", DIRECTORY)
 
 
-def subject_of(log: int) -> str:
-    """The name of a log in sentences."""
+def log_name(log: int) -> str:
+    """Return the name of a log for use in messages."""
     return "the directory" if log <= DIRECTORY else f"chat {log}"
 
 
 def entry_of(command: spec.Command, seq: int = 0, message_id: int = 0) -> spec.Message:
-    """The entry that a writing command leaves in its log."""
-    kind = BY_TYPE[type(command)]
-    text = getattr(command, kind.text) if kind.text else ""
-    appended = getattr(command, "kind", kind.appends)
-    return spec.Message(seq, message_id, appended, getattr(command, "actor", 0), command.txn_id, text)  # type: ignore[union-attr]
+    """Return the entry that a write appends to its log."""
+    info = BY_TYPE[type(command)]
+    text = getattr(command, info.text) if info.text else ""
+    kind = getattr(command, "kind", info.kinds[0])
+    return spec.Message(seq, message_id, kind, getattr(command, "actor", 0), command.txn_id, text)  # type: ignore[union-attr]
 
 
 def scope_of_entry(log: int, entry: spec.Message) -> Scope:
-    """The scope of the transaction that left an entry."""
+    """Return the scope of the transaction that wrote an entry."""
     if log == DIRECTORY:
         return ("user", entry.text, entry.txn_id)
     return (spec.NEW_CHATS if entry.kind in CREATIONS else log, entry.author, entry.txn_id)
 
 
-class Made(NamedTuple):
-    """The place of an entry, and its id."""
+class Acknowledged(NamedTuple):
+    """The location and id of an acknowledged entry."""
 
     log: int
     seq: int
     message_id: int
 
 
-def made_by(command: spec.Command, reply: spec.Reply | None) -> Made | None:
-    """The entry that an operation left, as its reply tells."""
+def acknowledged_entry(command: spec.Command, reply: spec.Reply | None) -> Acknowledged | None:
+    """Return the entry that a reply acknowledges, if any."""
     if isinstance(reply, spec.Posted):
-        return Made(subject(command), reply.seq, reply.message_id)
+        return Acknowledged(log_of(command), reply.seq, reply.message_id)
     if isinstance(reply, spec.UserCreated):
-        return Made(DIRECTORY, reply.as_of, reply.user_id)
-    return Made(reply.chat_id, 1, reply.chat_id) if isinstance(reply, spec.ChatCreated) else None
+        return Acknowledged(DIRECTORY, reply.as_of, reply.user_id)
+    return Acknowledged(reply.chat_id, 1, reply.chat_id) if isinstance(reply, spec.ChatCreated) else None
 
 
-def is_refused(reply: spec.Reply | None, reason: str) -> bool:
+def is_rejected(reply: spec.Reply | None, reason: str) -> bool:
     return isinstance(reply, spec.Rejected) and reply.reason == reason
 
 
 def is_reuse(reply: spec.Reply | None) -> bool:
-    """Whether an operation was told that its transaction had been used for something else."""
-    return is_refused(reply, REUSED)
+    """Return whether the reply reports that the transaction id was already used for a different request."""
+    return is_rejected(reply, REUSED)
 
 
 def changes_member(command: spec.Command, to: bool) -> bool:
-    """Whether a command lets a user become a member of a chat (``to`` True), or stop being one."""
-    kind = getattr(command, "kind", BY_TYPE[type(command)].appends)
-    return MEMBERSHIP.get(kind, (None, None))[1] is to
+    """Return whether a write adds a member to a chat (``to`` is True) or removes one (False)."""
+    return MEMBERSHIP.get(entry_of(command).kind, (None, None))[1] is to

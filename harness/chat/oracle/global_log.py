@@ -1,327 +1,283 @@
-"""The chain: all entries of all logs as one log, in the order of their ids, and one order of all operations.
+"""Merges all logs into one *global log* in id order, and assigns an author to every entry.
 
 Theory of operation
 -------------------
-Ids grow through the whole service, so the known entries of all chats and of the directory, in the order of their ids,
-are one append-only log, the *chain*, in which the k-th entry has *rank* k. A length of one log is a window of ranks:
-"the chat had n messages" says that the chain had come to the chat's n-th and not yet to its next. An operation that
-speaks of several logs took effect at one instant and has the intersection of its windows. Therefore all chats together
-are a log like any other:
+Ids increase across the whole service, so the entries of all chats and the directory form one append-only log. The k-th
+entry of that log has *rank* k. Where the evidence leaves a choice, this module guesses. The replay in ``total_order``
+verifies the result, and after a wrong guess the exact search decides.
 
-* an operation that left an entry is the author of its rank;
-* a reply that tells a length (``as_of``) is a *look* at that window; whatever else it says is checked by the replay. A
-  repeated transaction that got its first answer again says only that the log had come that far;
-* an actor that gets any answer but ``unknown-user`` looks at a chain with its creation in it, and an actor that gets
-  that answer looks at a chain without it;
-* a list of chats is true at the ranks at which the asker is a member of exactly these chats, and which lie in the
-  window of the lengths in the list. If they form several ranges, the list is a ``Predicate``.
+*Repeated transactions.* A transaction is applied once, by its first use that takes effect. Uses with the same request
+differ only in their intervals, so the one that was called first is taken: it can take effect whenever a later one can.
 
-The order is that of ``linearizability.log``: an entry appears as early as calls allow, and a look meets the greatest
-length in its window that was there before its call. Operations are numbered in the order of their calls, and the
-number of a call serves as an instant: so one sweep along the chain, with integers alone, finds the order. Each look
-keeps the entry behind its window from coming before its call; when the sweep comes to that call, the look may have to
-wait for the first entry of its window. The sweep does not check whether all returns allow the order: the replay does.
-If there is a ``Predicate``, which is rare, ``linearizability.log`` gets all claims and decides.
+*Holes.* A position that no reply shows was written by an operation of unknown outcome. The holes of a log are filled in
+order, each by the earliest operation that was called in time and that the membership so far allows; joins, leaves and
+role changes come last. The entry gets the earliest possible instant: not before its call, nor before the last call that
+saw a shorter log. In the global log it goes between its neighbors, after everything that had certainly happened by that
+instant, after the entries in any chat list that does not show it yet, and where the ids leave room for it.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections import defaultdict
-from collections.abc import Callable, Sequence
-from itertools import accumulate, islice
-from typing import TypeAlias
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate
+from typing import NamedTuple
 
-from harness.chat.oracle.commands import (
-    BY_TYPE,
-    DIRECTORY,
-    MEMBERSHIP,
-    About,
-    Scope,
-    changes_member,
-    is_refused,
-    is_reuse,
-    made_by,
-    subject,
-)
-from harness.chat.oracle.fast_path import LOOK, Place
-from harness.chat.oracle.log_contents import Gathered
-from linearizability import Operation
-from linearizability.limits import ticking
-from linearizability.log.claims import NO_BOUND, Append, Claims, Look, Predicate, Range
-from linearizability.log.solver import Explained, decide
-from linearizability.log.witness import order_of
+from harness.chat.oracle.commands import DIRECTORY, MEMBERSHIP, Target, entry_of, is_reuse, log_of
+from harness.chat.oracle.evidence import READ, EntryHeader, Evidence, Location, ObservedLog, content
+from harness.chat.oracle.history_records import Call
+from linearizability.log.claims import NO_BOUND
 from spec import chat as spec
 
-NOBODY = -1
+
+class _Guess(NamedTuple):
+    """The entry that is assumed in a hole, and the earliest instant at which it can have been written."""
+
+    log: int
+    position: int
+    instant: int
 
 
-class Schedule:
-    """The claims of the operations about a chain. Operations are numbered in the order of their calls.
+class GlobalLog:
+    """All entries of all logs in id order, with their authors. Call ``build`` before reading the attributes."""
 
-    ``authors``     by rank, from 1: the operation that left the entry, or ``NOBODY``;
-    ``looking``     the operations that left none, ascending; for each of them ``least`` and ``beyond``;
-    ``predicates``  of the operations that met one of several windows, and are not among ``looking``.
-    """
+    def __init__(self, evidence: Evidence) -> None:
+        self.evidence = evidence
+        self.authors: dict[Call, Location] = dict(evidence.bound)  # the entry that each decoded operation wrote
+        self.retries: set[Call] = set()  # uses of a repeated transaction other than the first
+        self.consumers: set[Call] = set()  # first uses of unknown outcome that only ``transaction-reused`` proves
+        self.ranks: dict[int, list[int]] = {}  # by log and position; 0 before the first, ``end`` after the last
+        self.end = 1
+        self.users: dict[int, int] = {}  # user -> rank of its creation
+        self.moves: list[tuple[int, int, int, str]] = []  # membership changes: rank, chat, user, message kind
+        self._fillers: list[Call] = []  # first uses of unknown outcome that have no entry or reply yet, in call order
+        self._guessed: dict[Location, spec.Message] = {}
 
-    def __init__(self, operations: Sequence[Operation], length: int) -> None:
-        self.operations = operations
-        self.authors = [NOBODY] * (length + 1)
-        self.looking: list[int] = []
-        self.least: list[int] = []
-        self.beyond: list[int] = []
-        self.predicates: list[Predicate] = []
-
-    def look(self, number: int, least: int, beyond: int) -> None:
-        """An operation met a length from ``least`` to below ``beyond``."""
-        self.looking.append(number)
-        self.least.append(least)
-        self.beyond.append(min(beyond, len(self.authors)))
-
-    def order(self) -> list[int] | None:
-        """The operations in an order that no length contradicts; None if there is none, or none was found."""
-        authors, looking = self.authors, self.looking
-        if NOBODY in authors[1:]:
-            return None
-        if self.predicates:
-            return self._decided()
-        not_before = [*authors, len(self.operations)]  # behind the last entry comes none
-        for number, beyond in zip(looking, self.beyond, strict=True):
-            if number > not_before[beyond]:
-                not_before[beyond] = number
-        order: list[int] = []
-        waiting: defaultdict[int, list[int]] = defaultdict(list)  # by the entry that has to come first
-        done, count = 0, len(looking)
-        for rank, next_call in enumerate(islice(accumulate(not_before, max), 1, None)):
-            if rank:
-                order.append(authors[rank])
-            if rank in waiting:
-                order += waiting[rank]
-            while done < count and looking[done] <= next_call:
-                least = self.least[done]
-                (order if least <= rank else waiting[least]).append(looking[done])
-                done += 1
-        return order
-
-    def _decided(self) -> list[int] | None:
-        found = decide(self.claims())
-        if not isinstance(found, Explained):
-            return None
-        number_of = {op.index: number for number, op in enumerate(self.operations)}
-        return [number_of[op.index] for op in order_of(found)]
-
-    def claims(self) -> Claims:
-        """The same as claims of ``linearizability.log``."""
-        operations = self.operations
-        appends = [Append(operations[number], rank, rank) for rank, number in enumerate(self.authors)][1:]
-        looks = [
-            Look(operations[number], least, beyond - 1)
-            for number, least, beyond in zip(self.looking, self.least, self.beyond, strict=True)
-        ]
-        return Claims(sorted(appends, key=lambda a: (a.op.call, a.op.index)), looks, self.predicates)
-
-
-Move: TypeAlias = tuple[int, int, int, str]
-"""The rank of an entry, its log, a user whose membership it changes, and its kind."""
-
-
-class Chain:
-    """All entries of all logs, in the order of their ids.
-
-    ``ranks``  by log and position the rank; 0 before the first, and ``end`` behind the last;
-    ``users``  by user the rank of its creation;
-    ``moves``  the entries that change who is a member, in this order;
-    ``used``   by the scope of a transaction that is used up, the rank that the chain had reached at its first use;
-               filled when it is needed.
-    """
-
-    def __init__(self, gathered: Gathered, places: Sequence[Place]) -> None:
-        self.gathered = gathered
-        self.end = len(places) + 1
-        self.ranks = ranks = {log: [0] for log in gathered.logs}
-        self.moves: list[Move] = []
-        for rank, (_, log, position, _, kind) in enumerate(places, 1):
+    def build(self) -> bool:
+        """Assign authors and ranks. Return False if no plausible assignment was found."""
+        headers = self._headers() if self._assign_authors() and self._assign_creations() else None
+        if headers is None:
+            return False
+        logs = self.evidence.logs
+        self.end = len(headers) + 1
+        self.ranks = ranks = {log: [0] for log in logs}
+        for rank, (_, log, position, _, kind) in enumerate(headers, 1):
             ranks[log].append(rank)
             if kind in MEMBERSHIP:
-                entry = gathered.logs[log].entry(position) or gathered.logs[log].unseen[position]
+                entry = logs[log].entry(position) or self._guessed[log, position]
                 self.moves += [(rank, log, user, kind) for user in spec.moved_by(entry)]
         for of_log in ranks.values():
             of_log.append(self.end)
-        self.used: dict[Scope, int] = {}
-        users = self.ranks[DIRECTORY]
-        self.users = {entry.message_id: users[p] for p, entry in gathered.logs[DIRECTORY].known.items()}
+        self.users = {entry.message_id: ranks[DIRECTORY][p] for p, entry in logs[DIRECTORY].known.items()}
+        return True
 
     def window(self, log: int, length: int) -> tuple[int, int]:
-        """The least and the greatest rank at which a log had ``length`` entries."""
+        """Return the lowest and highest rank at which a log had ``length`` entries."""
         ranks = self.ranks[log]
         until = ranks[length + 1]
         return ranks[length], NO_BOUND if until == self.end else until - 1
 
+    # --- authors -----------------------------------------------------------------------------------------------
 
-def schedule_of(chain: Chain, tick: Callable[[], None]) -> Schedule | None:
-    """The schedule of the operations on the chain; None if one of them contradicts itself."""
-    gathered, all_ranks = chain.gathered, chain.ranks
-    schedule = Schedule(gathered.operations, chain.end - 1)
-    authors, looking, least_of, beyond_of = schedule.authors, schedule.looking, schedule.least, schedule.beyond
-    lists = _Lists(chain)
-    for number, plain in enumerate(ticking(gathered.plain.said, tick)):
-        if plain is None:
-            if not _schedule(chain, lists, schedule, number):
-                return None
-            continue
-        message_id, chat, length, _, _ = plain
-        ranks = all_ranks[chat]
-        if message_id == LOOK:
-            looking.append(number)
-            least_of.append(ranks[length])
-            beyond_of.append(ranks[length + 1])
+    def _assign_authors(self) -> bool:
+        evidence = self.evidence
+        for call, claims in evidence.claims.items():
+            log, claim = next(iter(claims.items()))
+            if claim.entries:
+                self.authors[call] = (log, claim.least)
+        answered: set[Call] = set()  # first uses whose reply a retry received
+        for uses in evidence.scopes.values():
+            if len(uses) > 1 and not self._choose_first_use(uses, answered):
+                return False
+        self._fillers = [
+            call
+            for call in evidence.unanswered
+            if not (call in self.authors or call in self.retries or call in answered)
+        ]
+        return True
+
+    def _choose_first_use(self, uses: Sequence[Call], answered: set[Call]) -> bool:
+        """Decide which use of a repeated transaction was the first. Return False if the replies rule out all."""
+        written = self.evidence.written.get(uses[0].scope, ())
+        stored = [call for call in uses if call.reply is not None and not is_reuse(call.reply)]
+        rejected = {_request(call) for call in uses if call.reply is not None}
+        if written:
+            same = [call for call in uses if content(entry_of(call.command)) == content(written[0][1])]
+        elif stored:
+            same = [call for call in uses if _request(call) == _request(stored[0])]
+            answered.add(same[0])
         else:
-            authors[ranks[length]] = number
-    return schedule
+            same = [call for call in uses if _request(call) not in rejected][:1]
+            self.consumers.update(same if rejected else ())
+        if not same or len(written) > 1:
+            return False
+        for call in uses:
+            self.authors.pop(call, None)
+            if call is not same[0]:
+                self.retries.add(call)
+        if written:
+            self.authors[same[0]] = (written[0][0], written[0][1].seq)
+        return set(stored) <= set(same)
 
-
-def _schedule(chain: Chain, lists: _Lists, schedule: Schedule, number: int) -> bool:
-    """Add one operation of any kind. Returns whether it does not contradict itself."""
-    gathered = chain.gathered
-    place = gathered.bound.get(number)
-    if place is not None:
-        schedule.authors[chain.ranks[place[0]][place[1]]] = number
-        return True
-    command, reply = gathered.decoded[number]
-    is_first = gathered.first_use.get(number)
-    if reply is None:
-        answer = _first_answer(chain, lists, number) if is_first else None
-        if answer is not None:
-            schedule.look(number, answer[0], answer[1] + 1)
-        return True
-    if is_first is not None and (made := made_by(command, reply)) is not None:  # by the first use
-        schedule.look(number, chain.ranks[made[0]][made[1]], NO_BOUND)
-        return True
-    least, most = chain.window(subject(command), reply.as_of)
-    actor = getattr(command, "actor", None)
-    if actor is not None:
-        created = chain.users.get(actor)
-        if is_refused(reply, "unknown-user"):
-            if created is not None and created <= most:
-                most = created - 1
-        elif created is not None and created > least:
-            least = created
-    if is_first is False:
-        if is_reuse(reply):
-            scope = spec.scope_of(command)  # type: ignore[arg-type]
-            if scope not in chain.used:
-                chain.used[scope] = _used_up(chain, lists, number)
-            least = max(least, chain.used[scope])
-        else:
-            most = NO_BOUND
-    if isinstance(reply, spec.Chats):
-        ranges = lists.ranges(command.actor, reply, least, most)  # type: ignore[union-attr]
-        if len(ranges) > 1:
-            op = gathered.operations[number]
-            schedule.predicates.append(Predicate(op, "the asker was a member of these chats", tuple(ranges)))
+    def _assign_creations(self) -> bool:
+        """Assign a filler to each chat whose first message no reply shows. That message has the id of the chat."""
+        logs = self.evidence.logs
+        headless = sorted(key for key, log in logs.items() if key != DIRECTORY and log.length and log.entry(1) is None)
+        if not headless:
             return True
-        least, most = ranges[0] if ranges else (1, 0)
-    if least <= most:
-        schedule.look(number, least, most + 1)
-    return least <= most
+        names = {item.chat_id: item.name for reply in self._chat_lists() for item in reply.items}
+        creators = [call for call in self._fillers if call.target is Target.NEW_CHAT]
+        for chat in headless:
+            if not creators:
+                return False
+            named = (call for call in creators if names.get(chat) in (None, entry_of(call.command).text))
+            creator = next(named, creators[0])  # the chat may have been renamed
+            creators.remove(creator)
+            self._fillers.remove(creator)
+            self.evidence.add_entry(logs[chat], entry_of(creator.command, 1, chat))
+            self.authors[creator] = (chat, 1)
+        return True
+
+    def _chat_lists(self) -> Iterator[spec.Chats]:
+        return (call.reply for call in self.evidence.calls if isinstance(call.reply, spec.Chats))
+
+    # --- holes -------------------------------------------------------------------------------------------------
+
+    def _headers(self) -> list[EntryHeader] | None:
+        """Return the headers of all entries in global order, or None if a hole cannot be filled."""
+        logs = self.evidence.logs
+        shown = sorted(self.evidence.headers)
+        missing = sum(log.length for log in logs.values()) - len(shown)
+        if missing == 0:
+            return shown
+        if missing > len(self._fillers):
+            return None
+        counts = Counter([log for _, log, _, _, _ in shown])
+        incomplete = {key: log for key, log in logs.items() if counts[key] < log.length}
+        timing = _Timing(self.evidence, incomplete)
+        guesses = self._fill(incomplete, timing)
+        return None if guesses is None else self._insert(shown, guesses, timing)
+
+    def _fill(self, incomplete: dict[int, ObservedLog], timing: _Timing) -> list[_Guess] | None:
+        """Choose an author and an instant for every hole. Return None if one has no candidate."""
+        candidates: dict[int, list[Call]] = {key: [] for key in incomplete}
+        for call in self._fillers:
+            if call.target is not Target.NEW_CHAT:
+                candidates.get(log_of(call.command), []).append(call)
+        guesses: list[_Guess] = []
+        for key, log in incomplete.items():
+            members: set[int] = set()
+            instant = -NO_BOUND
+            for position in range(1, log.length + 1):
+                entry = log.entry(position)
+                if entry is None:
+                    self.evidence.tick()
+                    filler = _choose_filler(key, candidates[key], members, timing.not_after[key][position])
+                    if filler is None:
+                        return None
+                    candidates[key].remove(filler)
+                    self.authors[filler] = (key, position)
+                    instant = max(instant, filler.operation.call, timing.not_before[key][position])
+                    guesses.append(_Guess(key, position, instant))
+                    entry = self._guessed[key, position] = entry_of(filler.command, position, 0)
+                if entry.kind in MEMBERSHIP:
+                    (members.update if MEMBERSHIP[entry.kind][1] else members.difference_update)(spec.moved_by(entry))
+        return guesses
+
+    def _insert(self, shown: Sequence[EntryHeader], guesses: Sequence[_Guess], timing: _Timing) -> list[EntryHeader]:
+        """Return the shown entries with the guessed ones inserted. Slot n is the gap before ``shown[n]``."""
+        locations = [(log, position) for _, log, position, _, _ in shown]
+        index = {location: n for n, location in enumerate(locations)}
+        at_slot: dict[int, list[_Guess]] = defaultdict(list)
+        slot_of: dict[Location, int] = {}
+        floors = self._floors(index, {guess.log for guess in guesses})
+        end_of: dict[Location, int] = {}  # the slot of the next shown entry of the same log
+        for log, position, _ in sorted(guesses, reverse=True):
+            after = (log, position + 1)
+            end_of[log, position] = index.get(after, end_of.get(after, len(shown)))
+        for guess in sorted(guesses):
+            self.evidence.tick()
+            log, position, instant = guess
+            before = (log, position - 1)
+            slot = max(slot_of.get(before, index.get(before, -1) + 1), floors[log][position])
+            end = end_of[log, position]
+            for n in range(end - 1, slot - 1, -1):
+                if timing.acknowledged.get(locations[n], NO_BOUND) < instant:
+                    slot = n + 1
+                    break
+            while slot < end and shown[slot][0] - (shown[slot - 1][0] if slot else 0) <= len(at_slot.get(slot, ())) + 1:
+                slot += 1  # no unused id is left in this slot
+            slot_of[log, position] = slot
+            at_slot[slot].append(guess)
+        headers: list[EntryHeader] = []
+        for n in range(len(shown) + 1):
+            for log, position, _ in sorted(at_slot.get(n, ()), key=lambda guess: (guess.instant, guess[:2])):
+                entry = self._guessed[log, position]
+                headers.append((0, log, position, entry.author, entry.kind))
+            headers += shown[n : n + 1]
+        return headers
+
+    def _floors(self, index: dict[Location, int], logs: set[int]) -> dict[int, list[int]]:
+        """Return, by log and position, the last slot reached by a chat list that does not show that position yet."""
+        floors = {log: [0] * (self.evidence.logs[log].length + 2) for log in logs}
+        for reply in self._chat_lists():
+            if not any(item.chat_id in floors for item in reply.items):
+                continue
+            seen = max(index.get((item.chat_id, item.as_of), -1) + 1 for item in reply.items)
+            for item in reply.items:
+                floor = floors.get(item.chat_id)
+                if floor is not None:
+                    floor[item.as_of + 1] = max(floor[item.as_of + 1], seen)
+        return {log: list(accumulate(floor, max)) for log, floor in floors.items()}
 
 
-def _uses(chain: Chain, number: int) -> Sequence[int]:
-    command = chain.gathered.decoded[number][0]
-    assert isinstance(command, spec.Write)
-    return chain.gathered.asked_again.get(spec.scope_of(command), ())
+class _Timing:
+    """Bounds on when each position of the given logs was written, and when each entry was first acknowledged."""
+
+    def __init__(self, evidence: Evidence, logs: dict[int, ObservedLog]) -> None:
+        self.not_before = {key: [-NO_BOUND] * (log.length + 2) for key, log in logs.items()}
+        self.not_after = {key: [NO_BOUND] * (log.length + 2) for key, log in logs.items()}
+        self.acknowledged: dict[Location, int] = {}
+        for op, raw in zip(evidence.operations, evidence.raw, strict=True):
+            if raw is not None and op.ret is not None:
+                is_write = raw[0] != READ
+                self._add(raw[1], raw[2], raw[2] - is_write, is_write, op.call, op.ret)
+        for call, claims in evidence.claims.items():
+            op = call.operation
+            if op.ret is not None:
+                for log, claim in claims.items():
+                    if claim.entries or log in logs:
+                        self._add(log, claim.least, claim.most, bool(claim.entries), op.call, op.ret)
+        for key in logs:
+            self.not_before[key] = list(accumulate(self.not_before[key], max))
+            self.not_after[key] = list(accumulate(reversed(self.not_after[key]), min))[::-1]
+
+    def _add(self, log: int, least: int, most: int | None, is_write: bool, call: int, ret: int) -> None:
+        if is_write and ret < self.acknowledged.get((log, least), NO_BOUND):
+            self.acknowledged[log, least] = ret
+        if log in self.not_after:
+            if ret < self.not_after[log][least]:
+                self.not_after[log][least] = ret
+            if most is not None and call > self.not_before[log][most + 1]:
+                self.not_before[log][most + 1] = call
 
 
-def _first_answer(chain: Chain, lists: _Lists, number: int) -> tuple[int, int] | None:
-    """The window of an operation of unknown outcome, if other uses of its transaction tell how it was answered."""
-    gathered = chain.gathered
-    least, most = 0, NO_BOUND
-    for other in _uses(chain, number):
-        command, reply = gathered.decoded[other]
-        if isinstance(reply, spec.Rejected | spec.Unchanged):
-            window = chain.window(subject(command), reply.as_of)
-            if not is_reuse(reply):
-                return window
-            most = min(most, window[1])
-    if most == NO_BOUND and not _is_spent(gathered, number):
-        return None
-    least, most = lists.refused(gathered.decoded[number][0], most)
-    return (least, most) if least <= most else None
+def _request(call: Call) -> tuple[type, spec.Command]:
+    """Return a key for the request. It includes the type, because a join and a leave are equal as tuples."""
+    return type(call.command), call.command
 
 
-def _is_spent(gathered: Gathered, number: int) -> bool:
-    command = gathered.decoded[number][0]
-    assert isinstance(command, spec.Write)
-    return gathered.spent.get(spec.scope_of(command)) == number
-
-
-def _used_up(chain: Chain, lists: _Lists, number: int) -> int:
-    """The rank that the chain had reached when the transaction of an operation was used for the first time."""
-    gathered = chain.gathered
-    for other in _uses(chain, number):
-        if other in gathered.bound:
-            log, position = gathered.bound[other]
-            return chain.ranks[log][position]
-        if gathered.first_use[other] and gathered.decoded[other][1] is None:
-            answer = _first_answer(chain, lists, other)
-            return 0 if answer is None else answer[0]
-    for other in _uses(chain, number):
-        command, reply = gathered.decoded[other]
-        if reply is not None and not is_reuse(reply):
-            return chain.window(subject(command), reply.as_of)[0]
-    return 0
-
-
-class _Lists:
-    """The chats of which each user was a member, by rank; computed at the first use."""
-
-    def __init__(self, chain: Chain) -> None:
-        self._chain = chain
-        self._is_ready = False
-        self._since: dict[int, list[int]] = {}  # user -> ranks at which this changed
-        self._chats: dict[int, list[frozenset[int]]] = {}  # user -> the chats from each of these ranks on
-
-    def _prepare(self) -> None:
-        self._is_ready = True
-        for rank, log, user, kind in self._chain.moves:
-            chats = self._chats.setdefault(user, [frozenset()])
-            self._since.setdefault(user, [0]).append(rank)
-            chats.append(chats[-1] | {log} if MEMBERSHIP[kind][1] else chats[-1] - {log})
-
-    def ranges(self, actor: int, reply: spec.Chats, least: int, most: int) -> list[Range]:
-        """The ranks between ``least`` and ``most`` at which a list of chats is true of their lengths and the actor."""
-        if not self._is_ready:
-            self._prepare()
-        all_ranks = self._chain.ranks
-        for chat, _, length, *_ in reply.items:
-            ranks = all_ranks[chat]
-            if ranks[length] > least:
-                least = ranks[length]
-            if ranks[length + 1] <= most:
-                most = ranks[length + 1] - 1
-        since, chats = self._since.get(actor, [0]), self._chats.get(actor, [frozenset()])
-        at = bisect_right(since, least) - 1
-        if at + 1 == len(since) or since[at + 1] > most:
-            return [Range(least, most)]  # the actor's chats do not change here; the replay compares them with the list
-        listed = frozenset([item.chat_id for item in reply.items])
-        found: list[Range] = []
-        while at < len(since) and since[at] <= most:
-            until = since[at + 1] - 1 if at + 1 < len(since) else NO_BOUND
-            if chats[at] == listed and max(least, since[at]) <= min(most, until):
-                found.append(Range(max(least, since[at]), min(most, until)))
-            at += 1
-        return found
-
-    def refused(self, command: spec.Command, most: int) -> tuple[int, int]:
-        """The last ranks up to ``most`` at which a command on a chat leaves no entry; if there are none, 1 and 0."""
-        if not self._is_ready:
-            self._prepare()
-        if BY_TYPE[type(command)].about is not About.CHAT:
-            return 1, 0
-        actor, chat = command.actor, command.chat_id  # type: ignore[union-attr]
-        since, chats = self._since.get(actor, [0]), self._chats.get(actor, [frozenset()])
-        for at in range(bisect_right(since, most) - 1, -1, -1):
-            if (chat in chats[at]) == changes_member(command, True):
-                return since[at], most
-            most = since[at] - 1
-        return 1, 0
+def _choose_filler(log: int, candidates: Iterable[Call], members: set[int], deadline: int) -> Call | None:
+    """Return the most likely author of a hole that was written by ``deadline``."""
+    fallback: Call | None = None
+    for call in candidates:
+        if call.operation.call > deadline:
+            break
+        entry = entry_of(call.command)
+        was_member, _ = MEMBERSHIP.get(entry.kind, (True, None))
+        if log != DIRECTORY and (entry.author in members) != was_member:
+            continue
+        if entry.kind not in (*MEMBERSHIP, *spec.MANAGE):
+            return call
+        fallback = fallback or call
+    return fallback

@@ -1,14 +1,8 @@
-"""Translates commands and replies to the JSON objects of a history, with ids as decimal strings, and back.
+"""Converts commands and replies to and from the JSON records of a history, in which ids are decimal strings.
 
-Theory of operation
--------------------
-A recorded operation carries ``(f, request)`` and, if it was answered, ``reply``. The fields are those of the
-NamedTuples in ``spec.chat`` and are translated by their types, so a new command needs no code here. Nothing is guessed:
-a missing or misshapen value raises ``HistoryError`` naming the operation and the field, because a verdict on a misread
-history is worth nothing. A reply that is well-formed but not one that its request can have (a ``read`` answered by
-``posted``) is no damage: it is decoded, and the specification refuses it.
-
-A message is decoded once: many reads show it, and sharing one value makes comparing it cheap.
+An operation has the input ``(f, request)`` and the output ``reply``. Their fields are those of the named tuples in
+``spec.chat`` and are converted by type, so a new command needs no code here. A missing or malformed value raises
+``HistoryError``. A well-formed reply of the wrong type is decoded normally, and the check reports it as a violation.
 """
 
 from __future__ import annotations
@@ -20,32 +14,32 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, NamedTuple, TypeAlias
 
-from harness.chat.oracle.commands import BY_NAME
+from harness.chat.oracle.commands import BY_NAME, BY_TYPE, Scope, Target
 from linearizability import UNKNOWN, HistoryError, Operation
 from linearizability.values import literal
 from spec import chat as spec
 
-ADVICE = "Restore the file, or record the run again: `telegraft harness run` writes histories of this shape"
+ADVICE = "Restore the file, or record the history again with `telegraft harness run`"
 
-NOT_AS_RECORDED = (LookupError, TypeError, ValueError, AttributeError)
-"""The exceptions that reading a damaged record may raise."""
+DECODE_ERRORS = (LookupError, TypeError, ValueError, AttributeError)
+"""The exceptions that decoding a malformed record can raise."""
 
 ID_FIELDS = frozenset({"actor", "author", "chat_id", "message_id", "user_id", "user_ids"})
 UNRECORDED = frozenset({"proposed_id", "page"})
-"""Fields of commands that clients of the harness leave to the service."""
+"""Command fields that the harness's clients do not set."""
 
 Json: TypeAlias = dict[str, Any]
 
 
-def id_of(name: str) -> int:
-    """The id that a string of decimal digits names. Raises one of ``NOT_AS_RECORDED`` for anything else."""
+def parse_id(name: str) -> int:
+    """Parse a string of decimal digits. Raise one of ``DECODE_ERRORS`` for any other value."""
     if not (name.isascii() and name.isdigit()):
         raise ValueError(name)
     return int(name)
 
 
-known_id = lru_cache(maxsize=1 << 14)(id_of)
-"""``id_of`` with a cache, for ids of users and chats: they are few and recur often."""
+cached_id = lru_cache(maxsize=1 << 14)(parse_id)
+"""``parse_id`` with a cache, for the few and frequent ids of users and chats."""
 
 
 def _text(value: Any) -> str:
@@ -67,17 +61,17 @@ def _reason(value: Any) -> str:
 
 
 class Field(NamedTuple):
-    """One field: its name in the specification and in a record, how it is read and written, and what it must be."""
+    """A field's name in the specification, its key in a record, its converters, and a description of valid values."""
 
     name: str
     key: str
     read: Callable[[Any], Any]
     write: Callable[[Any], Any]
-    words: str
-    items: Shape | None = None
+    expected: str
+    items: Codec | None = None
 
 
-def _many(one: Callable[[Any], Any]) -> Callable[[Any], tuple[Any, ...]]:
+def _list_of(one: Callable[[Any], Any]) -> Callable[[Any], tuple[Any, ...]]:
     def read(value: Any) -> tuple[Any, ...]:
         if not isinstance(value, list | tuple):
             raise TypeError
@@ -86,8 +80,8 @@ def _many(one: Callable[[Any], Any]) -> Callable[[Any], tuple[Any, ...]]:
     return read
 
 
-class Shape:
-    """The recorded form of one type of the specification."""
+class Codec:
+    """Converts one type of the specification to and from its record."""
 
     def __init__(self, type_: type[Any], *, is_request: bool = False) -> None:
         self.type = type_
@@ -100,21 +94,21 @@ class Shape:
         self._optional = type_._field_defaults.keys()
 
     def read(self, value: Any) -> Any:
-        """The value in a record. Raises one of ``NOT_AS_RECORDED``; ``damage`` then says why."""
-        if self._optional and len(value) < len(self._read):  # recorded before there was such a field
+        """Decode a record. Raise one of ``DECODE_ERRORS`` if it is malformed; ``problem_in`` gives the reason."""
+        if self._optional and len(value) < len(self._read):  # recorded before the field was added
             return self.type(
                 **{field.name: field.read(value[field.key]) for field in self.fields if field.key in value}
             )
         return self.type(*[read(value[key]) for key, read in self._read])
 
     def write(self, value: Any) -> Json:
-        """The record of a value of the type, or of the implementation's type with the same fields."""
+        """Encode a value of this type, or of the implementation's type with the same fields."""
         return {field.key: field.write(getattr(value, field.name)) for field in self.fields}
 
-    def damage(self, value: Any, part: str) -> str | None:
-        """The damage of a record, in words that begin with ``part``; None if there is none."""
+    def problem_in(self, value: Any, part: str) -> str | None:
+        """Return an error message about a malformed record, which it calls ``part``; None for a valid one."""
         if not isinstance(value, Mapping):
-            return f"{part} is no object but {literal(value)}"
+            return f"{part} must be an object, not {literal(value)}"
         for field in self.fields:
             if field.key not in value:
                 if field.name in self._optional:
@@ -123,103 +117,118 @@ class Shape:
             given = value[field.key]
             try:
                 field.read(given)
-            except NOT_AS_RECORDED:
+            except DECODE_ERRORS:
                 if field.items is not None and isinstance(given, list | tuple):
                     inside = f"an item of {field.key!r} in {part}"
-                    return next(filter(None, (field.items.damage(item, inside) for item in given)))
-                return f"{part}: field {field.key!r} is not {field.words} but {literal(given)}"
+                    return next(filter(None, (field.items.problem_in(item, inside) for item in given)))
+                return f"{part}: field {field.key!r} must be {field.expected}, not {literal(given)}"
         return None
 
 
 def _field(name: str, hint: Any, key: str) -> Field:
-    """``hint`` is ``int``, ``str`` or a tuple of any length."""
+    """Return the converters for a field of type ``int``, ``str`` or variable-length tuple."""
     if typing.get_origin(hint) is tuple:
         item = typing.get_args(hint)[0]
         if hasattr(item, "_fields"):
-            shape = Shape(item)
-            return Field(name, key, _many(shape.read), lambda items: [shape.write(i) for i in items], "a list", shape)
-        return Field(name, key, _many(known_id), lambda ids: [str(i) for i in ids], "a list of ids")
+            codec = Codec(item)
+            return Field(
+                name, key, _list_of(codec.read), lambda items: [codec.write(i) for i in items], "a list", codec
+            )
+        return Field(name, key, _list_of(cached_id), lambda ids: [str(i) for i in ids], "a list of ids")
     if name in ID_FIELDS:
-        return Field(name, key, id_of if name == "message_id" else known_id, str, "an id (a string of decimal digits)")
+        return Field(
+            name, key, parse_id if name == "message_id" else cached_id, str, "an id (a string of decimal digits)"
+        )
     if name == "reason":
         return Field(name, key, _reason, str, f"one of {', '.join(spec.REASONS)}")
-    return Field(name, key, *((_count, int, "a count") if hint is int else (_text, str, "a string")))
+    return Field(name, key, *((_count, int, "a non-negative integer") if hint is int else (_text, str, "a string")))
 
 
-REQUESTS: Mapping[str, Shape] = {name: Shape(kind.command, is_request=True) for name, kind in BY_NAME.items()}
-REPLIES: Mapping[str, Shape] = {
-    re.sub("(?<!^)(?=[A-Z])", "_", reply.__name__).lower(): Shape(reply) for reply in typing.get_args(spec.Reply)
+REQUESTS: Mapping[str, Codec] = {name: Codec(info.command, is_request=True) for name, info in BY_NAME.items()}
+REPLIES: Mapping[str, Codec] = {
+    re.sub("(?<!^)(?=[A-Z])", "_", reply.__name__).lower(): Codec(reply) for reply in typing.get_args(spec.Reply)
 }
-"""By the name of the type in a history: ``chat_created`` for ``ChatCreated``."""
+"""Reply codecs by their name in a history, such as ``chat_created`` for ``ChatCreated``."""
 
-_TYPE_OF = {shape.type.__name__: name for name, shape in REPLIES.items()}
+_TYPE_OF = {codec.type.__name__: name for name, codec in REPLIES.items()}
 
 
 def reply_record(reply: Any) -> Json:
-    """The record of a reply, of the specification or of the implementation."""
+    """Encode a reply of the specification or of the implementation."""
     name = _TYPE_OF[type(reply).__name__]
     return {"type": name, **REPLIES[name].write(reply)}
 
 
 def command_of(f: str, request: Any) -> spec.Command:
-    """The command that a request asks for. Raises one of ``NOT_AS_RECORDED`` if it is none."""
+    """Decode a request. Raise one of ``DECODE_ERRORS`` if it is malformed."""
     command: spec.Command = REQUESTS[f].read(request)
     return command
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(eq=False, slots=True)
 class Call:
-    """One operation in the types of the specification. ``reply`` is None if the outcome, or the answer, is unknown."""
+    """An operation decoded to the types of the specification. Compared by identity."""
 
     operation: Operation
     command: spec.Command
-    reply: spec.Reply | None
+    reply: spec.Reply | None  # None if the outcome or the reply is unknown
 
     @property
     def index(self) -> int:
         return self.operation.index
 
     @property
+    def end_ns(self) -> int:
+        """The return time, or the call time if the operation never returned."""
+        return self.operation.call if self.operation.ret is None else self.operation.ret
+
+    @property
+    def target(self) -> Target:
+        return BY_TYPE[type(self.command)].target
+
+    @property
+    def scope(self) -> Scope:
+        """The transaction of a write."""
+        return spec.scope_of(self.command)  # type: ignore[arg-type]
+
+    @property
     def is_query(self) -> bool:
         return isinstance(self.command, spec.Query)
 
-
-Decoded: TypeAlias = tuple[spec.Command, spec.Reply | None]
-"""A command and its reply; None if the outcome, or the answer, is unknown."""
+    @property
+    def is_no_op(self) -> bool:
+        """Whether the reply reports that the operation was rejected or changed nothing."""
+        return isinstance(self.reply, (spec.Rejected, spec.Unchanged))
 
 
 class Decoder:
-    """Decodes the operations of one history."""
+    """Decodes the operations of one history. Each message is decoded once and shared, which makes comparisons cheap."""
 
     def __init__(self) -> None:
         self._messages: dict[str, tuple[Json, spec.Message]] = {}
-        self._message = Shape(spec.Message)
+        self._message = Codec(spec.Message)
 
     def call(self, operation: Operation) -> Call:
-        """One operation as ``Call``. Raises ``HistoryError`` naming the operation and the field at fault."""
-        return Call(operation, *self.decoded(operation))
-
-    def decoded(self, operation: Operation) -> Decoded:
-        """One operation's command and reply. Raises ``HistoryError`` naming the operation and the field at fault."""
+        """Decode an operation. Raise ``HistoryError`` with the operation and field if it is malformed."""
         reply = operation.output
         try:
             command = command_of(*operation.input)
-            return command, None if reply is UNKNOWN else self._reply(reply)
-        except NOT_AS_RECORDED:
-            words, advice = _damage(operation)
+            return Call(operation, command, None if reply is UNKNOWN else self._reply(reply))
+        except DECODE_ERRORS:
+            problem, advice = _diagnose(operation)
             place = f"operation {operation.index} of process {operation.process}"
-            raise HistoryError(f"{place}: {words}", advice=advice) from None
+            raise HistoryError(f"{place}: {problem}", advice=advice) from None
 
     def _reply(self, reply: Any) -> spec.Reply:
         if "type" not in reply:
             reply = reply["reply"]
         kind = reply["type"]
         if kind == "messages":
-            return spec.Messages(_many(self._shown)(reply["items"]), _count(reply["as_of"]))
+            return spec.Messages(_list_of(self._cached_message)(reply["items"]), _count(reply["as_of"]))
         read: spec.Reply = REPLIES[kind].read(reply)
         return read
 
-    def _shown(self, item: Any) -> spec.Message:
+    def _cached_message(self, item: Any) -> spec.Message:
         name = item["message_id"]
         seen = self._messages.get(name)
         if seen is not None and (seen[0] is item or seen[0] == item):
@@ -229,25 +238,25 @@ class Decoder:
         return message
 
 
-def _damage(operation: Operation) -> tuple[str, str]:
-    """The damage of a record that cannot be decoded, and advice."""
+def _diagnose(operation: Operation) -> tuple[str, str]:
+    """Return the error message and advice for an operation that cannot be decoded."""
     given, reply = operation.input, operation.output
     if not isinstance(given, tuple) or len(given) != 2 or not isinstance(given[0], str):
-        return f"its input is no pair of name and request but {literal(given)}", ADVICE
+        return f"its input must be a pair of name and request, not {literal(given)}", ADVICE
     f, request = given
     if f not in REQUESTS:
-        known = f"The model chat knows {', '.join(REQUESTS)}; another system needs its own model"
-        return f"no chat operation is called {f!r}", known
-    words = REQUESTS[f].damage(request, f"the request of {f}")
-    if words is None:
+        known = f"The chat model supports {', '.join(REQUESTS)}; use another model for other systems"
+        return f"unknown chat operation {f!r}", known
+    problem = REQUESTS[f].problem_in(request, f"the request of {f}")
+    if problem is None:
         part = f"the reply to {f}"
         if isinstance(reply, Mapping) and "type" not in reply:
             reply = reply.get("reply", reply)
         kind = reply.get("type") if isinstance(reply, Mapping) else None
         if not isinstance(reply, Mapping):
-            words = f"{part} is no object but {literal(reply)}"
+            problem = f"{part} must be an object, not {literal(reply)}"
         elif not isinstance(kind, str) or kind not in REPLIES:
-            words = f"{part}: field 'type' names no reply: {literal(kind)}"
+            problem = f"{part}: unknown reply type {literal(kind)}"
         else:
-            words = REPLIES[kind].damage(reply, part)
-    return str(words), ADVICE
+            problem = REPLIES[kind].problem_in(reply, part)
+    return str(problem), ADVICE

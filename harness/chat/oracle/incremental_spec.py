@@ -1,18 +1,8 @@
-"""The specification carried out in place, on a service that grows.
+"""Runs ``spec.chat`` on mutable state, so that replaying a long history takes linear time.
 
-Theory of operation
--------------------
-``spec.chat.apply`` returns a new state for every command, because a search goes back to earlier states. The replay of
-one order only goes forward, and would pay for that with a copy of the log at every message. So the specification gets
-each command with only the few users and chats that the command can ask for, and with logs that have a length but copy
-no entry (``_Log``); its additions are then kept here. Every command takes the time of its own reply, however long the
-logs are.
-
-``shown``: the logs that a history shows, for the replay. ``is_as_known`` says whether all messages that were appended
-at positions with a known entry are equal to it: if so, a read that was shown them is right if its length is right.
-
-``asked_again``: the transactions that the history uses again, if that is known. First answers to all others are never
-asked for, so they are not kept.
+``spec.chat.apply`` returns a new state for each command, which copies a chat's log for every message. A replay never
+backtracks. So the specification is given only the users and chats that a command can access, with views of the logs
+that copy no entries, and its changes are then stored in place. A command costs time proportional to its reply.
 """
 
 from __future__ import annotations
@@ -20,82 +10,85 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from harness.chat.oracle.commands import BY_TYPE, MEMBERSHIP, About, Scope, subject
-from harness.chat.oracle.fast_path import Log
+from harness.chat.oracle.commands import BY_TYPE, MEMBERSHIP, Scope, Target, log_of
+from harness.chat.oracle.evidence import ObservedLog
 from spec import chat as spec
 
-UNSEEN = spec.Message(0, 0, "", 0, "", "")
-"""Stands for an entry that no answer shows."""
+UNOBSERVED = spec.Message(0, 0, "", 0, "", "")
+"""Placeholder for an entry that no reply shows."""
 
 
-class _Log(list[Any]):
-    """A log as the specification sees it: ``len`` counts all entries, iteration yields only those in ``visible``."""
+class _LogView(list[Any]):
+    """A log as the specification sees it: ``len`` counts all entries, but iteration yields only ``visible``."""
 
-    __slots__ = ("shown", "visible")
+    __slots__ = ("observed", "visible")
 
-    def __init__(self, shown: Log | None = None) -> None:
+    def __init__(self, observed: ObservedLog | None = None) -> None:
         self.visible: tuple[Any, ...] = ()
-        self.shown = shown
+        self.observed = observed
 
     def __iter__(self) -> Iterator[Any]:
         return iter(self.visible)
 
     def __getitem__(self, part: Any) -> Any:
         entries = super().__getitem__(part)
-        if self.shown is None or None not in entries:
+        if self.observed is None or None not in entries:
             return tuple(entries)
         first = part.indices(len(self))[0] + 1
-        shown = self.shown
+        observed = self.observed
         return tuple(
-            (shown.entry(seq) or UNSEEN) if entry is None else entry for seq, entry in enumerate(entries, first)
+            (observed.entry(seq) or UNOBSERVED) if entry is None else entry for seq, entry in enumerate(entries, first)
         )
 
 
-class GrowingService:
-    """A chat service, at first without users and chats."""
+class IncrementalSpec:
+    """A chat service that applies commands in place.
+
+    ``matches_known_entries`` stays True while every appended message equals the observed entry at its position, if
+    there is one. A read of those entries is then correct if its length is.
+    """
 
     def __init__(
-        self,
-        asked_again: Collection[Scope] | None = None,
-        shown: Mapping[int, Log] | None = None,
+        self, repeated: Collection[Scope] | None = None, observed: Mapping[int, ObservedLog] | None = None
     ) -> None:
-        self._transactions = None if asked_again is None else {scope[2] for scope in asked_again}
-        self._shown: Mapping[int, Log] = shown or {}
-        self.is_as_known = True
-        self._users = _Log()
+        """Start empty. If ``repeated`` is given, store responses only for these transactions."""
+        self._transactions = None if repeated is None else {scope[2] for scope in repeated}
+        self._observed: Mapping[int, ObservedLog] = observed or {}
+        self.matches_known_entries = True
+        self._users = _LogView()
         self._by_id: dict[int, spec.User] = {}
         self._by_name: dict[str, spec.User] = {}
-        self._chats: dict[int, spec.Chat] = {}  # each with a ``_Log``, and a set of members that is changed in place
+        self._chats: dict[int, spec.Chat] = {}  # each with a ``_LogView`` and a mutable member set
         self._chats_of: dict[int, dict[int, spec.Chat]] = {}  # user -> the chats of which it is a member
-        self._answers: dict[Scope, spec.Answer] = {}
+        self._responses: dict[Scope, spec.Answer] = {}
         self._last_id = 0
-        self._time = (0, 0)  # log time, and the greatest time that a stamp has shown
+        self._time = (0, 0)  # log time, and the highest timestamp seen
 
     def apply(self, command: spec.Command, proposed_id: int = 0) -> spec.Reply:
-        """Carry out one command, stamped with ``proposed_id``, and answer it."""
+        """Apply a command with the id that the leader proposed, and return its reply."""
         state = spec.State(self._users_seen_by(command), self._chats_seen_by(command), (), self._last_id, *self._time)
         if isinstance(command, spec.Query):
             return spec.query(state, command)
         if self._transactions is not None and command.txn_id not in self._transactions:
-            # Its answer is never asked for again: what is left of ``spec.apply`` is log time and the id.
+            # Its response is never needed again, so only log time and the id remain of ``spec.apply``.
             self._advance(proposed_id)
             after, reply = spec.write(state, command, max(self._last_id + 1, proposed_id))
         else:
-            first = self._answers.get(spec.scope_of(command))
+            first = self._responses.get(spec.scope_of(command))
             if first is not None:
                 state = state._replace(answers=(first,))
             after, reply = spec.apply(state, command._replace(proposed_id=proposed_id))
-            self._answers.update({answer.scope: answer for answer in after.answers})
+            self._responses.update({answer.scope: answer for answer in after.answers})
             self._time = after.time_ms, after.stamp_ms
         if after.users is not state.users:
             self._add_user(after.users[-1])
         if after.chats is not state.chats:
-            self._take(after.chats)
+            self._store_chats(after.chats)
         self._last_id = after.last_id
         return reply
 
     def _advance(self, proposed_id: int) -> None:
-        """Advance log time by the stamp of a command."""
+        """Advance log time to the timestamp in an id."""
         if proposed_id >> spec.TIME_SHIFT > self._time[1]:
             after = spec.advance(spec.State((), (), (), 0, *self._time), proposed_id >> spec.TIME_SHIFT)
             self._time = after.time_ms, after.stamp_ms
@@ -107,15 +100,15 @@ class GrowingService:
         self._users.visible = () if actor is None else (actor,)
         if isinstance(command, spec.OpenDirect) and command.user_id in self._by_id:
             self._users.visible += (self._by_id[command.user_id],)
-        if BY_TYPE[type(command)].about in (About.DIRECTORY, About.USERS):
+        if BY_TYPE[type(command)].target in (Target.DIRECTORY, Target.USERS):
             named = {self._by_id.get(user): None for user in getattr(command, "user_ids", ())}
             named[self._by_name.get(getattr(command, "username", ""))] = named[actor] = None
             self._users.visible = tuple(user for user in named if user is not None)
         return self._users
 
     def _chats_seen_by(self, command: spec.Command) -> tuple[spec.Chat, ...]:
-        if BY_TYPE[type(command)].about is About.CHAT:
-            chat = self._chats.get(subject(command))
+        if BY_TYPE[type(command)].target is Target.CHAT:
+            chat = self._chats.get(log_of(command))
             return () if chat is None else (chat,)
         return tuple(self._chats_of.get(getattr(command, "actor", 0), {}).values())
 
@@ -125,27 +118,27 @@ class GrowingService:
         self._users.append(user)
         self._by_id[user.user_id] = self._by_name[user.username] = user
 
-    def _take(self, chats: tuple[spec.Chat, ...]) -> None:
-        """Keep the chats as the specification left them; a log that has grown consists of its new entry alone."""
+    def _store_chats(self, chats: tuple[spec.Chat, ...]) -> None:
+        """Store the chats that the specification returned. A log that grew holds only its new entry."""
         for chat in chats:
             if not isinstance(chat.messages, tuple):
                 continue
             (message,) = chat.messages
             kept = self._chats.get(chat.chat_id)
             if kept is None:
-                log: Any = _Log(self._shown.get(chat.chat_id))
+                log: Any = _LogView(self._observed.get(chat.chat_id))
                 kept = self._chats[chat.chat_id] = chat._replace(messages=log, members=set())  # type: ignore[arg-type]
-            kept = self._changed(kept, chat)
+            kept = self._update_chat(kept, chat)
             kept.messages.append(message)  # type: ignore[attr-defined]
             for user in kept.members ^ chat.members:
-                self._move(kept, user)
-            shown = self._shown.get(chat.chat_id)
-            if shown is not None and shown.known.get(message.seq, message) != message:
-                self.is_as_known = False
+                self._toggle_member(kept, user)
+            observed = self._observed.get(chat.chat_id)
+            if observed is not None and observed.known.get(message.seq, message) != message:
+                self.matches_known_entries = False
 
-    def _changed(self, chat: spec.Chat, changed: spec.Chat) -> spec.Chat:
-        """The chat with its own messages and members, and everything else from ``changed``."""
-        # The specification may have taken the guests from the members, a set that is changed in place here.
+    def _update_chat(self, chat: spec.Chat, changed: spec.Chat) -> spec.Chat:
+        """Store and return the chat with all fields from ``changed`` except messages and members."""
+        # Copy the guests: the specification may have derived them from the mutable member set.
         guests = None if changed.guests is None else frozenset(changed.guests)
         changed = changed._replace(messages=chat.messages, members=chat.members, guests=guests)
         if changed == chat:
@@ -156,8 +149,8 @@ class GrowingService:
             self._chats_of[user][chat.chat_id] = chat
         return chat
 
-    def _move(self, chat: spec.Chat, user: int) -> None:
-        """Let a member leave, or another user join."""
+    def _toggle_member(self, chat: spec.Chat, user: int) -> None:
+        """Remove the user from the chat if it is a member, and add it otherwise."""
         members: Any = chat.members
         members ^= {user}
         if user in members:
@@ -165,12 +158,14 @@ class GrowingService:
         else:
             del self._chats_of[user][chat.chat_id]
 
-    # --- operations whose answer is known -----------------------------------------------------------------------
+    # --- undecoded operations -----------------------------------------------------------------------------------
 
-    def posts(self, message_id: int, chat_id: int, seq: int, author: int, kind: str) -> bool:
-        """Carry out a command on a chat that is stamped with ``message_id`` and that is not repeated. Returns whether
-        it leaves a message of this kind with this id at ``seq``; if not, nothing has changed. The message itself is
-        looked up in ``shown`` if a later command asks for it."""
+    def post(self, message_id: int, chat_id: int, seq: int, author: int, kind: str) -> bool:
+        """Apply an undecoded send, join or leave whose transaction is not repeated.
+
+        Return whether it appends a message with this id and kind at ``seq``; if not, nothing changes. The message
+        itself is looked up in the observed log if a later command needs it.
+        """
         chat = self._chats.get(chat_id)
         if chat is None or seq != len(chat.messages) + 1 or message_id <= self._last_id:
             return False
@@ -182,18 +177,18 @@ class GrowingService:
         elif (author in chat.members) != MEMBERSHIP[kind][0] or author not in self._by_id:
             return False
         else:
-            chat = self._changed(chat, chat._replace(moderators=chat.moderators - {author}))
-            self._move(chat, author)
+            chat = self._update_chat(chat, chat._replace(moderators=chat.moderators - {author}))
+            self._toggle_member(chat, author)
         self._advance(message_id)
         self._last_id = message_id
         chat.messages.append(None)  # type: ignore[attr-defined]
         return True
 
     def length_for(self, reader: int, chat_id: int) -> int | None:
-        """The length of a chat, as a read tells it; None for a user who may not read."""
+        """Return the length of a chat, or None if the user may not read it."""
         chat = self._chats.get(chat_id)
         return None if chat is None or reader not in chat.members else len(chat.messages)
 
     def members(self, chat_id: int) -> tuple[int, ...]:
-        """The members of a chat that exists, as a list of them shows them."""
+        """Return the members of an existing chat in ascending order."""
         return tuple(sorted(self._chats[chat_id].members))

@@ -1,36 +1,34 @@
-"""The model: the methods that the checker calls.
+"""Implements the ``Model`` interface of the checker for the chat service.
 
-Theory of operation
--------------------
-Inputs of partitions are ``Request`` and ``Existence`` (steps of the specification on one log) or ``Assertion`` (one
-member of a contradiction, judged in the open world). All partitions begin in the same state; an assertion takes it
-for the empty open world.
-
-The open-world variant for explanations judges assertions in the same way, and lets every request pass. In partitions of
-requests no rule found a contradiction: there the checker makes a core by relaxing operations one by one.
+The input of a partitioned operation is a ``Request`` or ``Existence`` (a step of the specification on one log) or an
+``Assertion`` (one member of a contradiction). All partitions start in the same state, which an assertion treats as the
+empty open world.
 """
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from harness.chat.oracle import explanation, single_chat_check, violation_counts
+from harness.chat.oracle import explanation, single_chat_check
+from harness.chat.oracle.claims import Membership, window_conflicts
 from harness.chat.oracle.commands import QUERIES
-from harness.chat.oracle.contradictions import Asserted, Assertion
-from harness.chat.oracle.projection import Label, asserted, logs_of, partitions
-from harness.chat.oracle.side_checks import beside_the_logs
+from harness.chat.oracle.contradictions import Assertion, Nogood, Occurred, OpenWorldState, Shows, nogoods
+from harness.chat.oracle.evidence import collect_evidence
+from harness.chat.oracle.projection import Label, assertion_operations, length_claims, partitions
+from harness.chat.oracle.side_checks import all_side_contradictions, run_side_checks
 from harness.chat.oracle.spec_steps import START, Existence, LogState, Request, step
-from harness.chat.oracle.total_order import check_whole
+from harness.chat.oracle.total_order import check_total_order
 from linearizability import Model, Operation, Verdict, check
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.log.claims import Claims
 
-State: TypeAlias = LogState | Asserted
+State: TypeAlias = LogState | OpenWorldState
 
 
 class ChatModel(Model[State]):
-    """``spec.chat`` for the checker."""
+    """The checker's model of ``spec.chat``."""
 
     name = "chat"
 
@@ -39,7 +37,7 @@ class ChatModel(Model[State]):
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
         if isinstance(input, Assertion):
-            return input.step(state if isinstance(state, Asserted) else Asserted())
+            return input.step(state if isinstance(state, OpenWorldState) else OpenWorldState())
         assert isinstance(state, LogState)
         if isinstance(input, Existence):
             return input.step(state)
@@ -47,31 +45,31 @@ class ChatModel(Model[State]):
         return step(input, state, output)
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        """One partition for each log, and one for a contradiction. Raises ``HistoryError`` for damaged operations."""
-        wrong, logged = beside_the_logs(operations)
+        """Return one partition per log and one for a contradiction. Raise ``HistoryError`` if malformed."""
+        wrong, logged = run_side_checks(operations)
         if wrong is not None:
-            return {Label(wrong.assertions[0].subject, True): asserted(wrong)}
+            return {Label(wrong.assertions[0].subject, True): assertion_operations(wrong)}
         return partitions(logged)
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        """One order of everything, or in a long history a contradiction in one chat, if either is easily found."""
-        wrong, operations = beside_the_logs(operations)
+        """Return a verdict from a side check, a total order or, in a long history, a single chat; else None."""
+        wrong, operations = run_side_checks(operations)
         if wrong is not None:
-            return _judged(asserted(wrong))
-        found = check_whole(operations, tick)
+            return _confirmed(assertion_operations(wrong))
+        found = check_total_order(operations, tick)
         if found is None and len(operations) >= single_chat_check.LONG:
             contradiction = single_chat_check.first_contradiction(operations, tick)
-            found = None if contradiction is None else _judged(asserted(contradiction))
+            found = None if contradiction is None else _confirmed(assertion_operations(contradiction))
         return found
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
-        return logs_of(beside_the_logs(operations)[1])
+        return length_claims(run_side_checks(operations)[1])
 
     def count_violations(self, operations: Sequence[Operation]) -> Mapping[str, int]:
-        return violation_counts.count_violations(operations)
+        return _count_violations(operations)
 
     def is_read_only(self, input: Any) -> bool:
-        if isinstance(input, tuple):  # as it was recorded: reports leave out queries
+        if isinstance(input, tuple):  # not partitioned: reports use this to omit queries
             return input[0] in QUERIES
         return isinstance(input, Existence) or (isinstance(input, Request) and input.changes_nothing)
 
@@ -79,7 +77,7 @@ class ChatModel(Model[State]):
         return explanation.describe(operation)
 
     def describe_state(self, state: State) -> str:
-        if isinstance(state, Asserted):
+        if isinstance(state, OpenWorldState):
             return f"a log of {state.length} entries"
         if not state.spec.chats:
             return f"{state.length} users" if state.length else "nothing"
@@ -99,27 +97,27 @@ class ChatModel(Model[State]):
         return explanation.anomaly(core)
 
 
-def _judged(assertions: Sequence[Operation]) -> FastResult | None:
-    """The verdict on a contradiction, by the general search and in the open world; None if it is none."""
+def _confirmed(assertions: Sequence[Operation]) -> FastResult | None:
+    """Return ``invalid`` if the general search confirms a contradiction in the open world, else None."""
     result = check(OpenWorld(), assertions)
     if result.verdict is not Verdict.INVALID:
         return None
-    words = explanation.reason(result.core) or result.reason
+    reason = explanation.reason(result.core) or result.reason
     contradiction = Contradiction(
-        result.core, words, explanation.anomaly(result.core), result.offending, result.core_is_minimal
+        result.core, reason, explanation.anomaly(result.core), result.offending, result.core_is_minimal
     )
     return FastResult(Verdict.INVALID, single_chat_check.METHOD, contradiction=contradiction)
 
 
-class OpenWorld(Model[Asserted]):
-    """The open-world variant: between any two operations, others may have done anything."""
+class OpenWorld(Model[OpenWorldState]):
+    """The model for explanations, in which anything may happen between two operations. Only assertions can fail."""
 
     name = "chat, open world"
 
-    def init(self) -> Asserted:
-        return Asserted()
+    def init(self) -> OpenWorldState:
+        return OpenWorldState()
 
-    def step(self, state: Asserted, input: Any, output: Any) -> Iterable[Asserted]:
+    def step(self, state: OpenWorldState, input: Any, output: Any) -> Iterable[OpenWorldState]:
         return input.step(state) if isinstance(input, Assertion) else (state,)
 
     def is_read_only(self, input: Any) -> bool:
@@ -127,3 +125,46 @@ class OpenWorld(Model[Asserted]):
 
     def describe_operation(self, operation: Operation) -> str:
         return explanation.describe(operation)
+
+
+def _count_violations(operations: Sequence[Operation]) -> Counter[str]:
+    """Return a lower bound on the number of violations of each anomaly class.
+
+    One violation can break a rule several times: a message stored three times makes three pairs. So each nogood is
+    attributed to the last position, operation or membership that it names, and the largest of the three counts is used.
+    Violations across chats and those that only the search finds are not counted.
+    """
+    culprits: defaultdict[tuple[str, type], set[Hashable]] = defaultdict(set)
+    wrong, logged = all_side_contradictions(operations)
+    found = [(0, contradiction.nogood) for contradiction in wrong if contradiction.nogood is not None]
+    evidence = collect_evidence(logged)
+    in_time: dict[int, str] = {}  # by operation, because a chat list can be stale in several logs
+    for log, observed in evidence.logs.items():
+        # Compare ids only: the two copies of a duplicate also differ in their texts if one of them was deleted.
+        replaced = {seq for seq, shown in observed.variants.items() if len({m.message_id for m in shown}) > 1}
+        for nogood in nogoods(observed, evidence.scopes):
+            # Where replies disagree about an entry, other rules only find the consequences of that.
+            disputed = {s.entry.seq for s in nogood.statements if isinstance(s, Shows)} & observed.variants.keys()
+            causes = ("lost-write", "diverged") if disputed & replaced else ("duplicate",)
+            if not disputed or nogood.anomaly in causes:
+                found.append((log, nogood))
+        certain = [one for one in observed.claimed if one.claim.least not in replaced]
+        for earlier, later in window_conflicts(certain):
+            in_time.setdefault(later.call.index, explanation.order_anomaly(earlier.call, later.call))
+    for log, nogood in found:
+        kind, culprit = _culprit(log, nogood)
+        culprits[nogood.anomaly, kind].add(culprit)
+    for index, anomaly in in_time.items():
+        culprits[anomaly, Occurred].add(index)
+    counts: Counter[str] = Counter()
+    for (anomaly, _), distinct in culprits.items():
+        counts[anomaly] = max(counts[anomaly], len(distinct))
+    return counts
+
+
+def _culprit(log: int, nogood: Nogood) -> tuple[type, Hashable]:
+    if facts := [one for one in nogood.statements if isinstance(one, Membership)]:
+        return Membership, (log, facts[0].user)
+    if positions := [one.entry.seq for one in nogood.statements if isinstance(one, Shows)]:
+        return Shows, (log, max(positions))
+    return Occurred, max(nogood.statements)[0]

@@ -1,91 +1,76 @@
-"""Projection: one history of the whole service as one small history for each of its logs.
+"""Splits a history into one partition per log, for the exact search.
 
 Theory of operation
 -------------------
-The logs are the directory of users and the chats. Each operation goes to those that it speaks of, with the same
-interval:
+Each operation goes, with its interval, to every log that it makes a claim about. A chat list goes to the directory and
+to each chat of which the actor could be a member. The creation of a chat also goes to the directory if it was rejected
+or its transaction is repeated, because the directory stores its response.
 
-* the creation of a user to the directory; every command on a chat to that chat; the creation of a chat to that chat;
-* a list of chats to the directory (whose length is its ``as_of``) and to each chat of which the actor could be a
-  member: listed there means "the actor is a member, and the chat is so long", not listed means "no member";
-* the creation of a chat with a repeated transaction also to the directory, which keeps its first answer; refused ones
-too.
+Any reply but ``unknown-user`` proves that the actor exists. If the actor's creation was acknowledged,
+``cross_log_checks`` verifies this. Otherwise it must come from a ``create_user`` of unknown outcome, and the operation
+goes to the directory as an ``Existence``, so that the search tries every matching.
 
-An actor that gets any answer but ``unknown-user`` exists. If its creation was acknowledged, ``across`` judges this.
-Users who act though no answer shows their creation must come from a ``create_user`` of unknown outcome: their
-operations go to the directory as ``Existence``, which tries all ways of matching the two.
+*Writes of unknown outcome* are optional, and are dropped if they cannot affect any reply:
 
-*Operations of unknown outcome* are never forced to happen, and one that would change nothing that an answer shows is
-left out: the fewer there are, the fewer orders the search has to try. Which ones can matter depends on the transaction:
+* Transaction used once: the write matters only if it appended its bound entry, a hole, or a leave beyond the known
+  length (see ``evidence``). Unobserved writes of one author get equal requests, so the search tries only the first.
+* Repeated, and some use received the stored response: a write with a different request changed nothing. One with the
+  same request was the first use and got that response, or changed nothing. If responses may have expired, all uses are
+  tried instead.
+* Repeated, and the others received only ``transaction-reused``: some use was the first, with any response at any time.
+* Repeated, and no use was answered: as if used once, except that two uses cannot both append.
 
-* Used once: the operation matters only if it left an entry: the one it is bound to, or one that fills a hole, or a
-  ``leave`` beyond the last known entry (``knowledge``). Those of one author that left no trace are interchangeable:
-  they get equal requests, of which the checker tries only the first.
-* Used again, and some use was told the first answer: then that answer is known, and with it where the first use took
-  effect. An operation that asked for something else was not the first use and changed nothing; one that asked for the
-  same either was, with that answer, or changed nothing.
-* Used again, and the others were told only that it is used up: then some use must have been the first, and its answer
-  does not matter: an entry, or any refusal, at any time.
-* Used again, and no use was told anything: as if used once, except that two uses leave no two entries.
+*Precision.* Linearizability is local (Herlihy and Wing 1990), so the split is exact for operations on one log.
+``cross_log_checks`` covers ids and operations on several logs. Each projected operation claims no more than the
+recorded one, so lost information can hide a violation but cannot create one. These facts are not used:
 
-If answers may have expired (``Knowledge.answers_expire``), the second case says nothing and all uses are tried.
+* that an operation without a recorded reply certainly happened, and which reply an operation of unknown outcome would
+  have received (the harness records neither);
+* that one ``create_chat`` of unknown outcome creates at most one of the chats whose first message no reply shows;
+* that chat lists must show a chat whose id no client learned;
+* that the author of an unobserved entry existed, unless its creation was acknowledged before the call or is impossible;
+* for a repeated transaction rejected with ``unknown-user``, any instant but the earliest possible one.
 
-*What is lost.* Linearizability is local (Herlihy and Wing 1990): for operations on one log each, the history is
-linearizable exactly if every projection is. Operations on several logs, and ids, which are ordered across logs, are
-judged in addition by ``across``, exactly but for the few cases named there. Whatever is lost makes the check more
-permissive, never less: each projected operation says less than the recorded one, so a violation found is one.
-
-Six further facts are not used, with the same effect. The first two are that an operation without a recorded reply
-certainly happened, and the answer that one of unknown outcome would have got: the harness records neither. One
-``create_chat`` of unknown outcome may be taken for the creation of several chats whose first message no answer shows. A
-chat whose id no client learnt is not missed in lists of chats. That the actor of an unseen effect existed by then is
-checked only if its creation had been acknowledged by the time of the call, or cannot have happened at all. And if a
-repeated transaction was refused because its actor was unknown, only the earliest possible instant of its uses is
-compared with the actor's creation.
-
-*Limit.* Answers to transactions expire by log time, and a chat's partition knows only the log time that its own ids
-show. So where all ids together show more than ``RETENTION_MS``, an answer may be forgotten at any later use of its
-transaction, unless the ids of both entries are too close (``sequential.remembering``). The model does not cover a
-history in which a transaction is used again that late, and the outcome of one of its uses is unknown or no later id
-shows the time. It does cover ids that leap because a leader's clock was ahead: a leap counts as one step of log time.
+*Limit.* Stored responses expire by log time, and a partition sees only the time in its own ids. So if all ids together
+span more than ``RETENTION_MS``, a response may be forgotten at any later use, unless the ids of the two entries are too
+close. The model does not cover a transaction that is reused that late if one of its uses has an unknown outcome or no
+later id shows the time. It does cover ids that jump because a leader's clock was ahead: a jump is one step of log time.
 """
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from harness.chat.oracle import contradictions
-from harness.chat.oracle.claims import NOTHING, Claim, claim_about
+from harness.chat.oracle.claims import NO_CLAIM, Claim, Claimed, claims_of
 from harness.chat.oracle.commands import (
     BY_TYPE,
     DIRECTORY,
-    About,
+    Target,
+    acknowledged_entry,
     changes_member,
     entry_of,
-    is_refused,
+    is_rejected,
     is_reuse,
-    made_by,
-    subject,
-    subject_of,
+    log_name,
+    log_of,
 )
 from harness.chat.oracle.contradictions import Contradiction
-from harness.chat.oracle.cross_log_checks import find_across
-from harness.chat.oracle.history_records import Call, Decoder
-from harness.chat.oracle.log_facts import Claimed, Evidence, Knowledge, content
-from harness.chat.oracle.spec_steps import Existence, LongReply, Memory, Request
-from linearizability import UNKNOWN, Operation, Outcome
-from linearizability.limits import watched_like
+from harness.chat.oracle.cross_log_checks import find_cross_log_contradiction
+from harness.chat.oracle.evidence import Evidence, ObservedLog, collect_evidence, content
+from harness.chat.oracle.history_records import Call
+from harness.chat.oracle.spec_steps import ByIdentity, Existence, Request, Retain
+from linearizability import UNKNOWN, Operation
 from linearizability.log.claims import NO_BOUND, Append, Claims, Look
 from spec import chat as spec
 
-UNSEEN = "\0unseen"
-"""Transaction and text of a message that no answer shows. No client of the harness uses it."""
+UNOBSERVED = "\0unseen"
+"""Replaces the transaction id and text of a message that no reply shows. No client uses this value."""
 
 
 class Label(NamedTuple):
-    """The name of a partition: a log, or the operations that contradict each other about it."""
+    """The label of a partition: a log, or a contradiction about it."""
 
     subject: str
     is_contradiction: bool = False
@@ -95,65 +80,51 @@ class Label(NamedTuple):
 
 
 def partitions(history: Sequence[Operation]) -> dict[Hashable, Sequence[Operation]]:
-    """One history for each log, and before them the contradiction that the rules find, if there is one.
+    """Return one partition per log, preceded by a contradiction if the rules find one.
 
-    It comes first because it is decided at once and explains best. Raises ``HistoryError`` for an operation that the
-    chat service does not have.
+    The contradiction comes first because it is decided at once and explains best. Raise ``HistoryError`` for a
+    malformed operation.
     """
-    knowledge = knowledge_of(history)
+    evidence = collect_evidence(history)
     parts: dict[Hashable, Sequence[Operation]] = {}
-    found = find_contradiction(knowledge)
+    found = find_contradiction(evidence)
     if found is not None:
-        parts[Label(found.assertions[0].subject, True)] = asserted(found)
-    for log in knowledge.logs:
-        operations = requests(knowledge, log)
+        parts[Label(found.assertions[0].subject, True)] = assertion_operations(found)
+    for log in evidence.logs:
+        operations = project(evidence, log)
         if operations:
-            parts[Label(subject_of(log))] = operations
+            parts[Label(log_name(log))] = operations
     return parts
-
-
-def knowledge_of(history: Sequence[Operation]) -> Knowledge:
-    """The knowledge in a history. A query without an answer says nothing and is left out."""
-    decoder = Decoder()
-    calls = [decoder.call(_as_told(op)) for op in history if op.outcome is not Outcome.FAIL]
-    return Knowledge(watched_like([call for call in calls if call.reply is not None or not call.is_query], history))
-
-
-def _as_told(op: Operation) -> Operation:
-    """The operation with a reply exactly if its outcome is known: so every reply is a fact."""
-    if (op.outcome is Outcome.OK) == (op.output is not UNKNOWN):
-        return op
-    return replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN)
 
 
 # --- contradictions ----------------------------------------------------------------------------------------------
 
 
-def find_contradiction(knowledge: Knowledge) -> Contradiction | None:
-    """The contradiction that could be noticed first; one between logs only if each log by itself has none."""
-    found = [one for log in knowledge.logs if (one := contradiction_in(knowledge, log)) is not None]
+def find_contradiction(evidence: Evidence) -> Contradiction | None:
+    """Return the earliest detectable contradiction within a log, or failing that one across logs."""
+    found = [one for log in evidence.logs if (one := contradiction_in(evidence, log)) is not None]
     if found:
-        return min(found, key=lambda c: c.noticed_ns)
-    return find_across(knowledge)
+        return min(found, key=lambda c: c.detected_ns)
+    return find_cross_log_contradiction(evidence)
 
 
-def contradiction_in(knowledge: Knowledge, log: int) -> Contradiction | None:
-    """The contradiction in one log that could be noticed first; None if there is none."""
-    evidence = knowledge.logs[log]
-    rules = contradictions.nogoods(evidence, knowledge.scopes, knowledge.fillers[log], knowledge.answers_expire)
-    bound = (Claimed(c, NOTHING) for c in knowledge.unanswered if knowledge.is_bound_to(c, log))
-    return contradictions.find(log, [*evidence.claimed, *bound], rules, subject_of(log))
+def contradiction_in(evidence: Evidence, log: int) -> Contradiction | None:
+    """Return the earliest detectable contradiction in one log, or None."""
+    observed = evidence.logs[log]
+    rules = contradictions.nogoods(observed, evidence.scopes)
+    bound = (Claimed(c, NO_CLAIM) for c in evidence.unanswered if evidence.is_bound_to(c, log))
+    return contradictions.find(log, [*observed.claimed, *bound], rules, log_name(log))
 
 
-def asserted(found: Contradiction) -> list[Operation]:
-    """The operations of a contradiction, with their assertions as inputs.
+def assertion_operations(found: Contradiction) -> list[Operation]:
+    """Return the operations of a contradiction, with their assertions as inputs.
 
-    The others show that one of unknown outcome has happened: it gets the last of their returns.
+    The other operations prove that one of unknown outcome happened, so it gets the last of their return times.
     """
     operations = [assertion.call.operation for assertion in found.assertions]
-    last = max(op.call if op.ret is None else op.ret for op in operations)
+    last = found.detected_ns
     projected = [
-        Operation(op.index, op.process, op.call, last if op.ret is None else op.ret, assertion, _told(assertion.call))
+        Operation(op.index, op.process, op.call, last if op.ret is None else op.ret, assertion, _output(assertion.call))
         for op, assertion in zip(operations, found.assertions, strict=True)
     ]
     return sorted(projected, key=lambda op: (op.call, op.index))
@@ -162,168 +133,165 @@ def asserted(found: Contradiction) -> list[Operation]:
 # --- requests ----------------------------------------------------------------------------------------------------
 
 
-def requests(knowledge: Knowledge, log: int) -> list[Operation]:
-    """The history of one log: every operation that concerns it, reduced to the part about this log."""
-    evidence = knowledge.logs[log]
-    projected = [_answered(knowledge, call, log, claim) for call, claim in evidence.claimed]
-    near = [call for call in knowledge.unanswered if knowledge.is_bound_to(call, log)] + knowledge.fillers[log]
+def project(evidence: Evidence, log: int) -> list[Operation]:
+    """Return the partition of one log: every operation that concerns it, reduced to that log."""
+    observed = evidence.logs[log]
+    projected = [_answered(evidence, call, log, claim) for call, claim in observed.claimed]
+    unanswered = [call for call in evidence.unanswered if evidence.is_bound_to(call, log)] + evidence.logs[log].fillers
     if log == DIRECTORY:
         here = {op.index for op in projected}
-        for call in knowledge.calls:
-            actor, exists = knowledge.existing.get(call.index, (-1, False))
-            if call.index not in here and actor in evidence.unplaced:
-                projected.append(_rewritten(call, Existence(call, actor, exists), _told(call)))
-        # The directory keeps the first answers to the creation of a chat, if they are asked for again.
-        repeated = (call for call in knowledge.unanswered if call.index in knowledge.repeated)
-        near += [call for call in repeated if BY_TYPE[type(call.command)].about is About.NEW_CHAT]
-    for call in sorted(near, key=lambda call: (call.operation.call, call.index)):
-        found = _unanswered(knowledge, call, log)
+        for call in evidence.calls:
+            actor, exists = evidence.actors.get(call, (-1, False))
+            if call.index not in here and actor in observed.unplaced:
+                projected.append(_projected(call, Existence(call, actor, exists), _output(call)))
+        # The directory stores the responses to repeated creations of chats.
+        repeated = (call for call in evidence.unanswered if call in evidence.repeated)
+        unanswered += [call for call in repeated if call.target is Target.NEW_CHAT]
+    for call in sorted(unanswered, key=lambda call: (call.operation.call, call.index)):
+        found = _unanswered(evidence, call, log)
         if found is not None:
-            projected.append(_rewritten(call, *found))
+            projected.append(_projected(call, *found))
     return projected
 
 
-def _answered(knowledge: Knowledge, call: Call, log: int, claim: Claim) -> Operation:
+def _answered(evidence: Evidence, call: Call, log: int, claim: Claim) -> Operation:
     reply = call.reply
     assert reply is not None
     if isinstance(reply, spec.Chats) and claim.flaw is None:
         if log == DIRECTORY:
             reply = spec.Chats((), reply.as_of)
-        else:  # the state of a chat's partition has one user, the actor: as_of is 1
+        else:  # a chat's partition has one user, the actor, so as_of is 1
             reply = spec.Chats(tuple(item for item in reply.items if item.chat_id == log), 1)
-    memory = Memory.ANSWER if call.index in knowledge.repeated else Memory.NOTHING
-    request = _with_answer(knowledge, call, log, claim, reply, memory)
-    return _rewritten(call, request, LongReply(reply) if isinstance(reply, spec.Messages) else reply)
+    retain = Retain.RESPONSE if call in evidence.repeated else Retain.NOTHING
+    request = _request_with_reply(evidence, call, log, claim, reply, retain)
+    return _projected(call, request, ByIdentity(reply) if isinstance(reply, spec.Messages) else reply)
 
 
-def _with_answer(
-    knowledge: Knowledge, call: Call, log: int, claim: Claim, reply: spec.Reply, memory: Memory
+def _request_with_reply(
+    evidence: Evidence, call: Call, log: int, claim: Claim, reply: spec.Reply, retain: Retain
 ) -> Request:
-    made = made_by(call.command, reply)
+    made = acknowledged_entry(call.command, reply)
     return Request(
         call,
         call.command,
-        knowledge.logs[log],
+        evidence.logs[log],
         claim,
         ids=(0 if made is None else made.message_id,),
-        actor_exists=(not is_refused(reply, "unknown-user"),),
-        memory=memory,
+        actor_exists=(not is_rejected(reply, "unknown-user"),),
+        retain=retain,
     )
 
 
-def _rewritten(call: Call, input: Request | Existence, output: object) -> Operation:
+def _projected(call: Call, input: Request | Existence, output: object) -> Operation:
     op = call.operation
     return Operation(op.index, op.process, op.call, op.ret, input, output, op.outcome)
 
 
-def _told(call: Call) -> object:
+def _output(call: Call) -> object:
     return UNKNOWN if call.reply is None else call.reply
 
 
 # --- operations of unknown outcome -------------------------------------------------------------------------------
 
 
-def _unanswered(knowledge: Knowledge, call: Call, log: int) -> tuple[Request, object] | None:
-    """The request of such an operation to a log, and its reply as far as that is known; None if it cannot matter."""
-    if call.index not in knowledge.repeated:
-        request = _used_once(knowledge, call, log)
+def _unanswered(evidence: Evidence, call: Call, log: int) -> tuple[Request, object] | None:
+    """Return the request and known output of a write of unknown outcome, or None if it cannot affect the log."""
+    if call not in evidence.repeated:
+        request = _single_use(evidence, call, log)
         return None if request is None else (request, UNKNOWN)
-    if not knowledge.answers_expire:
-        for use in knowledge.uses(call):
-            if use.reply is not None and not is_reuse(
-                use.reply
-            ):  # the first answer: all that got it were told the same
+    if not evidence.responses_expire:
+        for use in evidence.uses(call):
+            if use.reply is not None and not is_reuse(use.reply):  # the stored response
                 if use.command != call.command:
                     return None
-                claim = claim_about(use, log, False)
-                return _with_answer(knowledge, call, log, claim, use.reply, Memory.ANSWER), use.reply
-        left = entry_of(call.command)
-        shown = knowledge.left_by.get((subject(call.command), left.author, left.txn_id))
-        if shown is not None and content(shown[-1][1]) != content(left):
+                claim = claims_of(use, False).get(log, NO_CLAIM)
+                return _request_with_reply(evidence, call, log, claim, use.reply, Retain.RESPONSE), use.reply
+        entry = entry_of(call.command)
+        shown = evidence.written.get((log_of(call.command), entry.author, entry.txn_id))
+        if shown is not None and content(shown[-1][1]) != content(entry):
             return None  # another use was the first
-    return _used_again(knowledge, call, log), UNKNOWN
+    return _repeated_use(evidence, call, log), UNKNOWN
 
 
-def _used_once(knowledge: Knowledge, call: Call, log: int) -> Request | None:
-    evidence, command = knowledge.logs[log], call.command
-    if knowledge.is_bound_to(call, log):
-        position = knowledge.bound[call.index][1]
-        ids = (evidence.known[position].message_id,)
-        return Request(call, command, evidence, NOTHING, ids=ids, only=position, must_append=True)
-    kind = BY_TYPE[type(command)]
-    if kind.about is About.DIRECTORY:
-        if not evidence.unplaced and not evidence.holes:
+def _single_use(evidence: Evidence, call: Call, log: int) -> Request | None:
+    observed, command = evidence.logs[log], call.command
+    if evidence.is_bound_to(call, log):
+        position = evidence.bound[call][1]
+        ids = (observed.known[position].message_id,)
+        return Request(call, command, observed, NO_CLAIM, ids=ids, bound_to=position, must_append=True)
+    info = BY_TYPE[type(command)]
+    if info.target is Target.DIRECTORY:
+        if not observed.unplaced and not observed.holes:
             return None
     else:
-        left_until_ns = max((evidence.leavers.get(user, -1) for user in spec.moved_by(entry_of(command))), default=-1)
-        is_leaver = changes_member(command, False) and call.operation.call <= left_until_ns
-        if not is_leaver and not _may_fill(call, evidence):
+        leave_until_ns = max((observed.leavers.get(user, -1) for user in spec.moved_by(entry_of(command))), default=-1)
+        is_leaver = changes_member(command, False) and call.operation.call <= leave_until_ns
+        if not is_leaver and not _may_fill(call, observed):
             return None
-    if kind.about is About.CHAT:  # no answer shows its text: those of one author are interchangeable
-        shown = {"kind", kind.text} if kind.is_listed else {"kind"}
-        words = {name for name, value in command._asdict().items() if isinstance(value, str)} - shown
-        command = command._replace(**dict.fromkeys(words, UNSEEN))  # type: ignore[arg-type]
-    return Request(call, command, evidence, NOTHING, ids=_possible_ids(knowledge, call, log), must_append=True)
+    if info.target is Target.CHAT:  # no reply shows its text, so those of one author are interchangeable
+        shown = {"kind", info.text} if info.is_listed else {"kind"}
+        texts = {name for name, value in command._asdict().items() if isinstance(value, str)} - shown
+        command = command._replace(**dict.fromkeys(texts, UNOBSERVED))  # type: ignore[arg-type]
+    return Request(call, command, observed, NO_CLAIM, ids=_possible_ids(evidence, call, log), must_append=True)
 
 
-def _used_again(knowledge: Knowledge, call: Call, log: int) -> Request:
-    only: int | None = None
-    ids, exists = _possible_ids(knowledge, call, log), knowledge.may_exist(call)
-    if knowledge.is_bound_to(call, log) and not knowledge.answers_expire:
-        only, ids, exists = knowledge.bound[call.index][1], ids[:1], (True,)
+def _repeated_use(evidence: Evidence, call: Call, log: int) -> Request:
+    bound_to: int | None = None
+    ids, exists = _possible_ids(evidence, call, log), evidence.may_exist(call)
+    if evidence.is_bound_to(call, log) and not evidence.responses_expire:
+        bound_to, ids, exists = evidence.bound[call][1], ids[:1], (True,)
     return Request(
         call,
         call.command,
-        knowledge.logs[log],
-        NOTHING,
+        evidence.logs[log],
+        NO_CLAIM,
         ids=ids,
         actor_exists=exists,
-        memory=Memory.ANSWER if knowledge.answers_expire else Memory.USE,
-        only=only,
-        must_append=all(use.reply is None for use in knowledge.uses(call)),
+        retain=Retain.RESPONSE if evidence.responses_expire else Retain.USE,
+        bound_to=bound_to,
+        must_append=all(use.reply is None for use in evidence.uses(call)),
     )
 
 
-def _possible_ids(knowledge: Knowledge, call: Call, log: int) -> tuple[int, ...]:
-    """The ids that an entry of this operation may have; 0 for one that is unknown."""
-    if call.index in knowledge.bound:
-        of, position = knowledge.bound[call.index]
-        return (knowledge.logs[of].known[position].message_id, 0)
-    about = BY_TYPE[type(call.command)].about
-    if about is About.DIRECTORY:
-        return (*sorted(knowledge.logs[DIRECTORY].unplaced), 0)
-    return (log,) if about is About.NEW_CHAT and log != DIRECTORY else (0,)
+def _possible_ids(evidence: Evidence, call: Call, log: int) -> tuple[int, ...]:
+    """Return the ids that the entry of a write can have; 0 stands for an unknown id."""
+    if call in evidence.bound:
+        of, position = evidence.bound[call]
+        return (evidence.logs[of].known[position].message_id, 0)
+    about = call.target
+    if about is Target.DIRECTORY:
+        return (*sorted(evidence.logs[DIRECTORY].unplaced), 0)
+    return (log,) if about is Target.NEW_CHAT and log != DIRECTORY else (0,)
 
 
-def _may_fill(call: Call, evidence: Evidence) -> bool:
-    """Whether an operation that left no trace was called before the last hole was certainly filled."""
-    if not evidence.holes:
+def _may_fill(call: Call, observed: ObservedLog) -> bool:
+    """Return whether an unbound write was called before the last hole was certainly filled."""
+    if not observed.holes:
         return False
-    reached = evidence.reached(evidence.holes[-1])
+    reached = observed.reached(observed.holes[-1])
     return reached is None or call.operation.call <= reached[0]
 
 
 # --- lengths -----------------------------------------------------------------------------------------------------
 
 
-def logs_of(operations: Sequence[Operation]) -> dict[str, Claims]:
-    """The claims of all answers about the length of each log, by the log's name, in the types of
-    ``linearizability.log``; reports draw them.
+def length_claims(operations: Sequence[Operation]) -> dict[str, Claims]:
+    """Return the claims about each log's length, by log name, in the form that reports plot.
 
-    An operation whose window ends one higher than it began added the entry there; any other looked, and met a length in
-    its window. An operation of unknown outcome whose entry is shown added that entry.
+    An operation is an append if its window grows by one, or if it is bound to an entry. Any other one is an
+    observation.
     """
-    knowledge = knowledge_of(operations)
+    evidence = collect_evidence(operations)
     found: dict[int, Claims] = {}
-    for call in knowledge.calls:
-        said = list(knowledge.claims.get(call.index, ()))
-        if call.index in knowledge.bound:
-            log, position = knowledge.bound[call.index]
-            said.append((log, Claim(position - 1, position)))
-        for log, claim in said:
+    for call in evidence.calls:
+        by_log = list(evidence.claims.get(call, {}).items())
+        if call in evidence.bound:
+            log, position = evidence.bound[call]
+            by_log.append((log, Claim(position - 1, position)))
+        for log, claim in by_log:
             claims = found.setdefault(log, Claims())
-            is_answer_of_all = claim.most is None and len(claim.shows) == 1
-            if is_answer_of_all or (claim.most is not None and claim.least == claim.most + 1):
+            may_be_stored = claim.most is None and len(claim.entries) == 1
+            if may_be_stored or (claim.most is not None and claim.least == claim.most + 1):
                 claims.appends.append(Append(call.operation, claim.least, claim.least))
             else:
                 most = NO_BOUND if claim.most is None else claim.most

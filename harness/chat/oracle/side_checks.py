@@ -1,25 +1,24 @@
-"""Checks operations whose answers tell no length of a log, and leaves the rest of the history to the engines.
+"""Checks the replies that do not fit an append-only log, and removes them from the history for the later stages.
 
 Theory of operation
 -------------------
-*Look-ups of users.* A user is created once, and its id and name never change. So the answer to a look-up can be wrong
-in few ways, and each contradicts one other operation at most:
+*User lookups.* A user's id and name never change, so a lookup can be wrong in three ways: it shows a user that was not
+requested or whose creation no client had requested; it pairs an id and a name differently from another reply; or it
+omits a user that a reply showed before the lookup was called. The length that it reports is not checked.
 
-* it shows a user that was not asked for, or one that no client had asked to create when it returned;
-* it gives an id or a name to another user than the creation, or another look-up, did;
-* it lacks a user that some answer had shown before the look-up was called.
+*Direct chats.* Opening an existing direct chat changes nothing and must always return the same id.
 
-Concurrent operations contradict each other in none of these. The length that a look-up tells is not checked.
+*Opaque rejections.* A caller who may not read a chat does not learn its length: a rejection, or the reply to a leave by
+a non-member, reports 0 or the position of the caller's own leave or removal. Such a reply is wrong if the caller was
+certainly a member, or certainly existed. The operation is removed, unless its transaction is repeated: another use may
+have been rejected because of it, so it stays with an unknown outcome. Rejections that do report a length, as in release
+0.1, go to the later stages.
 
-*Direct chats.* An operation that opens an existing direct chat gets its id, and changes nothing. The id has to be the
-same each time.
-
-*Refusals.* A caller that may not read a chat learns nothing of its length: a refusal, or the answer that it was no
-member anyway, carries the number of the caller's own leave or removal, or 0 (``spec.chat``, *lengths are for members*).
-None of these operations changed anything, so the engines do not get them. The exception is an operation whose
-transaction another one used, too: it stays, as if its answer had been lost, because the other may have been refused for
-its sake. Such an answer is wrong if the caller was certainly a member, or the user certainly existed: this is checked
-here. An answer that does tell a length, as nodes of release 0.1 gave it, goes to the engines.
+*Deleted texts.* A deletion empties a message and its edits, but the later stages assume that entries never change. They
+get the history as if those texts had always been empty, in replies and in requests. Requests that were rejected for
+reusing the transaction with another text are removed. An empty message cannot be edited, so edits become reactions. The
+checks that this loses are made here: a text must not be shown after its deletion or be missing before the deletion was
+requested, and a deleted message must not be edited.
 """
 
 from __future__ import annotations
@@ -30,87 +29,83 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any, TypeAlias
 
-from harness.chat.oracle.commands import COMMANDS, MEMBERSHIP, About
-from harness.chat.oracle.contradictions import Contradiction, of_calls
-from harness.chat.oracle.deletions import without_deleted_texts
-from harness.chat.oracle.history_records import Call, Decoder
+from harness.chat.oracle.commands import COMMANDS, Target
+from harness.chat.oracle.contradictions import Contradiction, contradiction_of
+from harness.chat.oracle.history_records import DECODE_ERRORS, Call, Decoder
 from linearizability import UNKNOWN, Operation, Outcome
 from spec import chat as spec
 
-LOOK_UPS = frozenset(kind.name for kind in COMMANDS if kind.about is About.USERS)
-CREATIONS = frozenset(kind.name for kind in COMMANDS if kind.about is About.DIRECTORY)
-LEAVES = frozenset(kind.name for kind in COMMANDS if MEMBERSHIP.get(kind.appends, (None, None))[1] is False)
+LOOKUPS = frozenset(info.name for info in COMMANDS if info.target is Target.USERS)
+USER_CREATIONS = frozenset(info.name for info in COMMANDS if info.target is Target.DIRECTORY)
+LEAVES = frozenset(info.name for info in COMMANDS if info.kinds == ("leave",))
 
-REFUSED = ("rejected", "unchanged")
+NO_OP = ("rejected", "unchanged")
 SUBJECT = "the directory"
 
 Caller: TypeAlias = tuple[Any, Any]
-"""A chat and a user, as they were recorded."""
+"""A chat id and a user id, undecoded."""
 
 
-def beside_the_logs(operations: Sequence[Operation]) -> tuple[Contradiction | None, Sequence[Operation]]:
-    """A contradiction in answers that tell no length, or None; and the other operations: the same sequence if all are.
+def run_side_checks(operations: Sequence[Operation]) -> tuple[Contradiction | None, Sequence[Operation]]:
+    """Return the first contradiction that the side checks find, if any, and the operations for the later stages.
 
-    Raises ``HistoryError`` for a damaged record of a look-up, or of the creation of a user.
+    The sequence is returned unchanged if nothing is removed. Raise ``HistoryError`` for a malformed lookup or user
+    creation.
     """
-    wrong, operations = contradictions_beside_the_logs(operations)
+    wrong, operations = all_side_contradictions(operations)
     return next(wrong, None), operations
 
 
-def contradictions_beside_the_logs(
+def all_side_contradictions(
     operations: Sequence[Operation],
 ) -> tuple[Iterator[Contradiction], Sequence[Operation]]:
-    """Like ``beside_the_logs``, with all contradictions."""
-    texts, operations = without_deleted_texts(operations)
+    """Return all contradictions that the side checks find, and the operations for the later stages."""
+    texts, operations = _without_deleted_texts(operations)
     wrong: Iterator[Contradiction] = iter(texts)
-    look_ups = [op for op in operations if isinstance(op.input, tuple) and op.input[0] in LOOK_UPS]
-    if look_ups:
-        operations = [op for op in operations if op.input[0] not in LOOK_UPS]
-        wrong = chain(wrong, _wrong_look_ups(look_ups, operations))
-    refused = refusals(operations)
-    found = {op.index: op for op in operations if reply(op).get("type") == "chat_found"}
-    if not refused and not found:
+    lookups = [op for op in operations if isinstance(op.input, tuple) and op.input[0] in LOOKUPS]
+    if lookups:
+        operations = [op for op in operations if op.input[0] not in LOOKUPS]
+        wrong = chain(wrong, _wrong_lookups(lookups, operations))
+    rejected = opaque_rejections(operations)
+    found = {op.index: op for op in operations if type(op.output) is dict and op.output.get("type") == "chat_found"}
+    if not rejected and not found:
         return wrong, operations
     uses = Counter([op.input[1].get("txn_id") for op in operations if isinstance(op.input[1], dict)])
-    wrong = chain(wrong, _wrong_refusals(operations, refused, uses), _two_direct_chats(operations))
-    return wrong, _without(operations, {**refused, **found}, uses)
+    wrong = chain(wrong, _stale_rejections(operations, rejected, uses), _duplicate_direct_chats(operations))
+    return wrong, _without_hidden(operations, {**rejected, **found}, uses)
 
 
-# --- look-ups ----------------------------------------------------------------------------------------------------
+# --- lookups -----------------------------------------------------------------------------------------------------
 
 
-def _wrong_look_ups(look_ups: Sequence[Operation], others: Sequence[Operation]) -> Iterator[Contradiction]:
-    """The contradictions between a look-up and another operation, in the order of the look-ups' calls."""
+def _wrong_lookups(lookups: Sequence[Operation], others: Sequence[Operation]) -> Iterator[Contradiction]:
+    """Yield the contradictions that involve a user lookup, in call order."""
     decoder = Decoder()
-    answered = [decoder.call(op) for op in look_ups if op.outcome is Outcome.OK and op.output is not UNKNOWN]
+    answered = [decoder.call(op) for op in lookups if op.outcome is Outcome.OK and op.output is not UNKNOWN]
     if not answered:
         return
-    directory = _Directory([decoder.call(op) for op in others if op.input[0] in CREATIONS], answered)
+    directory = _Directory([decoder.call(op) for op in others if op.input[0] in USER_CREATIONS], answered)
     for call in answered:
         yield from directory.contradictions(call)
 
 
 class _Directory:
-    """The users that creations and look-ups show.
+    """The users that creations and lookups show, each with the first operation that returned it."""
 
-    ``asked``     by name: the earliest call that asked to create it;
-    ``by_id``, ``by_name``  each user with the operation that told of it first, by its return.
-    """
-
-    def __init__(self, creations: Sequence[Call], look_ups: Sequence[Call]) -> None:
-        self.asked: dict[str, int] = {}
+    def __init__(self, creations: Sequence[Call], lookups: Sequence[Call]) -> None:
+        self.requested: dict[str, int] = {}  # name -> the earliest call that requested its creation
         for call in creations:
             assert isinstance(call.command, spec.CreateUser)
             name = call.command.username
-            self.asked[name] = min(call.operation.call, self.asked.get(name, call.operation.call))
+            self.requested[name] = min(call.operation.call, self.requested.get(name, call.operation.call))
         self.by_id: dict[int, tuple[spec.User, Call]] = {}
         self.by_name: dict[str, tuple[spec.User, Call]] = {}
-        for call in (*sorted(creations, key=_returned), *sorted(look_ups, key=_returned)):
-            for user in _shown(call):
+        for call in (*sorted(creations, key=_returned), *sorted(lookups, key=_returned)):
+            for user in _users_shown(call):
                 self._learn(user, call)
 
     def _learn(self, user: spec.User, call: Call) -> None:
-        """Creations come first: they decide the user's id and name. The first return decides since when it is known."""
+        """Record a user. The first record fixes its id and name; the earliest return fixes since when it exists."""
         known, other = self.by_id.setdefault(user.user_id, (user, call))
         if known == user and _returned(call) < _returned(other):
             self.by_id[user.user_id] = (user, call)
@@ -119,44 +114,49 @@ class _Directory:
             self.by_name[user.username] = (user, call)
 
     def contradictions(self, call: Call) -> Iterator[Contradiction]:
-        """The contradictions between one look-up and the known users."""
+        """Yield the contradictions between one lookup and the known users."""
         command, reply = call.command, call.reply
-        shown = _shown(call)
+        shown = _users_shown(call)
         if isinstance(reply, spec.Rejected):
             if isinstance(command, spec.FindUser) or reply.reason != "unknown-user":
-                yield of_calls("impossible-reply", "a look-up cannot be refused so", SUBJECT, call)
+                yield contradiction_of("impossible-reply", "a lookup cannot be rejected for this reason", SUBJECT, call)
                 return
             missing = [self.by_id.get(command.actor)]  # type: ignore[union-attr]
         elif not isinstance(reply, spec.Users):
-            yield of_calls("impossible-reply", "a look-up cannot be answered so", SUBJECT, call)
+            yield contradiction_of("impossible-reply", "a lookup cannot return this type of reply", SUBJECT, call)
             return
         elif isinstance(command, spec.FindUser):
             if any(user.username != command.username for user in shown) or len(shown) > 1:
-                yield of_calls("impossible-reply", "the look-up shows what was not asked for", SUBJECT, call)
+                yield contradiction_of(
+                    "impossible-reply", "the lookup shows a user that was not requested", SUBJECT, call
+                )
             missing = [] if shown else [self.by_name.get(command.username)]
         else:
             assert isinstance(command, spec.LookUpUsers)
             ids = [user.user_id for user in shown]
             if ids != sorted(set(ids) & set(command.user_ids)):
-                yield of_calls("impossible-reply", "the look-up shows what was not asked for", SUBJECT, call)
+                yield contradiction_of(
+                    "impossible-reply", "the lookup shows a user that was not requested", SUBJECT, call
+                )
             missing = [self.by_id.get(user_id) for user_id in command.user_ids if user_id not in ids]
 
         for user in shown:
-            for known, teller in (self.by_id[user.user_id], self.by_name[user.username]):
+            for known, source in (self.by_id[user.user_id], self.by_name[user.username]):
                 if known != user:
-                    words = f"user {known.user_id} is {known.username!r}, and user {user.user_id} {user.username!r}"
-                    yield of_calls("diverged", words, SUBJECT, teller, call)
-            if self.asked.get(user.username, _returned(call) + 1) > _returned(call):
-                words = f"nobody had asked to create {user.username!r} when the look-up that shows it returned"
-                yield of_calls("phantom-message", words, SUBJECT, call)
+                    reason = f"user {known.user_id} is {known.username!r}, and user {user.user_id} {user.username!r}"
+                    yield contradiction_of("diverged", reason, SUBJECT, source, call)
+            if self.requested.get(user.username, _returned(call) + 1) > _returned(call):
+                reason = f"the lookup returned {user.username!r} before any client requested its creation"
+                yield contradiction_of("phantom-message", reason, SUBJECT, call)
         for one in missing:
             if one is not None and _returned(one[1]) < call.operation.call:
-                words = f"user {one[0].user_id}, {one[0].username!r}, was known before the look-up without it began"
-                yield of_calls("stale-read", words, SUBJECT, one[1], call)
+                reason = (
+                    f"user {one[0].user_id}, {one[0].username!r}, existed before the lookup that omits it was called"
+                )
+                yield contradiction_of("stale-read", reason, SUBJECT, one[1], call)
 
 
-def _shown(call: Call) -> tuple[spec.User, ...]:
-    """The users that an operation's answer shows."""
+def _users_shown(call: Call) -> tuple[spec.User, ...]:
     if isinstance(call.reply, spec.UserCreated) and isinstance(call.command, spec.CreateUser):
         return (spec.User(call.reply.user_id, call.command.username),)
     return call.reply.items if isinstance(call.reply, spec.Users) else ()
@@ -169,59 +169,59 @@ def _returned(call: Call) -> float:
 # --- direct chats ------------------------------------------------------------------------------------------------
 
 
-def _two_direct_chats(operations: Sequence[Operation]) -> Iterator[Contradiction]:
-    """Pairs of operations that were told different direct chats of the same people."""
+def _duplicate_direct_chats(operations: Sequence[Operation]) -> Iterator[Contradiction]:
+    """Yield the pairs of operations that got different direct chats for the same users."""
     first: dict[frozenset[Any], Operation] = {}
     for op in operations:
-        if op.input[0] == "open_direct" and "chat_id" in reply(op):
-            people = frozenset((op.input[1].get("actor"), op.input[1].get("user_id")))
-            other = first.setdefault(people, op)
-            if reply(other)["chat_id"] != reply(op)["chat_id"]:
-                words = "the same people have two direct chats"
-                yield of_calls("diverged", words, SUBJECT, *map(Decoder().call, (other, op)))
+        if op.input[0] == "open_direct" and "chat_id" in _reply(op):
+            users = frozenset((op.input[1].get("actor"), op.input[1].get("user_id")))
+            other = first.setdefault(users, op)
+            if _reply(other)["chat_id"] != _reply(op)["chat_id"]:
+                reason = "the same users have two direct chats"
+                yield contradiction_of("diverged", reason, SUBJECT, *map(Decoder().call, (other, op)))
 
 
-# --- refusals ----------------------------------------------------------------------------------------------------
+# --- rejections --------------------------------------------------------------------------------------------------
 
 
-def refusals(operations: Sequence[Operation]) -> Mapping[int, Operation]:
-    """The operations on chats, by index, that changed nothing and whose answers tell no length."""
+def opaque_rejections(operations: Sequence[Operation]) -> Mapping[int, Operation]:
+    """Return, by index, the operations on chats that changed nothing and whose replies hide the length."""
     suspects = []
     for op in operations:
-        answer = op.output
+        output = op.output
         if (
-            type(answer) is dict
-            and (kind := answer.get("type")) in REFUSED
+            type(output) is dict
+            and (kind := output.get("type")) in NO_OP
             and (kind == "rejected" or op.input[0] in LEAVES)
-            and answer.get("reason") != "unknown-chat"  # truly decided at the length 0
-            and caller(op)[0] is not None
+            and output.get("reason") != "unknown-chat"  # really decided at length 0
+            and _caller(op)[0] is not None
         ):
             suspects.append(op)
     if not suspects:
         return {}
-    # Chat, user, and the number of the leave or removal; None if its answer was lost.
-    left = {(*who, reply(op).get("seq")) for op in operations if (who := _leaver(op)) is not None}
+    # Chat, user and position of each leave or removal; the position is None if the reply was lost.
+    left = {(*who, _reply(op).get("seq")) for who, op in _leaves(operations)}
     return {op.index: op for op in suspects if (n := op.output.get("as_of")) == 0 or _may_be_leave(op, n, left)}
 
 
-def _leaver(op: Operation) -> Caller | None:
-    """The chat and the user of a leave or removal that this operation made, or may have made; None if it made none."""
-    f, request = op.input
-    if reply(op).get("type") in REFUSED or type(request) is not dict:
-        return None
-    if request.get("kind") == "remove":
-        return request.get("chat"), request.get("user_id")
-    return caller(op) if f in LEAVES else None
+def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation]]:
+    """Yield each operation that may have caused a leave or removal, with the chat and the affected user."""
+    for op in operations:
+        f, request = op.input
+        if type(request) is dict:
+            is_removal = request.get("kind") == "remove"
+            if (is_removal or f in LEAVES) and _reply(op).get("type") not in NO_OP:
+                yield (request.get("chat"), request.get("user_id" if is_removal else "actor")), op
 
 
 def _may_be_leave(op: Operation, as_of: Any, left: set[tuple[Any, ...]]) -> bool:
-    return (*caller(op), as_of) in left or (*caller(op), None) in left
+    return (*_caller(op), as_of) in left or (*_caller(op), None) in left
 
 
-def _without(
+def _without_hidden(
     operations: Sequence[Operation], hidden: Mapping[int, Operation], uses: Counter[str | None]
 ) -> Sequence[Operation]:
-    """The operations that have a place in a log."""
+    """Remove the hidden operations, except that those with a repeated transaction only lose their outcome."""
     kept = []
     for op in operations:
         if op.index not in hidden:
@@ -231,74 +231,207 @@ def _without(
     return kept
 
 
-def _wrong_refusals(
+def _stale_rejections(
     operations: Sequence[Operation], hidden: Mapping[int, Operation], uses: Counter[str | None]
 ) -> Iterator[Contradiction]:
-    """Each refusal that contradicts an earlier answer. It was decided on an older state: a stale read."""
-    refused = {caller(op) for op in hidden.values()}
+    """Yield a stale read for each opaque rejection that contradicts an earlier reply."""
+    rejected = {_caller(op) for op in hidden.values()}
     members: defaultdict[Caller, list[Operation]] = defaultdict(list)  # operations that show a membership
     leaves: defaultdict[Caller, list[Operation]] = defaultdict(list)  # removals, too
     created: dict[Any, Operation] = {}  # user -> its creation
     for op in operations:
-        answer = reply(op)
-        kind = answer.get("type")
+        output = op.output
+        kind = output.get("type") if type(output) is dict else None
         if kind == "user_created":
-            created.setdefault(answer.get("user_id"), op)
+            created.setdefault(output.get("user_id"), op)
         elif kind == "chat_created":
             if not _is_repeated(op, uses):
-                members[answer.get("chat_id"), caller(op)[1]].append(op)
+                members[output.get("chat_id"), _caller(op)[1]].append(op)
         elif (
-            (who := caller(op)) in refused
-            and kind not in (None, "rejected")
+            kind not in (None, "rejected")
+            and (who := _caller(op)) in rejected
             and op.input[0] not in LEAVES
             and not _is_repeated(op, uses)
         ):
             members[who].append(op)
-        if (gone := _leaver(op)) in refused and gone is not None:
-            leaves[gone].append(op)
+    for who, op in _leaves(operations):
+        leaves[who].append(op)
     decoder = Decoder()
     for op in hidden.values():
         if _is_repeated(op, uses):
             continue
-        chat, user = caller(op)
-        if reply(op).get("reason") == "unknown-user":
+        chat, user = _caller(op)
+        if _reply(op).get("reason") == "unknown-user":
             shown = created.get(user)
-            words = f"user {user} was rejected as unknown after it had been created"
-        elif reply(op).get("reason") in (None, "not-a-member"):
+            reason = f"user {user} was rejected as unknown after it had been created"
+        elif _reply(op).get("reason") in (None, "not-a-member"):
             shown = _last_before(op, members[chat, user])
-            words = f"user {user} was treated as a non-member, but had joined before and had not left"
+            reason = f"user {user} was treated as a non-member, but had joined before and had not left"
             if shown is not None and any(_may_lie_between(shown, leave, op) for leave in leaves[chat, user]):
                 continue
         else:
             continue
         if shown is not None and shown.ret is not None and shown.ret < op.call:
-            yield of_calls("stale-read", words, f"chat {chat}", decoder.call(shown), decoder.call(op))
+            yield contradiction_of("stale-read", reason, f"chat {chat}", decoder.call(shown), decoder.call(op))
 
 
-def reply(op: Operation) -> Mapping[str, Any]:
-    """The reply as it was recorded; empty if there is none."""
+def _reply(op: Operation) -> Mapping[str, Any]:
+    """Return the undecoded reply, or an empty mapping if there is none."""
     return op.output if type(op.output) is dict else {}
 
 
-def caller(op: Operation) -> Caller:
+def _caller(op: Operation) -> Caller:
     request = op.input[1]
     return (request.get("chat"), request.get("actor")) if type(request) is dict else (None, None)
 
 
 def _is_repeated(op: Operation, uses: Counter[str | None]) -> bool:
-    """Whether the answer may be the first one to its transaction, and older than the operation. The same id in another
-    chat, or of another user, does no harm here."""
+    """Return whether the reply may be a stored response. Ignoring the scope of the id only skips some checks."""
     txn_id = op.input[1].get("txn_id") if type(op.input[1]) is dict else None
     return txn_id is not None and uses[txn_id] > 1
 
 
 def _last_before(op: Operation, others: Sequence[Operation]) -> Operation | None:
-    """The operation that returned last before ``op`` was called."""
+    """Return the operation that returned last before ``op`` was called."""
     before = [other for other in others if other.ret is not None and other.ret < op.call]
     return max(before, key=lambda other: other.ret or 0, default=None)
 
 
 def _may_lie_between(earlier: Operation, op: Operation, later: Operation) -> bool:
-    """Whether ``op`` may have happened after ``earlier`` and before ``later``."""
+    """Return whether ``op`` can have taken effect after ``earlier`` and before ``later``."""
     after_earlier = op.ret is None or op.ret >= earlier.call
     return after_earlier and (later.ret is None or op.call <= later.ret)
+
+
+# --- deleted texts -------------------------------------------------------------------------------------------------
+
+MessageKey: TypeAlias = tuple[Any, int | None]
+"""A chat id and a sequence number, undecoded."""
+
+DELETABLE = ("text", "reply")
+"""Kinds of messages that can be deleted."""
+
+UNRESTRICTED_KIND = "react"
+"""The kind of message that any member may send about any message, even a deleted one."""
+
+
+def _without_deleted_texts(operations: Sequence[Operation]) -> tuple[list[Contradiction], Sequence[Operation]]:
+    """Return the contradictions about deleted texts, and the history with those texts emptied."""
+    deletions = _deletions(operations)
+    if not deletions:
+        return [], operations
+    try:
+        texts = _DeletedTexts(operations, deletions)
+        return list(texts.contradictions()), list(texts.emptied())
+    except DECODE_ERRORS:
+        return [], operations  # the decoder reports the error
+
+
+def _deletions(operations: Sequence[Operation]) -> Mapping[MessageKey, list[Operation]]:
+    """Return, for each message, the operations that deleted it or may have."""
+    found: defaultdict[MessageKey, list[Operation]] = defaultdict(list)
+    for op in operations:
+        f, request = op.input if type(op.input) is tuple else ("", None)
+        if (
+            f == "send_about"
+            and type(request) is dict
+            and request.get("kind") == "delete"
+            and _reply_type(op) != "rejected"
+        ):
+            found[request.get("chat"), request.get("seq")].append(op)
+    return found
+
+
+class _DeletedTexts:
+    def __init__(self, operations: Sequence[Operation], deletions: Mapping[MessageKey, list[Operation]]) -> None:
+        self._operations = operations
+        self._deletions = deletions
+        self._items: dict[str, Any] = {}  # by message id, without their texts
+        # Chat, author and transaction id of each deleted message.
+        self._transactions = {(chat, *writer) for chat, seq, writer in self._writers() if (chat, seq) in deletions}
+
+    def _writers(self) -> Iterator[tuple[Any, int, tuple[Any, Any]]]:
+        for op in self._operations:
+            f, request = op.input
+            if _reply_type(op) == "posted" and (f == "send" or request.get("kind") == "reply"):
+                yield request["chat"], op.output["seq"], (request["actor"], request["txn_id"])
+            for item in _messages_shown(op):
+                if item["kind"] in DELETABLE:
+                    yield request["chat"], item["seq"], (item["author"], item["txn_id"])
+
+    def emptied(self) -> Iterator[Operation]:
+        """Yield the operations as if the deleted texts had always been empty."""
+        for op in self._operations:
+            f, request = op.input
+            if f in ("send", "send_about"):
+                is_edit = self._edited(op) in self._deletions
+                if is_edit or (request["chat"], request["actor"], request["txn_id"]) in self._transactions:
+                    if _reply_type(op) == "rejected" and op.output["reason"] == "transaction-reused":
+                        continue
+                    without = {"text" if f == "send" else "remark": ""}
+                    if is_edit and _reply_type(op) != "rejected":
+                        without["kind"] = UNRESTRICTED_KIND
+                    yield replace(op, input=(f, request | without))
+                    continue
+            items = _messages_shown(op)
+            are_gone = [self._key(request["chat"], item) in self._deletions for item in items]
+            if any(are_gone):
+                shown = [self._without_text(item) if gone else item for item, gone in zip(items, are_gone, strict=True)]
+                yield replace(op, output=op.output | {"items": shown})
+            else:
+                yield op
+
+    @staticmethod
+    def _edited(op: Operation) -> MessageKey:
+        """Return the key of the message that a request edits; for other requests, a key that matches none."""
+        f, request = op.input
+        return request["chat"], request["seq"] if f == "send_about" and request["kind"] == "edit" else None
+
+    def _key(self, chat: Any, item: Any) -> MessageKey:
+        """Return the key of the message whose deletion empties this one: itself, or the message that it edits."""
+        if item["kind"] == "edit":
+            return chat, int(item["text"].partition(" ")[0])
+        return chat, item["seq"] if item["kind"] in DELETABLE else None
+
+    def _without_text(self, item: Any) -> Any:
+        """Return the message without its text. Equal messages share one object, for cheap comparison."""
+        kind = UNRESTRICTED_KIND if item["kind"] == "edit" else item["kind"]
+        emptied = item | {"kind": kind, "text": spec.without_text(item["kind"], item["text"])}
+        known = self._items.setdefault(item["message_id"], emptied)
+        return known if known == emptied else emptied
+
+    def contradictions(self) -> Iterator[Contradiction]:
+        """Yield texts that are shown after their deletion or missing before it, and late edits."""
+        for op in self._operations:
+            for one in self._deletions.get(self._edited(op), ()) if _reply_type(op) == "posted" else ():
+                if _reply_type(one) == "posted" and one.output["seq"] < op.output["seq"]:
+                    yield _deleted_text_violation(
+                        f"message {one.input[1]['seq']} was edited after its deletion", op.output, one, op
+                    )
+            for item in _messages_shown(op):
+                deletions = self._deletions.get(self._key(op.input[1]["chat"], item), ())
+                if item["text"] == spec.without_text(item["kind"], item["text"]):
+                    if deletions and all(op.ret is not None and op.ret < one.call for one in deletions):
+                        reason = (
+                            f"the text of message {item['seq']} was missing before any client requested its deletion"
+                        )
+                        yield _deleted_text_violation(reason, item, op, *deletions[:1])
+                    continue
+                for one in deletions:
+                    if _reply_type(one) == "posted" and item["seq"] < one.output["seq"] <= op.output["as_of"]:
+                        yield _deleted_text_violation(
+                            f"the text of message {item['seq']} is shown after its deletion", item, one, op
+                        )
+
+
+def _deleted_text_violation(reason: str, item: Any, *operations: Operation) -> Contradiction:
+    decoder = Decoder()
+    return contradiction_of("deleted-text", reason, f"message {item['message_id']}", *map(decoder.call, operations))
+
+
+def _reply_type(op: Operation) -> Any:
+    return op.output.get("type") if type(op.output) is dict else None
+
+
+def _messages_shown(op: Operation) -> Sequence[Any]:
+    return op.output["items"] if _reply_type(op) == "messages" else ()

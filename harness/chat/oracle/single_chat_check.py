@@ -1,21 +1,16 @@
-"""One chat at a time: finds the violation in a long history in a fraction of the time that the whole would take.
+"""Finds a violation in a long history quickly, by checking one chat at a time.
 
 Theory of operation
 -------------------
-A history without an order (``whole``) is mostly wrong in one place. Finding the reason (``contradictions``) takes ten
-times as long as finding that there is no order, and memory for every reply. So the history is divided first: each chat
-gets the operations on it, with all that created users and chats. The other operations touch neither this chat nor the
-directory, so a contradiction in such a part is one of the whole history. ``whole`` decides each part once more, and the
-reason is looked for only in parts without an order.
+An invalid history is usually wrong in one place. The rules take ten times as long as ``total_order`` and need memory
+for every reply, so the history is split first. Each part has the operations on one chat and all creations of users and
+chats. Chat lists are omitted, which only removes constraints, so a contradiction in a part is one in the whole history.
+The rules run only on the parts for which ``total_order`` finds no order.
 
-*Lists of chats* speak of many chats, and are left out: that makes a history say less, and never more.
-
-*Limits.* Some violations are left to the partitions, which check everything: those in the directory or between chats,
-those that only lists show or only a search finds, and all in histories in which answers may have expired. Expiry
-depends on the ids of all chats, so it is decided here for the whole history, and more strictly than there.
-
-The contradiction that comes out is judged by the checker like any other: this module only chooses where to look. Of
-several it may be another than the partitions would have named.
+The checker still confirms the contradiction, which may differ from the one that the full check would report. The full
+check remains necessary for violations in the directory or across chats, those that only chat lists show or only the
+search finds, and histories in which responses may have expired. Expiry depends on the ids of all chats, so it is
+estimated here for the whole history, more conservatively than in ``evidence``.
 """
 
 from __future__ import annotations
@@ -24,11 +19,12 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from harness.chat.oracle.commands import BY_NAME, NEW_ID, About
+from harness.chat.oracle.commands import BY_NAME, NEW_ID, Target
 from harness.chat.oracle.contradictions import Contradiction
-from harness.chat.oracle.history_records import NOT_AS_RECORDED, id_of
-from harness.chat.oracle.projection import contradiction_in, knowledge_of
-from harness.chat.oracle.total_order import check_whole
+from harness.chat.oracle.evidence import collect_evidence
+from harness.chat.oracle.history_records import DECODE_ERRORS, parse_id
+from harness.chat.oracle.projection import contradiction_in
+from harness.chat.oracle.total_order import check_total_order
 from linearizability import UNKNOWN, Operation, Outcome
 from linearizability.limits import ticking, watched_like
 from spec import chat as spec
@@ -36,15 +32,14 @@ from spec import chat as spec
 METHOD = "one chat at a time"
 
 LONG = 20_000
-"""Number of operations. A shorter history is checked as a whole: that takes no more than a second or two, and finds the
-contradiction that could be noticed first."""
+"""The number of operations from which this check runs. The full check of fewer takes at most a second or two."""
 
 
-class _Divided:
-    """A history by chat: numbers of operations, ascending."""
+class _ByChat:
+    """The operation numbers of a history, grouped by chat."""
 
     def __init__(self, operations: Sequence[Operation], tick: Callable[[], None]) -> None:
-        """Raises one of ``NOT_AS_RECORDED`` for a damaged record."""
+        """Raise one of ``DECODE_ERRORS`` for a malformed record."""
         self._operations = operations
         self._creations: list[int] = []
         self._of_chat: dict[int, list[int]] = defaultdict(list)
@@ -54,20 +49,20 @@ class _Divided:
             if op.outcome is Outcome.FAIL:
                 continue
             if op.output is not UNKNOWN:
-                self._take_ids(op.output)
-            about = BY_NAME[f].about
-            if about is About.CHAT:
-                self._of_chat[id_of(request["chat"])].append(number)
-            elif about is not About.OWN_CHATS:
+                self._note_ids(op.output)
+            target = BY_NAME[f].target
+            if target is Target.CHAT:
+                self._of_chat[parse_id(request["chat"])].append(number)
+            elif target is not Target.OWN_CHATS:
                 self._creations.append(number)
 
-    def _take_ids(self, reply: Any) -> None:
+    def _note_ids(self, reply: Any) -> None:
         items = reply.get("items") if reply["type"] == "messages" else None
         shown = (items[0], items[-1]) if items else (reply,)
-        for told in shown:
+        for record in shown:
             for field in NEW_ID.values():
-                if field in told:
-                    made = id_of(told[field])
+                if field in record:
+                    made = parse_id(record[field])
                     self._first_id = min(self._first_id or made, made)
                     self._last_id = max(self._last_id, made)
 
@@ -76,31 +71,28 @@ class _Divided:
         return sorted(self._of_chat)
 
     @property
-    def answers_may_expire(self) -> bool:
+    def responses_may_expire(self) -> bool:
         return (self._last_id >> spec.TIME_SHIFT) - (self._first_id >> spec.TIME_SHIFT) > spec.RETENTION_MS
 
-    def about(self, chat: int) -> list[Operation]:
-        """The operations on a chat, and those that created users and chats; in the order of their calls."""
+    def part(self, chat: int) -> list[Operation]:
+        """Return the operations on a chat and all creations of users and chats, in call order."""
         return [self._operations[number] for number in sorted([*self._creations, *self._of_chat[chat]])]
 
 
 def first_contradiction(operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:
-    """The contradiction within a single chat that could be noticed first; None if none was found.
-
-    ``operations`` in the order of their calls.
-    """
+    """Return the earliest detectable contradiction within one chat, or None. Requires call order."""
     try:
-        divided = _Divided(operations, tick)
-    except NOT_AS_RECORDED:
-        return None  # the decoder reports the damage
-    if len(divided.chats) < 2 or divided.answers_may_expire:
+        by_chat = _ByChat(operations, tick)
+    except DECODE_ERRORS:
+        return None  # the decoder reports the error
+    if len(by_chat.chats) < 2 or by_chat.responses_may_expire:
         return None
     found: list[Contradiction] = []
-    for chat in divided.chats:
-        about = watched_like(divided.about(chat), operations)
-        if check_whole(about, tick) is None:
-            knowledge = knowledge_of(about)
-            contradiction = contradiction_in(knowledge, chat) if chat in knowledge.logs else None
+    for chat in by_chat.chats:
+        part = watched_like(by_chat.part(chat), operations)
+        if check_total_order(part, tick) is None:
+            evidence = collect_evidence(part)
+            contradiction = contradiction_in(evidence, chat) if chat in evidence.logs else None
             if contradiction is not None:
                 found.append(contradiction)
-    return min(found, key=lambda c: c.noticed_ns, default=None)
+    return min(found, key=lambda c: c.detected_ns, default=None)

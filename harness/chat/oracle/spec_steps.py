@@ -1,25 +1,18 @@
-"""Steps: one operation on one log, carried out by ``spec.chat.apply``.
+"""The step function of the search: applies one operation to one log with ``spec.chat.apply``.
 
 Theory of operation
 -------------------
-The state of a partition is a ``spec.chat.State`` that holds one log: the directory's users, or one chat. Each step is
-``spec.chat.apply`` on that state, and its reply is compared with the recorded one. Nothing else here can change a
-verdict:
+The state of a partition is a ``spec.chat.State`` that holds only the directory or one chat. A step applies the command
+and compares the reply with the recorded one. The following adjustments do not change the verdict:
 
-* **The stamp.** Ids enter the specification with the command. The stamp of a step is the id that the history shows
-  for the entry (the acknowledged one, or the one known of an operation of unknown outcome), and 0 if it shows none:
-  the specification then gives the next id, the smallest possible.
-* **The actor.** A chat's partition keeps no users: the state has the actor only during the step, and not even then if
-  the recorded answer is ``unknown-user``. The directory's partition and ``across`` check that actors exist when they
-  should (``projection``).
-* **Answers.** The first answer to a transaction is kept only if the history uses the transaction again. The others are
-  never asked for, so leaving them out is invisible; it keeps the table of answers, which the specification scans,
-  short. If all other uses were told only that the transaction is used up, its answer is kept without its content.
-* **Evidence.** A step that lengthens the log is refused if the new entry is not the known one, or if there is neither
-  a known entry nor a hole (``knowledge`` says why this is exact). And an answer that tells the length of the log is
-  compared with the length before anything else, which only saves time.
-
-States are hashed by length, greatest id, number of members and of answers, and compared in full.
+* **Ids.** A step proposes the id that the history shows for its entry. If there is none it proposes 0, and the
+  specification assigns the smallest possible id.
+* **Actors.** A chat's partition stores no users. The actor is added for the step, unless the reply is ``unknown-user``.
+  The directory's partition and ``cross_log_checks`` check that actors exist.
+* **Stored responses.** A response is kept only if its transaction is repeated, which keeps the table that the
+  specification scans short. If the other uses got only ``transaction-reused``, its content is dropped.
+* **Evidence.** A step may append only the known entry of a position or fill a hole (see ``evidence``). To save time, a
+  reported length is compared before the command is applied.
 """
 
 from __future__ import annotations
@@ -31,14 +24,14 @@ from typing import Any
 
 from harness.chat.oracle.claims import Claim
 from harness.chat.oracle.commands import DIRECTORY, NEW_ID, changes_member, entry_of, is_reuse
+from harness.chat.oracle.evidence import RETENTION, ObservedLog
 from harness.chat.oracle.history_records import Call
-from harness.chat.oracle.log_facts import RETENTION, Evidence
 from linearizability import UNKNOWN
 from spec import chat as spec
 
 
 class LogState:
-    """A specification state that holds one log, with its hash at hand. Immutable."""
+    """An immutable specification state that holds one log. Hashed by a few counts, and compared in full."""
 
     __slots__ = ("_hash", "length", "spec")
 
@@ -58,55 +51,46 @@ class LogState:
         return f"LogState({self.length} entries, greatest id {self.spec.last_id})"
 
 
-NOT_TOLD = spec.Unchanged(0)
-"""Stands for an answer that no use of the transaction was told: which one it was makes no difference."""
+UNOBSERVED_REPLY = spec.Unchanged(0)
+"""Placeholder for a stored response that no use of the transaction received."""
 
 START = LogState(spec.initial(), 0)
-"""The state in which nothing exists."""
 
 
-class Memory(enum.Enum):
-    """The part of an operation's answer that must be kept."""
+class Retain(enum.Enum):
+    """How much of an operation's response the state must keep."""
 
-    NOTHING = "nothing"  # its transaction is not used again
-    USE = "use"  # its transaction is used again, but no use was told this answer
-    ANSWER = "answer"
+    NOTHING = "nothing"  # the transaction is not repeated
+    USE = "use"  # it is repeated, but no use received this response
+    RESPONSE = "answer"
 
 
 @dataclass(eq=False, slots=True)
 class Request:
-    """The part of one operation that concerns one log: the input of an operation in the model's partitions.
-
-    ``ids``         the stamps it may have had: mostly one; several if its outcome is unknown and it may have created
-                    one of several users
-    ``actor_exists`` the possibilities to be tried
-    ``memory``      the part of its answer that must be kept
-    ``only``        the position that its entry is known to have, if its outcome is unknown
-    ``must_append`` whether it matters only if it leaves an entry; of operations of unknown outcome
-    """
+    """The part of an operation that concerns one log, as input for the search."""
 
     call: Call
     command: spec.Command
-    evidence: Evidence
+    observed: ObservedLog
     claim: Claim
-    ids: tuple[int, ...] = (0,)
-    actor_exists: tuple[bool, ...] = (True,)
-    memory: Memory = Memory.NOTHING
-    only: int | None = None
-    must_append: bool = False
+    ids: tuple[int, ...] = (0,)  # the proposed ids to try; several if it may have created one of several users
+    actor_exists: tuple[bool, ...] = (True,)  # the cases to try
+    retain: Retain = Retain.NOTHING
+    bound_to: int | None = None  # the position of its entry, if its outcome is unknown
+    must_append: bool = False  # whether a write of unknown outcome matters only if it appends
     _key: Hashable = field(init=False)
 
     def __post_init__(self) -> None:
-        said = (self.claim.most, self.claim.least, self.call.reply is not None)
-        asked = (self.ids, self.actor_exists, self.memory, self.only, self.must_append)
-        self._key = (self.evidence.key, type(self.command), self.command, *said, *asked)
+        window = (self.claim.most, self.claim.least, self.call.reply is not None)
+        options = (self.ids, self.actor_exists, self.retain, self.bound_to, self.must_append)
+        self._key = (self.observed.key, type(self.command), self.command, *window, *options)
 
     def __hash__(self) -> int:
         return hash(self._key)
 
     def __eq__(self, other: object) -> bool:
         return self is other or (
-            isinstance(other, Request) and self.evidence is other.evidence and self._key == other._key
+            isinstance(other, Request) and self.observed is other.observed and self._key == other._key
         )
 
     def __repr__(self) -> str:
@@ -114,43 +98,44 @@ class Request:
 
     @property
     def changes_nothing(self) -> bool:
-        """Whether the answer says that nothing changed, and no later answer can depend on this one."""
-        if self.call.is_query:
-            return True
-        reply = self.call.reply
-        if is_reuse(reply):
-            return True
-        return isinstance(reply, spec.Rejected | spec.Unchanged) and self.memory is Memory.NOTHING
+        """Whether the reply shows that nothing changed, and no later reply can depend on it."""
+        call = self.call
+        return call.is_query or is_reuse(call.reply) or (call.is_no_op and self.retain is Retain.NOTHING)
 
 
 @dataclass(eq=False, slots=True)
-class LongReply:
-    """A long reply as the output of an operation: compared by identity, because hashing its contents takes long."""
+class ByIdentity:
+    """Wraps a long reply so that it is compared by identity, because hashing its content is slow."""
 
     reply: spec.Reply
 
 
 def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
-    """The states after ``request`` was answered by ``output`` (a reply, ``LongReply`` or ``UNKNOWN``) in ``state``."""
-    output = output.reply if isinstance(output, LongReply) else output
+    """Yield the possible states after a request got ``output``, which is a reply, a ``ByIdentity`` or ``UNKNOWN``."""
+    output = output.reply if isinstance(output, ByIdentity) else output
     most, least = request.claim.most, request.claim.least
     if most is not None and output is not UNKNOWN and not min(most, least) <= state.length <= most:
-        return  # the answer tells at which lengths it can have been decided, and this is another one
-    if request.only is not None and state.length != request.only - 1:
-        return  # its entry has another place
-    directory = request.evidence.key == DIRECTORY
-    if request.must_append and request.only is None and not directory and state.length + 1 in request.evidence.known:
-        return  # it is none of the known entries
+        return  # the reply reports a different length
+    if request.bound_to is not None and state.length != request.bound_to - 1:
+        return  # its entry is at another position
+    directory = request.observed.key == DIRECTORY
+    if (
+        request.must_append
+        and request.bound_to is None
+        and not directory
+        and state.length + 1 in request.observed.known
+    ):
+        return  # an unbound write cannot append a known entry
     for exists in request.actor_exists:
         before = state.spec
         if directory and request.call.is_query:
-            before = before._replace(chats=())  # the directory's part of a list of chats is its length
+            before = before._replace(chats=())  # the directory checks only the length of a chat list
         elif not directory:
             actor = getattr(request.command, "actor", 0)
-            people = {actor, request.command.user_id} if isinstance(request.command, spec.OpenDirect) else {actor}
-            before = before._replace(users=tuple(spec.User(user, "") for user in sorted(people)) if exists else ())
-        for remembered, proposed_id in remembering(request, before):
-            after, reply = spec.apply(remembered, stamped(request.command, proposed_id))
+            users = {actor, request.command.user_id} if isinstance(request.command, spec.OpenDirect) else {actor}
+            before = before._replace(users=tuple(spec.User(user, "") for user in sorted(users)) if exists else ())
+        for start, proposed_id in _starting_points(request, before):
+            after, reply = spec.apply(start, _stamped(request.command, proposed_id))
             if output is not UNKNOWN and (type(reply) is not type(output) or reply != output):
                 continue
             if after is before:
@@ -158,11 +143,11 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
                 continue
             if not directory:
                 after = after._replace(users=())
-            after = forgetting(request, state.spec, after)
-            length = entries_in(after, directory)
-            if length > entries_in(state.spec, directory):
-                if is_allowed(request, after, length) and may_go_on(request.evidence, after, state.length):
-                    yield LogState(after, length) if directory else beyond(request.evidence, state, after, length)
+            after = _drop_unused_response(request, state.spec, after)
+            length = _length(after, directory)
+            if length > _length(state.spec, directory):
+                if _fits_evidence(request, after, length) and _may_grow(request.observed, after, state.length):
+                    yield LogState(after, length) if directory else _chat_state(request.observed, state, after, length)
             elif request.must_append:
                 continue
             elif after == state.spec:
@@ -171,85 +156,88 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
                 yield LogState(after, state.length)
 
 
-def remembering(request: Request, before: spec.State) -> Iterator[tuple[spec.State, int]]:
-    """The states in which the operation may be carried out, each with a stamp. Where answers expire, one of them is
-    without the answer to its transaction: other logs may show the time that this one does not. If both uses left an
-    entry, their ids must be far enough apart for that."""
+def _starting_points(request: Request, before: spec.State) -> Iterator[tuple[spec.State, int]]:
+    """Yield each state and proposed id with which a request can be applied.
+
+    If responses may expire, this includes the state without the stored response, because only other logs may show that
+    the time has passed. If both uses wrote an entry, their ids must be far enough apart.
+    """
     command = request.command
     for proposed_id in request.ids:
         yield before, proposed_id
-        if not request.evidence.answers_expire or request.call.is_query:
+        if not request.observed.responses_expire or request.call.is_query:
             continue
         scope = spec.scope_of(command)  # type: ignore[arg-type]
         first = next((answer for answer in before.answers if answer.scope == scope), None)
         if first is None:
             continue
-        given = getattr(first.reply, NEW_ID.get(type(first.reply), ""), 0)  # the id in the first answer, if any
+        given = getattr(first.reply, NEW_ID.get(type(first.reply), ""), 0)  # the id in the stored response, if any
         if proposed_id == 0 or proposed_id - given > RETENTION:
             yield before._replace(answers=tuple(a for a in before.answers if a is not first)), proposed_id
 
 
-def entries_in(state: spec.State, directory: bool) -> int:
+def _length(state: spec.State, directory: bool) -> int:
     return len(state.users) if directory else sum(len(chat.messages) for chat in state.chats)
 
 
-def beyond(evidence: Evidence, before: LogState, after: spec.State, length: int) -> LogState:
-    """The state after an entry at ``length``. Leaves beyond the last known entry change only the members.
+def _chat_state(observed: ObservedLog, before: LogState, after: spec.State, length: int) -> LogState:
+    """Return the state of a chat after an append at ``length``.
 
-    No answer shows these entries, nor how many there are. So their order makes no difference, and must make none here.
+    A leave beyond the known length changes only the members. No reply shows such entries or their number, so their
+    order must not distinguish states.
     """
-    if length <= evidence.last:
+    if length <= observed.length:
         return LogState(after, length)
     (chat,) = after.chats
-    chat = chat._replace(messages=chat.messages[: evidence.last])
-    return LogState(after._replace(chats=(chat,), last_id=before.spec.last_id), evidence.last + 1)
+    chat = chat._replace(messages=chat.messages[: observed.length])
+    return LogState(after._replace(chats=(chat,), last_id=before.spec.last_id), observed.length + 1)
 
 
-def forgetting(request: Request, before: spec.State, after: spec.State) -> spec.State:
-    """The state after the operation, without the part of its answer that the history never asks for again."""
-    if len(after.answers) <= len(before.answers) or request.memory is Memory.ANSWER:
+def _drop_unused_response(request: Request, before: spec.State, after: spec.State) -> spec.State:
+    """Return the state without the part of the new stored response that no later operation needs."""
+    if len(after.answers) <= len(before.answers) or request.retain is Retain.RESPONSE:
         return after
-    if request.memory is Memory.NOTHING:
+    if request.retain is Retain.NOTHING:
         return after._replace(answers=after.answers[:-1])
-    used = after.answers[-1]._replace(reply=NOT_TOLD)
+    used = after.answers[-1]._replace(reply=UNOBSERVED_REPLY)
     return after._replace(answers=(*after.answers[:-1], used))
 
 
-def stamped(command: spec.Command, proposed_id: int) -> spec.Command:
-    """The command with the id that the leader proposed; queries have none."""
+def _stamped(command: spec.Command, proposed_id: int) -> spec.Command:
+    """Return a write with the id that the leader proposed, or a query unchanged."""
     return command._replace(proposed_id=proposed_id) if isinstance(command, spec.Write) else command
 
 
-def is_allowed(request: Request, after: spec.State, position: int) -> bool:
-    """Whether the evidence lets the entry that was just appended stand at ``position``."""
-    evidence = request.evidence
-    if evidence.key == DIRECTORY:
+def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
+    """Return whether the evidence allows the entry that was just appended at ``position``."""
+    observed = request.observed
+    if observed.key == DIRECTORY:
         entry = entry_of(request.command, position, after.users[-1].user_id)
     else:
-        if len(after.chats) > 1 or after.chats[0].chat_id != evidence.key:
+        if len(after.chats) > 1 or after.chats[0].chat_id != observed.key:
             return False
         entry = after.chats[0].messages[-1]
-    known = evidence.known.get(position)
+    known = observed.known.get(position)
     if known is not None:
         return known == entry
-    if request.only is not None:
+    if request.bound_to is not None:
         return False
-    if position <= evidence.last:
+    if position <= observed.length:
         return True
-    if evidence.key == DIRECTORY:
-        return entry.message_id in evidence.unplaced
-    return changes_member(request.command, False) and not evidence.leavers.keys().isdisjoint(spec.moved_by(entry))
+    if observed.key == DIRECTORY:
+        return entry.message_id in observed.unplaced
+    return changes_member(request.command, False) and not observed.leavers.keys().isdisjoint(spec.moved_by(entry))
 
 
-def may_go_on(evidence: Evidence, after: spec.State, length: int) -> bool:
-    """Whether the log may grow beyond ``length``: all first answers that were decided there have been given."""
-    decided = evidence.decided_at.get(length)
+def _may_grow(observed: ObservedLog, after: spec.State, length: int) -> bool:
+    """Return whether the log may grow past ``length``: all rejections decided at that length have been stored."""
+    decided = observed.decided_at.get(length)
     return decided is None or decided <= {answer.scope for answer in after.answers}
 
 
 @dataclass(eq=False, slots=True)
 class Existence:
-    """The claim that a user existed, or did not yet, when an operation took effect. Read-only, for the directory."""
+    """A read-only input for the directory: the claim that a user existed, or did not, during an operation."""
 
     call: Call
     user: int

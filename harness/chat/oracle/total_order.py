@@ -1,57 +1,65 @@
-"""The whole service at once: one order of all operations, in nearly linear time, if nothing is left to guess.
+"""The fast path: finds one order of all operations in near-linear time and replays it on the specification.
 
 Theory of operation
 -------------------
-Nearly every reply tells the length at which it was decided, and every entry its id, by which the entries of all logs
-are one chain. So the history of a whole service, chats and directory together, is that of one append-only log, which is
-decided as ``linearizability.log`` does it, in time in proportion to its length:
+All logs together are one append-only log (``global_log``), and a length of one log is a window of ranks in it:
 
-    plain      sends, reads and the like, which need not be decoded one by one
-    gathered   the entries and lengths that the replies show
-    unseen     entries that no reply shows, by likelihood
-    chain      all entries in the order of their ids, the claims of the operations, and one order of the operations
-    growing    the specification, carried out in place
+* An operation that wrote an entry is the author of that rank.
+* Any other reply observed a rank in the intersection of the windows of its claims. A stored response gives only a lower
+  bound.
+* The actor's creation precedes the operation, unless the reply is ``unknown-user``, in which case it follows it.
+* A chat list holds only at ranks where the caller is a member of exactly the listed chats. If these form several
+  ranges, which is rare, it becomes a ``Predicate``, and ``linearizability.log`` finds the order.
 
-The specification carries out the resulting order, from the first operation to the last, and every reply and every
-instant is compared. An order that passes *is* the explanation, however it was found. So a ``valid`` verdict does not
-depend on these modules, except for the meaning of the records (``records``, ``plain``).
+Otherwise one sweep finds the order that ``linearizability.log`` would: each entry is written as early as the calls
+allow, and each observer sees the highest rank in its window that was written before its call. Operations are numbered
+in call order, and these numbers serve as instants. The sweep ignores return times.
 
-If the order fails, or none is found, there is no verdict: a guess may have been wrong, or there is no order at all.
-Then the partitions are searched, exactly as without this check, and every violation keeps its class and its core. They
-get few of the valid histories that the harness records: those with transactions that are used up by an unknown command,
-with leaves of unknown outcome that only a list of chats can have seen, or with answers that have expired.
+The replay then checks every reply and every interval. An order that passes proves the history valid however it was
+found, so ``valid`` depends only on the replay, the decoder and the raw scan in ``evidence``. If there is no order or it
+fails, this module gives no verdict and the search decides. Few valid histories need that: those with a transaction
+consumed by an unknown command, with a leave of unknown outcome that only a chat list shows, or with expired responses.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Callable, Sequence
+from itertools import accumulate, islice
 from typing import Any
 
-from harness.chat.oracle.commands import Scope
-from harness.chat.oracle.global_log import Chain, schedule_of
-from harness.chat.oracle.incremental_spec import GrowingService
-from harness.chat.oracle.log_contents import Gathered, gather
-from harness.chat.oracle.unobserved_entries import chain_of
+from harness.chat.oracle.commands import MEMBERSHIP, Scope, Target, changes_member, is_rejected, is_reuse, log_of
+from harness.chat.oracle.evidence import READ, Evidence
+from harness.chat.oracle.global_log import GlobalLog
+from harness.chat.oracle.history_records import Call
+from harness.chat.oracle.incremental_spec import IncrementalSpec
 from linearizability import Operation, Verdict
 from linearizability.fast_check import FastResult
 from linearizability.history import OK
 from linearizability.limits import collector_paused, ticking
+from linearizability.log.claims import NO_BOUND, Append, Claims, Look, Predicate, Range
+from linearizability.log.solver import Explained, decide
+from linearizability.log.witness import order_of
+from spec import chat as spec
 
 METHOD = "chain of all logs"
 
+NO_AUTHOR = -1
 
-def check_whole(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """``valid`` with an order of all operations that the specification carried out; None if none was found.
 
-    ``operations`` in the order of their calls. Raises ``HistoryError`` for one that the chat service does not have.
+def check_total_order(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+    """Return ``valid`` with a replayed order of the operations, or None if no order was found.
+
+    The operations must be in call order. Raise ``HistoryError`` for a malformed one.
     """
     with collector_paused():
-        order = _replayed_order(operations, tick)  # everything else is freed before the collector runs again
+        order = _replayed_order(operations, tick)  # everything else is freed before the garbage collector resumes
     return None if order is None else FastResult(Verdict.VALID, METHOD, _Ordered(operations, order), is_replayed=True)
 
 
 class _Ordered(Sequence[Operation]):
-    """Operations in the order of these numbers, each looked up when it is read: mostly none is."""
+    """A lazy view of the operations in the order of ``numbers``; most callers never read it."""
 
     def __init__(self, operations: Sequence[Operation], numbers: Sequence[int]) -> None:
         self._operations = operations
@@ -60,63 +68,230 @@ class _Ordered(Sequence[Operation]):
     def __len__(self) -> int:
         return len(self._numbers)
 
-    def __getitem__(self, place: Any) -> Any:
-        return self._operations[self._numbers[place]]
+    def __getitem__(self, index: Any) -> Any:
+        return self._operations[self._numbers[index]]
 
 
 def _replayed_order(operations: Sequence[Operation], tick: Callable[[], None]) -> list[int] | None:
-    gathered = gather(operations, tick)
-    order = None if gathered is None else _order(gathered, tick)
-    if gathered is None or order is None or objection(gathered, order, tick) is not None:
+    log = GlobalLog(Evidence(operations, tick, raw=True))
+    order = _Schedule(log).order() if _is_supported(log.evidence) and log.build() else None
+    return order if order is not None and replay_error(log, order) is None else None
+
+
+def _is_supported(evidence: Evidence) -> bool:
+    """Return whether the replies are consistent, and each operation is either answered or open-ended."""
+    if any(log.variants or log.length > len(evidence.operations) for log in evidence.logs.values()):
+        return False
+    for call in evidence.decoded.values():
+        op = call.operation
+        if call.reply is None:
+            if op.outcome is OK or op.ret is not None:
+                return False
+        elif op.outcome is not OK or next(iter(evidence.claims[call].values())).flaw is not None:
+            return False
+        elif isinstance(call.reply, spec.Messages):
+            return False  # the raw scan accepts every correct page
+    return True
+
+
+class _Schedule:
+    """Orders the operations along a global log."""
+
+    def __init__(self, log: GlobalLog) -> None:
+        self._log = log
+        self._evidence = log.evidence
+        self._authors = [NO_AUTHOR] * log.end  # operation numbers by rank, from 1
+        self._observers: list[int] = []  # numbers of the other operations, ascending
+        self._least: list[int] = []  # for each observer, the first rank of its window
+        self._beyond: list[int] = []  # and the first rank after it
+        self._predicates: list[Predicate] = []  # observers with several windows
+        self._first_ranks: dict[Scope, int] = {}  # caches ``_first_rank``
+        self._chats: dict[int, tuple[list[int], list[frozenset[int]]]] = defaultdict(lambda: ([0], [frozenset()]))
+        for rank, chat, user, kind in log.moves:  # by user: the ranks at which its chats change, and the new chats
+            since, chats = self._chats[user]
+            since.append(rank)
+            chats.append(chats[-1] | {chat} if MEMBERSHIP[kind][1] else chats[-1] - {chat})
+
+    def order(self) -> list[int] | None:
+        """Return the operation numbers in an order that fits all reported lengths, or None if none was found."""
+        evidence, all_ranks = self._evidence, self._log.ranks
+        authors, observers, least, beyond = self._authors, self._observers, self._least, self._beyond
+        for number, raw in enumerate(ticking(evidence.raw, evidence.tick)):
+            if raw is None:
+                if not self._add(number, evidence.decoded[number]):
+                    return None
+                continue
+            message_id, chat, length, _, _ = raw
+            ranks = all_ranks[chat]
+            if message_id == READ:
+                observers.append(number)
+                least.append(ranks[length])
+                beyond.append(ranks[length + 1])
+            else:
+                authors[ranks[length]] = number
+        if NO_AUTHOR in authors[1:]:
+            return None
+        order = self._solve() if self._predicates else self._sweep()
+        return None if order is None else self._first_uses_first(order)
+
+    def _add(self, number: int, call: Call) -> bool:
+        """Add a decoded operation as an author or observer. Return False if no rank fits its reply."""
+        log, reply = self._log, call.reply
+        location = log.authors.get(call)
+        if location is not None:
+            self._authors[log.ranks[location[0]][location[1]]] = number
+            return True
+        is_retry = call in log.retries
+        if reply is None:
+            window = self._first_use_window(call) if call in self._evidence.repeated and not is_retry else None
+            if window is not None:
+                self._observe(number, *window)
+            return True
+        least, most = 0, NO_BOUND
+        for key, claim in self._evidence.claims[call].items():
+            ranks = log.ranks[key]
+            if ranks[claim.least] > least:
+                least = ranks[claim.least]
+            if ranks[claim.least + 1] <= most:
+                most = ranks[claim.least + 1] - 1
+        created = log.users.get(getattr(call.command, "actor", -1))
+        if created is not None:
+            if is_rejected(reply, "unknown-user"):
+                most = min(most, created - 1)
+            elif created > least:
+                least = created
+        if is_retry and not is_reuse(reply):
+            most = NO_BOUND
+        elif is_retry:
+            if call.scope not in self._first_ranks:
+                self._first_ranks[call.scope] = self._first_rank(call)
+            least = max(least, self._first_ranks[call.scope])
+        if isinstance(reply, spec.Chats):
+            ranges = self._list_ranges(call.command.actor, reply, least, most)  # type: ignore[union-attr]
+            if len(ranges) > 1:
+                self._predicates.append(Predicate(call.operation, "the caller was a member of these chats", ranges))
+                return True
+            least, most = ranges[0] if ranges else (1, 0)
+        if least <= most:
+            self._observe(number, least, most)
+        return least <= most
+
+    def _observe(self, number: int, least: int, most: int) -> None:
+        self._observers.append(number)
+        self._least.append(least)
+        self._beyond.append(min(most + 1, self._log.end))
+
+    def _list_ranges(self, actor: int, reply: spec.Chats, least: int, most: int) -> tuple[Range, ...]:
+        """Return the ranges within a window at which the actor can be a member of exactly the listed chats."""
+        since, chats = self._chats[actor]
+        at = bisect_right(since, least) - 1
+        if at + 1 == len(since) or since[at + 1] > most:
+            return (Range(least, most),)  # the actor's chats do not change here; the replay compares them with the list
+        listed = frozenset([item.chat_id for item in reply.items])
+        found: list[Range] = []
+        while at < len(since) and since[at] <= most:
+            until = since[at + 1] - 1 if at + 1 < len(since) else NO_BOUND
+            if chats[at] == listed and max(least, since[at]) <= min(most, until):
+                found.append(Range(max(least, since[at]), min(most, until)))
+            at += 1
+        return tuple(found)
+
+    def _first_use_window(self, call: Call) -> tuple[int, int] | None:
+        """Return the window of a first use of unknown outcome that wrote nothing, if its retries imply one."""
+        most = NO_BOUND
+        for use in self._evidence.uses(call):
+            if use.reply is not None and use.is_no_op:
+                window = self._log.window(log_of(use.command), use.reply.as_of)
+                if not is_reuse(use.reply):
+                    return window
+                most = min(most, window[1])
+        if (most == NO_BOUND and call not in self._log.consumers) or call.target is not Target.CHAT:
+            return None
+        # Take the last ranks at which the actor's membership makes the command a no-op.
+        since, chats = self._chats[call.command.actor]  # type: ignore[union-attr]
+        for at in range(bisect_right(since, most) - 1, -1, -1):
+            if (log_of(call.command) in chats[at]) == changes_member(call.command, True):
+                return since[at], most
+            most = since[at] - 1
         return None
-    return order
 
+    def _first_rank(self, call: Call) -> int:
+        """Return the rank that the log had reached when the transaction of an operation was first used."""
+        log, uses = self._log, self._evidence.uses(call)
+        first = next(use for use in uses if use not in log.retries)
+        if first in log.authors:
+            key, position = log.authors[first]
+            return log.ranks[key][position]
+        if first.reply is not None:
+            return log.window(log_of(first.command), first.reply.as_of)[0]
+        window = self._first_use_window(first)
+        return 0 if window is None else window[0]
 
-def _order(gathered: Gathered, tick: Callable[[], None]) -> list[int] | None:
-    """The operations, by number, in an order that no length, no id and no clock contradicts; None if none was found."""
-    places = chain_of(gathered)
-    if places is None:
-        return None
-    schedule = schedule_of(Chain(gathered, places), tick)
-    order = None if schedule is None else schedule.order()
-    return None if order is None else _first_uses_first(gathered, order)
-
-
-def _first_uses_first(gathered: Gathered, order: list[int]) -> list[int]:
-    """The order with the first use of each transaction moved before the others. Where another came first, both had met
-    the same lengths of all logs, so that nothing else tells them apart."""
-    scopes = {number: scope for scope, uses in gathered.asked_again.items() for number in uses}
-    if not scopes:
+    def _sweep(self) -> list[int]:
+        authors, observers = self._authors, self._observers
+        # An observer keeps the entry after its window from being written before the observer's call.
+        not_before = [*authors, len(self._evidence.operations)]
+        for number, beyond in zip(observers, self._beyond, strict=True):
+            if number > not_before[beyond]:
+                not_before[beyond] = number
+        order: list[int] = []
+        waiting: defaultdict[int, list[int]] = defaultdict(list)  # observers, by the first rank of their window
+        done, count = 0, len(observers)
+        for rank, next_call in enumerate(islice(accumulate(not_before, max), 1, None)):
+            if rank:
+                order.append(authors[rank])
+            if rank in waiting:
+                order += waiting[rank]
+            while done < count and observers[done] <= next_call:
+                least = self._least[done]
+                (order if least <= rank else waiting[least]).append(observers[done])
+                done += 1
         return order
-    earliest: dict[Scope, int] = {}  # by transaction, where in the order its uses begin
-    moved: dict[int, int] = {}  # by that place: the first use, which moves there
-    for place, number in enumerate(order):
-        if number in scopes:
-            begins = earliest.setdefault(scopes[number], place)
-            if begins != place and gathered.first_use.get(number):
-                moved[begins] = number
-    if not moved:
-        return order
-    gone = set(moved.values())
-    result: list[int] = []
-    for place, number in enumerate(order):
-        if place in moved:
-            result.append(moved[place])
-        if number not in gone:
-            result.append(number)
-    return result
+
+    def _solve(self) -> list[int] | None:
+        """Find the order with the solver of ``linearizability.log``, which supports predicates."""
+        operations = self._evidence.operations
+        appends = [Append(operations[number], rank, rank) for rank, number in enumerate(self._authors)][1:]
+        observations = [
+            Look(operations[number], least, beyond - 1)
+            for number, least, beyond in zip(self._observers, self._least, self._beyond, strict=True)
+        ]
+        found = decide(Claims(sorted(appends, key=lambda a: (a.op.call, a.op.index)), observations, self._predicates))
+        if not isinstance(found, Explained):
+            return None
+        number_of = {op.index: number for number, op in enumerate(operations)}
+        return [number_of[op.index] for op in order_of(found)]
+
+    def _first_uses_first(self, order: list[int]) -> list[int]:
+        """Move each first use before any retry that precedes it. Both saw the same lengths, so nothing else changes."""
+        repeated = {number: call for number, call in self._evidence.decoded.items() if call in self._evidence.repeated}
+        earliest: dict[Scope, int] = {}  # by transaction, the use that comes first in the order
+        moved: dict[int, int] = {}  # that use -> the first use, which goes before it
+        for number in filter(repeated.__contains__, order):
+            call = repeated[number]
+            if earliest.setdefault(call.scope, number) != number and call not in self._log.retries:
+                moved[earliest[call.scope]] = number
+        if not moved:
+            return order
+        gone = set(moved.values())
+        result: list[int] = []
+        for number in order:
+            if number in moved:
+                result.append(moved[number])
+            if number not in gone:
+                result.append(number)
+        return result
 
 
-def objection(gathered: Gathered, order: Sequence[int], tick: Callable[[], None]) -> str | None:
-    """The reason why ``order``, numbers of operations, does not explain the history. None if it does: no operation
-    takes effect twice or against the clock, the specification gives each the reply that was recorded, and none that is
-    ok is left out."""
-    operations, said = gathered.operations, gathered.plain.said
-    service = GrowingService(gathered.asked_again, gathered.logs)
-    posts, length_for = service.posts, service.length_for
+def replay_error(log: GlobalLog, order: Sequence[int]) -> str | None:
+    """Replay an order of operation numbers on the specification. Return why it is invalid, or None if it is valid."""
+    evidence = log.evidence
+    operations, raw_claims = evidence.operations, evidence.raw
+    service = IncrementalSpec({call.scope for call in evidence.repeated}, evidence.logs)
+    post, length_for = service.post, service.length_for
     is_placed = bytearray(len(operations))
-    latest = 0  # of those that have taken effect, the one that was called last; numbers are in the order of calls
-    for number in ticking(order, tick):
+    latest = 0  # the highest number replayed so far, which is the latest call
+    for number in ticking(order, evidence.tick):
         if is_placed[number]:
             return f"operation {operations[number].index} takes effect twice"
         is_placed[number] = True
@@ -125,35 +300,33 @@ def objection(gathered: Gathered, order: Sequence[int], tick: Callable[[], None]
         else:
             op = operations[number]
             if op.ret is not None and op.ret < operations[latest].call:
-                return f"operation {op.index} had returned when one was called that takes effect before it"
-        plain = said[number]
-        if plain is None:
-            is_told = _is_told(gathered, service, number)
+                return f"operation {op.index} is ordered after one that was called after it returned"
+        raw = raw_claims[number]
+        if raw is None:
+            matches = _replay_call(log, service, evidence.decoded[number])
         else:
-            message_id, chat, length, actor, what = plain
-            if what is None:
-                is_told = length_for(actor, chat) == length
-            elif isinstance(what, str):
-                is_told = posts(message_id, chat, length, actor, what)
+            message_id, chat, length, actor, detail = raw
+            if detail is None:
+                matches = length_for(actor, chat) == length
+            elif isinstance(detail, str):
+                matches = post(message_id, chat, length, actor, detail)
             else:
-                is_told = length_for(actor, chat) == length and service.members(chat) == what
-        if not is_told:
-            index = operations[number].index
-            return f"the specification does not give operation {index} this reply in its place"
-    if not service.is_as_known:
-        return "the specification puts another message in a place that was shown"
-    left_out = is_placed.find(False)
-    while left_out >= 0:
-        if operations[left_out].outcome is OK:
-            return f"operation {operations[left_out].index} is ok but never takes effect"
-        left_out = is_placed.find(False, left_out + 1)
+                matches = length_for(actor, chat) == length and service.members(chat) == detail
+        if not matches:
+            return f"the specification gives operation {operations[number].index} a different reply"
+    if not service.matches_known_entries:
+        return "the specification writes a different message than a reply showed"
+    omitted = is_placed.find(False)
+    while omitted >= 0:
+        if operations[omitted].outcome is OK:
+            return f"operation {operations[omitted].index} is ok but never takes effect"
+        omitted = is_placed.find(False, omitted + 1)
     return None
 
 
-def _is_told(gathered: Gathered, service: GrowingService, number: int) -> bool:
-    """Carry out one operation of any kind. Returns whether it gets the reply that it was told, if it was told any."""
-    command, reply = gathered.decoded[number]
-    place = gathered.bound.get(number)
-    entry = None if place is None else gathered.logs[place[0]].known.get(place[1])
-    told = service.apply(command, 0 if entry is None else entry.message_id)
-    return reply is None or (type(told) is type(reply) and told == reply)
+def _replay_call(log: GlobalLog, service: IncrementalSpec, call: Call) -> bool:
+    """Apply a decoded operation. Return whether it gets its recorded reply, if it has one."""
+    location = log.authors.get(call)
+    entry = None if location is None else log.evidence.logs[location[0]].known.get(location[1])
+    reply = service.apply(call.command, 0 if entry is None else entry.message_id)
+    return call.reply is None or (type(reply) is type(call.reply) and reply == call.reply)

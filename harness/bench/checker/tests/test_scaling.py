@@ -176,7 +176,7 @@ def test_a_verdict_that_is_not_valid_is_no_figure(monkeypatch: pytest.MonkeyPatc
 
 
 def test_a_fast_path_that_gives_up_is_no_figure(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("harness.chat.oracle.model.check_whole", lambda operations, tick: None)
+    monkeypatch.setattr("harness.chat.oracle.model.check_total_order", lambda operations, tick: None)
     with pytest.raises(BenchmarkError, match="valid by search"):
         measure_in_process(Case("chat", 500))
 

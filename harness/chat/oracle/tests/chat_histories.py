@@ -18,7 +18,7 @@ from typing import Any
 
 from harness.chat.oracle.commands import BY_NAME, name_of
 from harness.chat.oracle.history_records import REQUESTS, reply_record
-from harness.chat.oracle.side_checks import beside_the_logs
+from harness.chat.oracle.side_checks import run_side_checks
 from linearizability import UNKNOWN, Operation, Outcome
 from spec import chat as spec
 
@@ -269,8 +269,8 @@ def changed(op: Operation, **fields: Any) -> Operation:
 
 
 def logged(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """What the engines are given: the other answers are judged beside them, see ``test_refusals``."""
-    while (rest := list(beside_the_logs(operations)[1])) != list(operations):
+    """What the engines are given: the other answers are judged beside them, see ``test_side_checks``."""
+    while (rest := list(run_side_checks(operations)[1])) != list(operations):
         operations = rest
     return operations
 

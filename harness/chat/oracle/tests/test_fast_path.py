@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from harness.chat.oracle import chat_model
-from harness.chat.oracle.total_order import check_whole
+from harness.chat.oracle.total_order import check_total_order
 from linearizability import HistoryError, Operation, Verdict, check
 
 ANN, BOB, TEA = 10, 30, 20
@@ -77,7 +77,7 @@ def history(*calls: tuple[dict[str, Any], dict[str, Any]]) -> list[Operation]:
     ],
 )
 def test_a_false_answer_is_found(wrong: tuple[dict[str, Any], dict[str, Any]]) -> None:
-    assert check_whole(history(send(2), wrong), lambda: None) is None
+    assert check_total_order(history(send(2), wrong), lambda: None) is None
     assert check(chat_model(), history(send(2), wrong)).verdict is Verdict.INVALID
 
 
@@ -113,7 +113,7 @@ def test_a_damaged_record_is_refused(damaged: tuple[dict[str, Any], dict[str, An
 def test_a_query_has_no_transaction(txn_id: Any) -> None:
     """A client that gives every request an id gives one to reads too; it means nothing there."""
     operations = history(send(2), send(2), read(0, 10, [text(1), text(2)], 2, txn_id=txn_id))
-    assert check_whole(operations, lambda: None) is not None
+    assert check_total_order(operations, lambda: None) is not None
 
 
 def test_pages_that_overlap_and_leave_gaps() -> None:
@@ -123,9 +123,9 @@ def test_pages_that_overlap_and_leave_gaps() -> None:
         read(1, 10, [text(n) for n in range(2, 7)], 6),
     ]
     sends = [send(n) for n in range(2, 7)]
-    assert check_whole(history(*sends, *pages), lambda: None) is not None
+    assert check_total_order(history(*sends, *pages), lambda: None) is not None
     at_once = [replace(op, call=0, ret=100) for op in history(*pages, *sends)]
-    assert check_whole(at_once, lambda: None) is not None
+    assert check_total_order(at_once, lambda: None) is not None
 
 
 # --- members -----------------------------------------------------------------------------------------------------
@@ -156,7 +156,7 @@ def visit(**changes: Any) -> list[Operation]:
 
 
 def test_members_who_come_and_go() -> None:
-    assert check_whole(visit(), lambda: None) is not None
+    assert check_total_order(visit(), lambda: None) is not None
 
 
 WRONG_VISITS: dict[str, dict[str, Any]] = {
@@ -174,7 +174,7 @@ WRONG_VISITS: dict[str, dict[str, Any]] = {
 
 @pytest.mark.parametrize("name", WRONG_VISITS)
 def test_a_false_answer_about_members_is_found(name: str) -> None:
-    assert check_whole(visit(**WRONG_VISITS[name]), lambda: None) is None
+    assert check_total_order(visit(**WRONG_VISITS[name]), lambda: None) is None
     assert check(chat_model(), visit(**WRONG_VISITS[name])).verdict is Verdict.INVALID
 
 

@@ -1,4 +1,4 @@
-"""``GrowingService`` is ``spec.chat.apply``: the same commands get the same replies, one by one."""
+"""``IncrementalSpec`` is ``spec.chat.apply``: the same commands get the same replies, one by one."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import random
 import pytest
 
 from harness.chat.oracle.commands import COMMANDS
-from harness.chat.oracle.incremental_spec import GrowingService
+from harness.chat.oracle.incremental_spec import IncrementalSpec
 from spec import chat as spec
 
 STEPS_MS = (0, 0, 1, 5, -3, 60_000, spec.LOG_TIME_STEP_MS, 3 * spec.LOG_TIME_STEP_MS, -spec.LOG_TIME_STEP_MS)
@@ -56,7 +56,7 @@ def test_it_answers_as_the_specification_does(seed):
     made = list(steps(seed))
     scopes = [spec.scope_of(command) for command, _, _ in made if isinstance(command, spec.Write)]
     used_again = {scope for scope in scopes if scopes.count(scope) > 1}
-    for service in (GrowingService(), GrowingService(used_again)):
+    for service in (IncrementalSpec(), IncrementalSpec(used_again)):
         for command, stamp, reply in made:
             told = service.apply(command, stamp)
             assert (type(told), told) == (type(reply), reply), command
@@ -66,4 +66,4 @@ def test_it_answers_as_the_specification_does(seed):
 def test_each_command_gets_every_reply_that_the_table_of_commands_has_for_it():
     answered = [(command, reply) for seed in range(SEEDS) for command, _, reply in steps(seed)]
     seen = {(type(command), getattr(reply, "reason", type(reply))) for command, reply in answered}
-    assert seen == {(kind.command, answer) for kind in COMMANDS for answer in (*kind.replies, *kind.refusals)}
+    assert seen == {(kind.command, answer) for kind in COMMANDS for answer in (*kind.replies, *kind.rejections)}

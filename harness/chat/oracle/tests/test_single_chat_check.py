@@ -15,7 +15,7 @@ from itertools import compress
 import pytest
 
 from harness.chat.oracle import chat_model, single_chat_check
-from harness.chat.oracle.side_checks import beside_the_logs
+from harness.chat.oracle.side_checks import run_side_checks
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import MURKY, TINY, WIDE, perturbed, simulate
 from linearizability import UNKNOWN, Operation, Outcome, check
@@ -31,7 +31,7 @@ def found(operations: Sequence[Operation]) -> bool:
 
 @pytest.fixture
 def nothing_decided(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(single_chat_check, "check_whole", lambda *_: None)
+    monkeypatch.setattr(single_chat_check, "check_total_order", lambda *_: None)
 
 
 def falsified(seed: int) -> list[Operation]:
@@ -81,6 +81,6 @@ def test_a_long_history_is_explained_by_one_chat(monkeypatch: pytest.MonkeyPatch
             assert [op.index for op in result.core] == [op.index for op in before.core]
             assert result.core_is_minimal
         methods[result.partitions[0].method] += 1
-    logs = [beside_the_logs(operations)[0] is None for operations in one_reply]  # the others have a wrong refusal
+    logs = [run_side_checks(operations)[0] is None for operations in one_reply]  # the others have a wrong refusal
     assert single_chat_check.METHOD not in {result.partitions[0].method for result in compress(usual, logs)}
     assert methods[single_chat_check.METHOD] >= 5

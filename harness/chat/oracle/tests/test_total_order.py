@@ -1,6 +1,6 @@
 """The check of the whole service at once: what it says is so, and it says it of nearly all that is valid.
 
-It only ever says ``valid``, with an order that the specification has carried out. ``test_chat_model`` compares what it
+It only ever says ``valid``, with an order that the specification has carried out. ``test_model`` compares what it
 says with brute force; here it is compared with the partitions (``fast=False``).
 """
 
@@ -15,10 +15,10 @@ from typing import Any
 import pytest
 
 from harness.chat.oracle import chat_model
-from harness.chat.oracle.log_contents import gather
+from harness.chat.oracle.evidence import Evidence
+from harness.chat.oracle.global_log import GlobalLog
 from harness.chat.oracle.tests.chat_histories import WIDE, Mix, logged, perturbed, simulate
-from harness.chat.oracle.total_order import METHOD, check_whole, objection
-from harness.chat.oracle.unobserved_entries import chain_of
+from harness.chat.oracle.total_order import METHOD, check_total_order, replay_error
 from linearizability import Operation, Outcome, Result, Verdict, check
 
 BUSY = Mix(
@@ -42,7 +42,7 @@ SHARE = 0.95
 
 def said(operations: Sequence[Operation]) -> bool:
     """Whether the check found an order."""
-    return check_whole(sorted(operations, key=lambda op: (op.call, op.index)), lambda: None) is not None
+    return check_total_order(sorted(operations, key=lambda op: (op.call, op.index)), lambda: None) is not None
 
 
 @pytest.mark.long
@@ -105,15 +105,15 @@ def test_a_place_that_there_is_not_hides_no_gap() -> None:
 def replayed(change: Callable[[list[Operation]], list[Operation]]) -> str | None:
     """What the replay says of a right order that was changed, as were perhaps the instants of its operations."""
     operations = simulate(7)
-    found, result = gather(operations, lambda: None), check_whole(operations, lambda: None)
-    assert found is not None
+    found, result = Evidence(operations, lambda: None, raw=True), check_total_order(operations, lambda: None)
+    log = GlobalLog(found)
     assert result is not None
-    chain_of(found)
+    assert log.build()
     order = change(list(result.order))
     number_of = {op.index: number for number, op in enumerate(found.operations)}
     changed = {op.index: op for op in order}
     found.operations = [changed.get(op.index, op) for op in found.operations]
-    return objection(found, [number_of[op.index] for op in order], lambda: None)
+    return replay_error(log, [number_of[op.index] for op in order])
 
 
 def _swapped(order: list[Operation]) -> list[Operation]:
@@ -137,8 +137,8 @@ BAD_ORDERS = {
     "as it was": (lambda order: order, None),
     "twice": (lambda order: [*order, order[-1]], "takes effect twice"),
     "left out": (lambda order: [op for op in order if op.input[0] != "list_chats"], "never takes effect"),
-    "against the clock": (_swapped, "had returned when one was called"),
-    "against the specification": (_reads_first, "does not give operation"),
+    "against the clock": (_swapped, "was called after it returned"),
+    "against the specification": (_reads_first, "a different reply"),
 }
 
 

@@ -283,3 +283,12 @@ def test_cores_of_tiny_histories_are_contradictions_by_brute_force_too() -> None
         ]
         assert not is_linearizable(past), result.reason
     assert seen > 40
+
+
+@pytest.mark.parametrize(("kind", "anomaly"), [("remove", "impossible-reply"), ("moderator", "phantom-message")])
+@pytest.mark.parametrize("fast", [True, False])
+def test_a_message_about_a_user_without_a_user_id_is_a_violation(kind: str, anomaly: str, fast: bool) -> None:
+    script = Script()
+    script.read(20, 21, ANN, [*items(1, 5), item(6, kind=kind, text="bob")], 6)
+    result = judged(script.operations, fast=fast)
+    assert (result.verdict, result.anomaly) == (Verdict.INVALID, anomaly)

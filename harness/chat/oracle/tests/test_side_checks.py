@@ -6,7 +6,7 @@ import pytest
 
 from harness.chat.oracle import chat_model
 from harness.chat.oracle.history_records import reply_record
-from harness.chat.oracle.side_checks import beside_the_logs, refusals
+from harness.chat.oracle.side_checks import opaque_rejections, run_side_checks
 from harness.chat.oracle.tests.chat_histories import WIDE, request_record, simulate
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from spec import chat as spec
@@ -25,21 +25,21 @@ def test_what_the_specification_refuses_is_valid(hides_lengths: bool):
     hidden = 0
     for seed in range(30):
         operations = simulate(seed, replace(MANY_LEAVES, hides_lengths=hides_lengths))
-        hidden += len(refusals(operations))
+        hidden += len(opaque_rejections(operations))
         assert judged(operations).verdict is Verdict.VALID, seed
     assert hidden > 100
 
 
 def test_an_answer_that_tells_a_length_is_left_to_the_engines():
     operations = simulate(3, replace(MANY_LEAVES, hides_lengths=False, stranger=0))
-    found = refusals(operations)
+    found = opaque_rejections(operations)
     told = [
         op
         for op in operations
         if op.output is not UNKNOWN and op.output["type"] == "rejected" and op.index not in found
     ]
     assert told
-    assert {op.index for op in told} <= {op.index for op in beside_the_logs(operations)[1]}
+    assert {op.index for op in told} <= {op.index for op in run_side_checks(operations)[1]}
 
 
 ANN, BEN, TEA = 1 << 22, 2 << 22, 3 << 22

@@ -165,7 +165,9 @@ def test_two_chats_are_never_accused_wrongly_and_rarely_acquitted_wrongly(histor
     assert said[True, "valid"] > 40
     assert said[False, "invalid"] > 40
     assert said[True, "invalid"] == said[True, "unknown"] == said[False, "unknown"] == 0, said
-    assert said[False, "valid"] <= 2, said  # lists without a chat that their asker had joined and left: see ``across``
+    assert said[False, "valid"] <= 2, (
+        said
+    )  # lists without a chat that their asker had joined and left: see ``cross_log_checks``
 
 
 @pytest.mark.slow
@@ -293,7 +295,7 @@ MESSAGE = item(1)
     [
         ("read", {}, "pair of name and request"),
         (("fly", {}), {}, "'fly'"),
-        (("read", []), {}, "no object"),
+        (("read", []), {}, "must be an object"),
         (("read", {"actor": "1", "chat": "2", "after": 0}), {}, "'limit'"),
         (("read", {"actor": "1", "chat": "2", "after": -1, "limit": 1}), {}, "'after'"),
         (("read", {"actor": "1", "chat": "2", "after": True, "limit": 1}), {}, "'after'"),
