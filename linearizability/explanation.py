@@ -24,9 +24,9 @@ from linearizability.history import Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import WHOLE, Model
 from linearizability.model_wrappers import fast_check_of
-from linearizability.search.interning import UnhashableState
 from linearizability.search.minimal_core import Core, irreducible_core, is_contradiction, quick_core
-from linearizability.search.state_before_violation import Before, located, state_before
+from linearizability.search.state_before_violation import StateBefore, locate_violation, state_before
+from linearizability.search.steps import UnhashableState
 from linearizability.values import shorten
 
 DRAWN_MOST = 4
@@ -70,7 +70,7 @@ class Finding(NamedTuple):
     core_is_minimal: bool = False
     anomaly: str | None = None
     clock_error: int | None = None
-    before: Before | None = None
+    before: StateBefore | None = None
     core_is_of_state: bool = False
 
 
@@ -115,7 +115,7 @@ def explain_violation(model: Model[Any], bad: Violation, limits: Limits, *, expl
 
 def _explain(model: Model[Any], bad: Violation, general: str, limits: Limits) -> Finding:
     known, spend = bad.contradiction, _budget(bad)
-    before: Before | None = None
+    before: StateBefore | None = None
     found: Core | None = None
     is_enough = known is not None and (len(known.operations) <= DRAWN_MOST or known.anomaly is not None or bad.is_whole)
     with suppress(Exhausted):
@@ -131,7 +131,9 @@ def _explain(model: Model[Any], bad: Violation, general: str, limits: Limits) ->
             if seen is not None and found is None:
                 return Finding(prefix_partition(seen.words, bad.where), seen.operations, seen.is_minimal, seen.anomaly)
             if found is None and before is None and known is None and bad.offending is None:
-                bad = replace(bad, offending=located(model, bad.operations, limits, MAX_LOCATING_CHECKS * spend))
+                bad = replace(
+                    bad, offending=locate_violation(model, bad.operations, limits, MAX_LOCATING_CHECKS * spend)
+                )
                 if bad.offending is not None:
                     general = _unexplained_reply(model, bad.offending, bad.where)
                     before = state_before(model, fast_check_of(model), bad.operations, bad.offending, limits, spend)
@@ -149,14 +151,14 @@ def _explain(model: Model[Any], bad: Violation, general: str, limits: Limits) ->
     return explain_by_state(model, before, bad)
 
 
-def explain_by_state(model: Model[Any], before: Before, bad: Violation) -> Finding:
+def explain_by_state(model: Model[Any], before: StateBefore, bad: Violation) -> Finding:
     """Explain a violation by the state before the offending reply."""
     core = tuple(sorted((*before.behind, before.offending), key=by_call))
     text = model.explain(core) or _describe_state_before(model, before, bad)
     return Finding(text, core, True, model.classify(core), before=before, core_is_of_state=True)
 
 
-def _find_core(model: Model[Any], bad: Violation, before: Before | None, limits: Limits) -> Core | None:
+def _find_core(model: Model[Any], bad: Violation, before: StateBefore | None, limits: Limits) -> Core | None:
     """Return a few operations that contradict each other whatever else happened, if they are found quickly."""
     operations = bad.operations
     offending = before.offending if before is not None else bad.offending or _last_return(operations)
@@ -227,7 +229,7 @@ def _describe_core(model: Model[Any], core: Core, where: str) -> str:
     return f"these {len(core.operations)} operations cannot all be true{where}, {rest}: {reported}"
 
 
-def _describe_state_before(model: Model[Any], before: Before, bad: Violation) -> str:
+def _describe_state_before(model: Model[Any], before: StateBefore, bad: Violation) -> str:
     """Describe the state before a reply, the calls that produced it, and the concurrent updates."""
     text = [_unexplained_reply(model, before.offending, bad.where)]
     if len(before.states) > 1:
@@ -254,7 +256,7 @@ def _describe_state_before(model: Model[Any], before: Before, bad: Violation) ->
     return ". ".join(text)
 
 
-def _concurrent_updates(model: Model[Any], before: Before, operations: Sequence[Operation]) -> list[Operation]:
+def _concurrent_updates(model: Model[Any], before: StateBefore, operations: Sequence[Operation]) -> list[Operation]:
     """Return the updates that were in progress when the offending reply arrived."""
     end = before.offending.ret or 0
     reported = {before.offending.index, *(op.index for op in before.behind)}

@@ -19,8 +19,8 @@ from linearizability.overrides import (
     monitor_of,
     online_of,
 )
-from linearizability.search.step_validation import require_choice, require_states
-from linearizability.search.witness import objection
+from linearizability.search.steps import reject_ok_state_pairs, validate_step_result
+from linearizability.search.witness import replay_error
 from linearizability.values import ByContent
 from linearizability.verdict import Verdict
 
@@ -124,7 +124,7 @@ class CopyingModel(ModelWrapper):
     def step(self, state: Hashable, input: Any, output: Any) -> Iterable[Hashable]:
         given = _copy(state)
         answer = self.model.step(given, input, output)
-        require_states(self.model, (given,), input, output, answer)
+        validate_step_result(self.model, (given,), input, output, answer)
         held = map(_hashable, answer)
         return tuple(held) if type(answer) is tuple else list(held)  # ``step_validation`` inspects tuples
 
@@ -156,9 +156,9 @@ def fast_check_of(model: Model[Any]) -> FastCheck:
 
     def replayed(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         found = model.fast_check(operations, tick)
-        if found is None or found.verdict is not Verdict.VALID or objection(model, operations, found.order, tick):
+        if found is None or found.verdict is not Verdict.VALID or replay_error(model, operations, found.order, tick):
             return None
-        require_choice(model, found.order)
+        reject_ok_state_pairs(model, found.order)
         return replace(found, is_replayed=True)
 
     return replayed if is_invalidated(model, type(model).fast_check) else model.fast_check

@@ -1,223 +1,237 @@
-"""Contradictions: the few operations that cannot all be true, the class of the violation, and the reason in words.
+"""Explains a violation in a log: the operations that contradict each other, the anomaly class and the reason.
 
 Theory of operation
 -------------------
-Contradicting bounds always come from two operations: one says that position p was not written at an instant, the other
-that a position q >= p had been written before. The kinds of the two give four classes:
+Conflicting time bounds come from two operations: one proves that position p was not yet written at some instant, and
+the other that a position q >= p was written earlier. Their kinds give the class:
 
-    says "not yet"    says "already"    class
-    append at p       append at q       order-inverted: it stands before one that had returned when it was called
-    append at p       look              read-from-the-future: it was seen, or counted, before it was called
-    look              append at q       stale-read: it saw less than what had been acknowledged
-    look              look              time-travel: it saw less than an earlier look had seen
+    "not yet"      "already"      class
+    append at p    append at q    order-inverted
+    append at p    observation    read-from-the-future
+    observation    append at q    stale-read
+    observation    observation    time-travel
 
-If a position is known only because another operation saw the message there, that operation belongs to the contradiction
-too: two to four in all. They contradict each other by themselves, whatever else was appended; none can be left out.
+If a position is known only from another operation's reply, that operation joins the core, which then has up to four and
+is minimal. Content conflicts involve one or two operations. Unfillable holes ("phantom", "lost-write") and false
+predicates can depend on the whole history, so their cores are minimized by ``diagnosis``.
 
-Faults of content are one or two operations: "diverged", "duplicate", "phantom". Holes that cannot be filled are
-"phantom" (more entries than can have been appended) or "lost-write" (acknowledged, and no position is left for it);
-these and failing predicates depend on the whole history, so their cores are shrunk (``shrink``).
-
-All of this is about the shortest prefix that cannot be explained (``earliest``). Later calls are used only where they
-explain better, as when a message that nobody had appended was appended afterwards.
+The explanation refers to the shortest invalid prefix. Later calls are used only where they explain better, as when a
+message is appended after a read has shown it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import TypeAlias
 
 from linearizability.fast_check import Contradiction
 from linearizability.history import Operation
 from linearizability.log.claims import Append, Claims, Flaw, Predicate
-from linearizability.log.clock_error import clock_error
-from linearizability.log.content import Fault, first_to_tell, told
-from linearizability.log.earliest_violation import Prefix, first_broken
-from linearizability.log.evidence import Witness, behind_earliest, behind_latest, teller
-from linearizability.log.operations import is_refused, message_of, spelled
-from linearizability.log.shrink import irreducible
-from linearizability.log.solver import Absent, Broken, Crossed, Misplaced, TooLong, Unplaced
-
-ClaimsOf: TypeAlias = Callable[[Sequence[Operation]], Claims | None]
+from linearizability.log.content import ContentFault, first_to_show, shown_messages
+from linearizability.log.diagnosis import (
+    BoundSource,
+    ClaimsOf,
+    Prefix,
+    clock_error,
+    lower_bound_source,
+    minimal_core,
+    position_source,
+    shortest_invalid_prefix,
+    upper_bound_source,
+)
+from linearizability.log.operations import describe_message, is_refused, message_of
+from linearizability.log.solver import Absent, BoundsConflict, Misplaced, TooLong, Unplaced, Violation
 
 ANOMALIES = {
-    "stale-read": "an answer knew less than had been acknowledged before it was asked for",
-    "read-from-the-future": "something was visible before anybody had asked for it",
-    "order-inverted": "a message stands before one that had been acknowledged when it was sent",
-    "time-travel": "an answer knew less than another one that had been given before it was asked for",
+    "stale-read": "a reply missed an append that was acknowledged before the request was sent",
+    "read-from-the-future": "a message was visible before its append was called",
+    "order-inverted": "a message precedes one that was acknowledged before it was sent",
+    "time-travel": "a reply showed a shorter log than an earlier reply",
     "diverged": "two operations saw different messages at one position",
-    "duplicate": "one message stands at two positions",
-    "phantom": "the log has more in it than can have been appended",
-    "lost-write": "an acknowledged message has no place in the log",
-    "refused-yet-done": "an operation was refused, and its message is in the log",
-    "wrong-predicate": "something was said of the log that was true at no length it can have had",
-    "impossible-reply": "a reply that its request can never have",
+    "duplicate": "one message is at two positions",
+    "phantom": "the log has more entries than can have been appended",
+    "lost-write": "an acknowledged message has no position in the log",
+    "refused-yet-done": "an operation was rejected, but its message is in the log",
+    "wrong-predicate": "a reply is false at every length that the log can have had",
+    "impossible-reply": "the request cannot get this reply in any state",
 }
-"""The classes of anomaly, each in words."""
+"""The anomaly classes and their descriptions."""
 
 
 def contradiction(
-    operations: Sequence[Operation], claims: Claims, broken: Broken, claims_of: ClaimsOf
+    operations: Sequence[Operation], claims: Claims, violation: Violation, claims_of: ClaimsOf
 ) -> Contradiction | None:
-    """The contradiction in a history that is ``broken``; None if only the general search can find it."""
-    prefix = first_broken(operations, claims, broken, claims_of)
+    """Return the contradiction in an invalid history, or None if only the general search can find it."""
+    prefix = shortest_invalid_prefix(operations, claims, violation, claims_of)
     if prefix is None:
         return None
-    found = _explained(operations, prefix, claims_of)
-    error = clock_error(operations, broken, claims_of)
-    core, anomaly, words, is_minimal = found
-    return Contradiction(core, words, anomaly, prefix.offending, is_minimal, error)
+    found = _explain(operations, prefix, claims_of)
+    error = clock_error(operations, violation, claims_of)
+    core, anomaly, reason, is_minimal = found
+    return Contradiction(core, reason, anomaly, prefix.offending, is_minimal, error)
 
 
 _Found: TypeAlias = tuple[tuple[Operation, ...], str, str, bool]
 
 
-def _explained(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Found:
-    broken, claims = prefix.broken, prefix.claims
-    if isinstance(broken, Absent):
-        broken = Fault("phantom", broken.op, 0, broken.message)
-    if isinstance(broken, Flaw):
-        return (broken.op,), "impossible-reply", f"{_name(broken.op)} got an impossible reply: {broken.words}", True
-    if isinstance(broken, Misplaced):
-        return _misplaced(operations, claims, broken)
-    if isinstance(broken, Fault):
-        return _content(operations, claims, broken)
-    if isinstance(broken, Crossed):
-        return crossed(broken)
-    if isinstance(broken, TooLong | Unplaced):
+def _explain(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Found:
+    violation, claims = prefix.violation, prefix.claims
+    if isinstance(violation, Absent):
+        violation = ContentFault("phantom", violation.op, 0, violation.message)
+    if isinstance(violation, Flaw):
+        return (
+            (violation.op,),
+            "impossible-reply",
+            f"{_name(violation.op)} got an impossible reply: {violation.words}",
+            True,
+        )
+    if isinstance(violation, Misplaced):
+        return _explain_misplaced(operations, claims, violation)
+    if isinstance(violation, ContentFault):
+        return _explain_content(operations, claims, violation)
+    if isinstance(violation, BoundsConflict):
+        return explain_bounds_conflict(violation)
+    if isinstance(violation, TooLong | Unplaced):
         later = _appended_later(operations, prefix, claims_of)
         if later is not None:
             return later
-    return _counted(prefix, claims_of)
+    return _explain_count(prefix, claims_of)
 
 
-def _content(operations: Sequence[Operation], claims: Claims, fault: Fault) -> _Found:
+def _explain_content(operations: Sequence[Operation], claims: Claims, fault: ContentFault) -> _Found:
     op, position = fault.op, fault.position
     where = f" at position {position}" if position else ""
-    said = spelled(operations, fault.message)
+    message = describe_message(operations, fault.message)
     if fault.kind == "diverged":
-        other = first_to_tell(claims, position, fault.other) or op
-        words = (
-            f"at position {position} {_name(op)} has {said}, and {_name(other)} has {spelled(operations, fault.other)}"
-        )
-        return _core(op, other), "diverged", words, True
+        other = first_to_show(claims, position, fault.other) or op
+        second = describe_message(operations, fault.other)
+        reason = f"at position {position} {_name(op)} has {message}, and {_name(other)} has {second}"
+        return _core(op, other), "diverged", reason, True
     if fault.kind == "duplicate":
-        other = first_to_tell(claims, fault.elsewhere, fault.message) or op
-        words = f"{said} stands at {fault.elsewhere} for {_name(other)} and at {position}"
-        return _core(op, other), "duplicate", f"{words} for {_name(op)}, and was appended once", True
+        other = first_to_show(claims, fault.elsewhere, fault.message) or op
+        reason = f"{message} is at {fault.elsewhere} for {_name(other)} and at {position}"
+        return _core(op, other), "duplicate", f"{reason} for {_name(op)}, but was appended only once", True
     refused = next((o for o in operations if is_refused(o) and message_of(o) == fault.message), None)
     if refused is not None:
-        words = f"{_name(refused)} was refused, and {_name(op)} has its message{where}"
-        return _core(op, refused), "refused-yet-done", words, True
+        reason = f"{_name(refused)} was rejected, but {_name(op)} has its message{where}"
+        return _core(op, refused), "refused-yet-done", reason, True
     later = next((o for o in operations if message_of(o) == fault.message), None)
     if later is not None and op.ret is not None and op.ret < later.call:
-        words = f"{_name(op)} has {said}{where} and had returned before {_name(later)}, which appends it, was called"
-        return _core(op, later), "read-from-the-future", words, True
-    return (op,), "phantom", f"{_name(op)} has {said}{where}, and nobody appended it", True
+        reason = f"{_name(op)} has {message}{where} but returned before {_name(later)} was called to append it"
+        return _core(op, later), "read-from-the-future", reason, True
+    return (op,), "phantom", f"{_name(op)} has {message}{where}, but no operation appended it", True
 
 
-def _misplaced(operations: Sequence[Operation], claims: Claims, broken: Misplaced) -> _Found:
-    append, position, expected = broken
-    shown_by = first_to_tell(claims, position, append.message) or append.op
+def _explain_misplaced(operations: Sequence[Operation], claims: Claims, violation: Misplaced) -> _Found:
+    append, position, expected = violation
+    shown_by = first_to_show(claims, position, append.message) or append.op
     if any(op.index == append.op.index and is_refused(op) for op in operations):
-        words = f"{_name(append.op)} was refused, and {_name(shown_by)} has its message at position {position}"
-        return _core(append.op, shown_by), "refused-yet-done", words, True
-    words = (
+        reason = f"{_name(append.op)} was rejected, but {_name(shown_by)} has its message at position {position}"
+        return _core(append.op, shown_by), "refused-yet-done", reason, True
+    reason = (
         f"{_name(shown_by)} has the message of {_name(append.op)} at position {position}, "
-        f"where it could have been put at {expected} only"
+        f"but it can only be at {expected}"
     )
-    return _core(shown_by, append.op), "impossible-reply", words, True
+    return _core(shown_by, append.op), "impossible-reply", reason, True
 
 
-def crossed(broken: Crossed) -> _Found:
-    """The operations behind the worst of the bounds that contradict each other: core, class, words, minimality."""
-    claims, bounds = broken.claims, broken.bounds
+def explain_bounds_conflict(violation: BoundsConflict) -> _Found:
+    """Return the core, anomaly class, reason and minimality for the largest conflict between time bounds."""
+    claims, bounds = violation.claims, violation.bounds
     excess = [early - late for early, late in zip(bounds.earliest, bounds.latest, strict=True)]
     position = max(range(len(excess)), key=excess.__getitem__)
-    not_yet = behind_earliest(claims, broken.position_of, position)
-    already = behind_latest(claims, broken.position_of, position)
+    not_yet = lower_bound_source(claims, violation.position_of, position)
+    already = upper_bound_source(claims, violation.position_of, position)
     assert not_yet is not None
     assert already is not None
-    return _pair(claims, not_yet, already)
+    return _explain_pair(claims, not_yet, already)
 
 
-def _pair(claims: Claims, not_yet: Witness, already: Witness) -> _Found:
-    tellers = [teller(claims, not_yet, already), teller(claims, already, not_yet)]
+def _explain_pair(claims: Claims, not_yet: BoundSource, already: BoundSource) -> _Found:
+    sources = [position_source(claims, not_yet, already), position_source(claims, already, not_yet)]
     late, early = not_yet.op, already.op
     gap = f"after {_name(early)} had returned"
     p, q = not_yet.position, already.position
     if isinstance(not_yet.claim, Append):
         if isinstance(already.claim, Append):
             anomaly = "order-inverted"
-            words = f"{_name(late)} was called {gap}, yet its message stands at {p}, before that one's at {q}"
+            reason = f"{_name(late)} was called {gap}, but its message is at {p}, before the earlier one at {q}"
         else:
             anomaly = "read-from-the-future"
-            words = f"{_name(late)}, whose message is at {p}, was called {gap}, which had met a log of at least {q}"
+            reason = f"{_name(late)}, whose message is at {p}, was called {gap}, which saw at least {q} entries"
     elif isinstance(already.claim, Append):
         anomaly = "stale-read"
-        words = f"{_name(late)} was called {gap} with its message at {q}, yet met a log of at most {p - 1}"
+        reason = f"{_name(late)} was called {gap} with its message at {q}, but saw at most {p - 1} entries"
     else:
         anomaly = "time-travel"
-        words = f"{_name(late)} was called {gap}, which had met a log of at least {q}, yet met one of at most {p - 1}"
-    shown_by = sorted({t.index for t in tellers if t is not None})
+        reason = f"{_name(late)} was called {gap}, which saw at least {q} entries, but saw at most {p - 1}"
+    shown_by = sorted({t.index for t in sources if t is not None})
     if shown_by:
-        words += f" (the position is known from {' and '.join(f'operation {n}' for n in shown_by)})"
-    return _core(late, early, *tellers), anomaly, words, True
+        reason += f" (the position is known from {' and '.join(f'operation {n}' for n in shown_by)})"
+    return _core(late, early, *sources), anomaly, reason, True
 
 
 def _appended_later(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Found | None:
-    """The contradiction with an entry that the offending operation counted before its append was called, if such an
-    entry is known."""
+    """Explain a length that includes an entry whose append was called later, if such an entry is known."""
     claims = claims_of(operations)
     end = prefix.offending.ret
     if claims is None or end is None:
         return None
-    counted = next((look for look in prefix.claims.looks if look.op.index == prefix.offending.index), None)
+    counted = next(
+        (observation for observation in prefix.claims.observations if observation.op.index == prefix.offending.index),
+        None,
+    )
     if counted is None:
         return None
-    position_of = {message: p for _, p, message in reversed(list(told(claims)))}
+    position_of = {message: p for _, p, message in reversed(list(shown_messages(claims)))}
     for append in claims.appends:
         position = position_of.get(append.message)
         if position is not None and position <= counted.least and append.op.call > end:
-            return _pair(claims, Witness(append, position, append.op.call), Witness(counted, counted.least, end))
+            return _explain_pair(
+                claims, BoundSource(append, position, append.op.call), BoundSource(counted, counted.least, end)
+            )
     return None
 
 
-def _counted(prefix: Prefix, claims_of: ClaimsOf) -> _Found:
-    """A violation that is about the number of appends, or about a predicate."""
-    broken = prefix.broken
-    core = irreducible(prefix.operations, claims_of)
+def _explain_count(prefix: Prefix, claims_of: ClaimsOf) -> _Found:
+    """Explain a violation that involves the number of appends or a predicate."""
+    violation = prefix.violation
+    core = minimal_core(prefix.operations, claims_of)
     is_minimal = core is not None
-    if isinstance(broken, TooLong):
+    if isinstance(violation, TooLong):
         called = len(prefix.claims.appends)
-        words = f"{_name(broken.op)} met a log of at least {broken.length}, when {called} appends had been called"
-        return tuple(core or [broken.op]), "phantom", words, is_minimal
-    if isinstance(broken, Predicate):
-        words = f"{_name(broken.op)} was told: {broken.words}, and that was true at no length that it can have met"
-        return tuple(core or [broken.op]), "wrong-predicate", words, is_minimal
-    assert isinstance(broken, Unplaced)
-    position, lost = broken.reason
+        reason = (
+            f"{_name(violation.op)} saw at least {violation.length} entries when only {called} appends had been called"
+        )
+        return tuple(core or [violation.op]), "phantom", reason, is_minimal
+    if isinstance(violation, Predicate):
+        reason = (
+            f"{_name(violation.op)} reported that {violation.words}, which is false at every length it can have seen"
+        )
+        return tuple(core or [violation.op]), "wrong-predicate", reason, is_minimal
+    assert isinstance(violation, Unplaced)
+    position, lost = violation.reason
     if lost is not None:
-        before = behind_earliest(broken.claims, broken.position_of, position)
+        before = lower_bound_source(violation.claims, violation.position_of, position)
         if before is not None and isinstance(before.claim, Append):
-            words = (
-                f"{_name(lost.op)} was acknowledged, and no position is free for its message before that of "
-                f"{_name(before.op)}, which was called only after that"
+            reason = (
+                f"{_name(lost.op)} was acknowledged, but no position is free for its message before that of "
+                f"{_name(before.op)}, which was called later"
             )
-            return tuple(core or _core(lost.op, before.op)), "order-inverted", words, is_minimal
-        words = f"{_name(lost.op)} was acknowledged, and its message can be at none of the positions that are free"
-        return tuple(core or [lost.op]), "lost-write", words, is_minimal
-    forced = behind_latest(broken.claims, broken.position_of, position)
+            return tuple(core or _core(lost.op, before.op)), "order-inverted", reason, is_minimal
+        reason = f"{_name(lost.op)} was acknowledged, but its message fits none of the free positions"
+        return tuple(core or [lost.op]), "lost-write", reason, is_minimal
+    forced = upper_bound_source(violation.claims, violation.position_of, position)
     assert forced is not None
-    words = (
-        f"{_name(forced.op)} shows that the log had at least {forced.position} entries when it returned, and for "
-        f"position {position} no append is left that can have been carried out by then"
+    reason = (
+        f"{_name(forced.op)} shows that the log had at least {forced.position} entries when it returned, but no "
+        f"remaining append can have written position {position} by then"
     )
-    return tuple(core or [forced.op]), "phantom", words, is_minimal
+    return tuple(core or [forced.op]), "phantom", reason, is_minimal
 
 
 def _core(*operations: Operation | None) -> tuple[Operation, ...]:
-    """Each operation once, in the order of their calls."""
+    """Return the distinct operations in call order."""
     found = {op.index: op for op in operations if op is not None}
     return tuple(sorted(found.values(), key=lambda op: (op.call, op.index)))
 

@@ -1,24 +1,18 @@
-"""The product of several logs: operations that tell about more than one of them at one instant.
+"""Orders operations that report the lengths of several logs at one instant.
 
 Theory of operation
 -------------------
-Independent logs are checked one by one (Herlihy and Wing 1990, locality). An operation that tells the lengths of
-several logs *at one instant*, such as a list of chats with the last number of each, ties them together: the whole can
-be invalid although each log is valid.
+Independent logs can be checked one by one (Herlihy and Wing 1990). An operation that reads several at once, such as a
+chat list, ties them together, so the whole can be invalid although each log is valid. Once every message has a
+position, the operations form a precedence graph:
 
-Once every message has its position, only the instants are left to choose. Each operation has one, and a position has
-that of its append. They are the nodes of a precedence graph:
+    the append at p                 before  the append at p + 1 of the same log
+    the append at p                 before  an operation that saw at least p
+    an operation that saw at most p before  the append at p + 1
 
-    position p         before  position p + 1 of the same log
-    position p         before  an operation that says "at least p"
-    an operation that says "at most p"  before  position p + 1
-
-An order exists exactly if this graph has no cycle and, in topological order, the earliest instant of each node (not
-before its call, nor before the instants of its predecessors) does not lie after its return. Sorting by these instants
-gives the order. This takes time in proportion to the operations.
-
-A cycle, or a chain from an operation that was called late to one that had returned early, is the contradiction. Only
-those of its nodes are named at which it enters or leaves a log: the others follow from the log.
+An order exists if and only if the graph is acyclic and the earliest instant of each node (not before its call or its
+predecessors) is not after its return. Sorting by these instants gives the order, in linear time. Otherwise the
+contradiction is a cycle, or a path from an operation that was called late to one that returned early.
 """
 
 from __future__ import annotations
@@ -27,32 +21,31 @@ from collections.abc import Hashable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 from linearizability.history import Operation
-from linearizability.log.claims import NO_BOUND, Look
+from linearizability.log.claims import NO_BOUND, Observation
 
 Log: TypeAlias = Hashable
 """The name of a log."""
 
 
 class Statement(NamedTuple):
-    """``look`` is about the log ``log``. One operation may make several, of different logs."""
+    """An observation of one log. An operation can make one for each log."""
 
     log: Log
-    look: Look
+    observation: Observation
 
 
 class Chain(NamedTuple):
-    """``operations``: each has to come before the next. ``is_cycle``: also the last before the first; otherwise the
-    last had returned before the first was called."""
+    """Operations that must each precede the next: a cycle, or a path that contradicts their real-time order."""
 
     operations: list[Operation]
     is_cycle: bool
 
 
 def order_of(appends: Mapping[Log, Sequence[Operation]], statements: Sequence[Statement]) -> list[Operation] | Chain:
-    """An order of all these operations that agrees with all statements, or the chain that forbids one.
+    """Return an order of the operations that satisfies all statements, or the chain that rules one out.
 
-    ``appends[log][p - 1]`` is the operation whose message is at position p of the log. No look may claim a greater
-    least length than the log has appends, or contradict the position of its own operation.
+    ``appends[log][p - 1]`` is the append at position p. No observation may require more entries than its log has, or
+    contradict the position of its own operation.
     """
     graph = _Graph()
     for log in appends.values():
@@ -62,18 +55,18 @@ def order_of(appends: Mapping[Log, Sequence[Operation]], statements: Sequence[St
             if previous is not None:
                 graph.edge(previous, node)
             previous = node
-    for name, look in statements:
+    for name, observation in statements:
         log = appends.get(name, ())
-        node = graph.node(look.op)
-        if look.least:
-            graph.edge(graph.node(log[look.least - 1]), node)
-        if look.most < len(log):
-            graph.edge(node, graph.node(log[look.most]))
+        node = graph.node(observation.op)
+        if observation.least:
+            graph.edge(graph.node(log[observation.least - 1]), node)
+        if observation.most < len(log):
+            graph.edge(node, graph.node(log[observation.most]))
     return graph.solve()
 
 
 class _Graph:
-    """Operations and the precedences among them."""
+    """The precedence graph of the operations."""
 
     def __init__(self) -> None:
         self.operations: list[Operation] = []

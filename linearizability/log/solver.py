@@ -1,57 +1,60 @@
-"""The decision: whether the claims about one log can all be true, exactly.
+"""Decides exactly whether the claims about one log can all be true, and constructs the order.
 
 Theory of operation
 -------------------
-The history is linearizable if and only if four conditions hold:
+A history is linearizable if and only if four conditions hold:
 
-* **Content** (``content``): positions and messages are bound to each other one to one, and each message was appended.
+* **Content** (``content``): positions and messages match one to one, and each message was appended.
 * **Time** (``bounds``): the instants at which positions were written fit between their bounds.
-* **Predicates** (``ranks``): a claim that the length lay in one of several ranges is true in one that time allows.
-* **Holes** (``holes``): unlocated appends can be spread over the positions of unknown content and the end of the log.
+* **Predicates**: each one has a range of lengths that the time bounds allow. A predicate with one such range becomes an
+  observation, which may narrow others. The ranges of the remaining ones are tried in turn, up to ``MAX_TRIALS``.
+* **Holes**: every *hole* (a position up to the claimed length without a known message) gets a *candidate* (an append
+  without a known position), and every acknowledged candidate gets a hole or a position after the claimed length.
 
-They are necessary: each bound holds for the true instants, and the true places are a matching. They also suffice: take
-the latest schedule, at which lower bounds are easiest to meet. If two candidates placed at p < p' were in the wrong
-order of time, they could be exchanged, so a matching in the order of time exists, and for a chain of instants pairwise
-bounds are enough. Every look then has an instant between the writing of the last position that it saw and of the first
-that it did not see. ``witness`` builds this order, so no verdict rests on the argument alone.
+They are necessary, because the true instants satisfy every bound and the true positions are a matching. They are also
+sufficient. Take the latest schedule. Two candidates that are placed against their real-time order can be exchanged, so
+a matching in real-time order exists, and pairwise bounds suffice for a chain of instants. Each observation then has an
+instant between the last write that it saw and the first that it did not. ``order_of`` constructs this order and the
+caller replays it, so no verdict depends on this argument alone.
 
-All of it takes time in proportion to the operations and the messages shown, and u log u for u unlocated appends.
+The time is linear in the operations and the messages shown, plus u log u for u candidates.
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping, Sequence
+import heapq
+from bisect import bisect_left, bisect_right
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from linearizability.history import Operation, Outcome
 from linearizability.log.bounds import Bounds
-from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Claims, Flaw, Look, Predicate
-from linearizability.log.content import Binding, Fault, Scattered, appenders, bind, length_claimed
-from linearizability.log.holes import NoPlace, fill
-from linearizability.log.length_predicates import MAX_TRIALS, Doubt, as_look, narrow, tell
+from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation, Predicate, Range
+from linearizability.log.content import Binding, ContentFault, SparseBinding, appends_by_message, bind, length_claimed
 
 
-class Explained(NamedTuple):
-    """``order[p - 1]`` is the append at position p, ``earliest[p]`` an instant at which it can have happened.
+class Solution(NamedTuple):
+    """A solution: ``order[p - 1]`` is the append at position p, and ``earliest[p]`` a possible instant for it.
 
-    ``looks`` are those claimed, and one for each predicate, in the order of their calls."""
+    ``observations`` has the claimed observations and one for each predicate, in call order.
+    """
 
     order: list[Append]
     earliest: Sequence[int]
-    looks: list[Look]
+    observations: list[Observation]
 
 
 class TooLong(NamedTuple):
-    """``op`` claims that the log had ``length`` entries, more than there are appends."""
+    """A violation: ``op`` reports a length greater than the number of appends."""
 
     op: Operation
     length: int
 
 
 class Misplaced(NamedTuple):
-    """``append`` is at ``position``, and could only have been put at ``expected``."""
+    """A violation: a conditional append is at ``position`` but can only be at ``expected``."""
 
     append: Append
     position: int
@@ -59,59 +62,64 @@ class Misplaced(NamedTuple):
 
 
 class Absent(NamedTuple):
-    """``op`` met a log with ``message`` in it, which nobody appended."""
+    """A violation: ``op`` found a message that no operation appended."""
 
     op: Operation
     message: Hashable
 
 
-class Crossed(NamedTuple):
-    """The bounds contradict each other. ``claims`` are all claims, with the presences as looks."""
+class BoundsConflict(NamedTuple):
+    """A violation: the time bounds conflict. In ``claims``, presences have been converted to observations."""
 
     claims: Claims
     bounds: Bounds
     position_of: Mapping[Hashable, int]
+
+
+class Unmatched(NamedTuple):
+    """A failed matching: ``position`` has no candidate (``lost`` is None), or the append ``lost`` has no position."""
+
+    position: int
+    lost: Append | None
 
 
 class Unplaced(NamedTuple):
-    """Unlocated appends cannot be spread over the holes. ``claims`` as in ``Crossed``."""
+    """A violation: the candidates cannot be matched to the holes. ``claims`` is as in ``BoundsConflict``."""
 
     claims: Claims
-    reason: NoPlace
+    reason: Unmatched
     bounds: Bounds
     position_of: Mapping[Hashable, int]
 
 
-Broken: TypeAlias = Flaw | Fault | TooLong | Misplaced | Absent | Crossed | Unplaced | Predicate
-"""The reason why the claims cannot all be true."""
+Violation: TypeAlias = Flaw | ContentFault | TooLong | Misplaced | Absent | BoundsConflict | Unplaced | Predicate
 
 
-def decide(claims: Claims) -> Explained | Broken | None:
-    """Decide whether the claims can all be true. Returns how, or why not; None if this check cannot tell.
+def solve(claims: Claims) -> Solution | Violation | None:
+    """Return a solution or a violation, or None if this check cannot decide.
 
-    It cannot if messages are not unique, or if predicates depend on messages that nobody saw or are too many to be
-    tried.
+    It cannot if messages are not unique, or if predicates are too many or depend on messages that no reply shows.
     """
     return _decide(claims, [MAX_TRIALS])
 
 
-def _decide(claims: Claims, trials_left: list[int]) -> Explained | Broken | None:
-    by_message = appenders(claims.appends)
+def _decide(claims: Claims, trials_left: list[int]) -> Solution | Violation | None:
+    by_message = appends_by_message(claims.appends)
     if by_message is None:
         return None
     if claims.flaws:
         return claims.flaws[0]
     length = length_claimed(claims)
     fits = length <= len(by_message)
-    binding = Binding(length, by_message) if fits else Scattered(by_message)
+    binding = Binding(length, by_message) if fits else SparseBinding(by_message)
     fault = bind(claims, binding)
     if fault is not None:
         return fault
     if not fits:
-        return TooLong(_claimant(claims, length), length)
+        return TooLong(_reporter(claims, length), length)
 
     position_of = binding.position_of
-    candidates = [a for a in claims.appends if a.position == NOT_TOLD and a.message not in position_of]
+    candidates = [a for a in claims.appends if a.position == NO_POSITION and a.message not in position_of]
     dropped: set[Hashable] = set()
     for append, expected in claims.conditional:
         position = position_of.get(append.message)
@@ -125,24 +133,23 @@ def _decide(claims: Claims, trials_left: list[int]) -> Explained | Broken | None
         candidates = [a for a in candidates if a.message not in dropped]
     acknowledged = sum(a.op.outcome is Outcome.OK for a in candidates)
     if claims.presences:
-        located = _located(claims, position_of, {a.message for a in candidates} | dropped)
-        if not isinstance(located, Claims):
-            return located
-        claims = located
+        locate_violation = _resolve_presences(claims, position_of, {a.message for a in candidates} | dropped)
+        if not isinstance(locate_violation, Claims):
+            return locate_violation
+        claims = locate_violation
     bounds = Bounds(length + acknowledged + bool(claims.predicates))
     bounds.add(claims, position_of)
     if not bounds.settle():
-        return Crossed(claims, bounds, position_of)
-    doubts = [Doubt(predicate, predicate.ranges) for predicate in claims.predicates]
-    return _Assignment(claims, binding, by_message, candidates, length, trials_left).complete(bounds, [], doubts)
+        return BoundsConflict(claims, bounds, position_of)
+    undecided = [OpenPredicate(predicate, predicate.ranges) for predicate in claims.predicates]
+    return _Assignment(claims, binding, by_message, candidates, length, trials_left).complete(bounds, [], undecided)
 
 
 def _with_and_without(
     claims: Claims, conditional: Append, position: int, trials_left: list[int]
-) -> Explained | Broken | None:
-    """The decision if a conditional append of unknown outcome may fill the only hole that it fits: tries it there, then
-    without it."""
-    found: Explained | Broken | None = None
+) -> Solution | Violation | None:
+    """Solve with a conditional append of unknown outcome in its only possible hole, and then without it."""
+    found: Solution | Violation | None = None
     others = [c for c in claims.conditional if c[0] is not conditional]
     for placed in ([conditional._replace(position=position)], []):
         trials_left[0] -= 1
@@ -151,36 +158,38 @@ def _with_and_without(
         appends = [a for a in claims.appends if a is not conditional]
         appends = sorted([*appends, *placed], key=lambda a: a.op.call)
         found = _decide(replace(claims, appends=appends, conditional=others), trials_left)
-        if found is None or isinstance(found, Explained):
+        if found is None or isinstance(found, Solution):
             break
     return found
 
 
-def _claimant(claims: Claims, length: int) -> Operation:
-    """An operation that shows the log at ``length``."""
-    looking = (look.op for look in claims.looks if look.least == length)
+def _reporter(claims: Claims, length: int) -> Operation:
+    """Return an operation that reports this length."""
+    looking = (observation.op for observation in claims.observations if observation.least == length)
     return next(looking, None) or next(a.op for a in claims.appends if a.position == length)
 
 
-def _located(claims: Claims, position_of: Mapping[Hashable, int], unlocated: set[Hashable]) -> Claims | Absent | None:
-    """The claims with presences as looks; None if one is about a message that may be at any position or at none."""
-    looks = list(claims.looks)
+def _resolve_presences(
+    claims: Claims, position_of: Mapping[Hashable, int], unlocated: set[Hashable]
+) -> Claims | Absent | None:
+    """Return the claims with presences converted to observations; None if one is about an unlocated message."""
+    observations = list(claims.observations)
     for presence in claims.presences:
         op, message, holds = presence
         position = position_of.get(message)
         if position is not None:
-            looks.append(presence.look(position))
+            observations.append(presence.observation(position))
         elif message in unlocated:
             return None
         elif holds:
             return Absent(op, message)
         else:
-            looks.append(Look(op, 0, NO_BOUND))
-    return replace(claims, looks=sorted(looks, key=lambda look: look.op.call), presences=[])
+            observations.append(Observation(op, 0, NO_BOUND))
+    return replace(claims, observations=sorted(observations, key=lambda observation: observation.op.call), presences=[])
 
 
 class _Assignment:
-    """The last step: tries the open predicates and fills the holes."""
+    """The last stage of the solver: chooses a range for each predicate and fills the holes."""
 
     def __init__(
         self,
@@ -198,57 +207,62 @@ class _Assignment:
         self.length = length
         self.trials_left = trials_left
 
-    def complete(self, bounds: Bounds, looks: list[Look], doubts: Sequence[Doubt]) -> Explained | Broken | None:
-        """Decide whether the claims can all be true. ``looks`` stand for the decided predicates, ``doubts`` are the
-        open ones."""
-        if doubts:
-            narrowed = narrow(doubts, bounds, self.length)
+    def complete(
+        self, bounds: Bounds, observations: list[Observation], undecided: Sequence[OpenPredicate]
+    ) -> Solution | Violation | None:
+        """Solve, given observations for the decided predicates, and the undecided ones."""
+        if undecided:
+            narrowed = narrow(undecided, bounds, self.length)
             if narrowed.violated is not None:
                 return narrowed.violated
             if narrowed.beyond is not None:
-                return self._grown(narrowed.beyond)
-            looks = [*looks, *narrowed.looks]
-            if narrowed.doubts:
-                return self._try(bounds, looks, narrowed.doubts)
-        return self._fill(bounds, looks)
+                return self._try_longer(narrowed.beyond)
+            observations = [*observations, *narrowed.observations]
+            if narrowed.undecided:
+                return self._try(bounds, observations, narrowed.undecided)
+        return self._fill(bounds, observations)
 
-    def _try(self, bounds: Bounds, looks: list[Look], doubts: Sequence[Doubt]) -> Explained | Broken | None:
-        first, *rest = doubts
+    def _try(
+        self, bounds: Bounds, observations: list[Observation], undecided: Sequence[OpenPredicate]
+    ) -> Solution | Violation | None:
+        first, *rest = undecided
         for chosen in first.ranges:
             self.trials_left[0] -= 1
             if self.trials_left[0] < 0:
                 return None
-            look = as_look(first, chosen)
+            observation = as_observation(first, chosen)
             trial = bounds.copy()
-            tell(look, trial)
+            add_bounds(observation, trial)
             if not trial.settle():
                 continue
-            found = self.complete(trial, [*looks, look], rest)
-            if found is None or isinstance(found, Explained):
+            found = self.complete(trial, [*observations, observation], rest)
+            if found is None or isinstance(found, Solution):
                 return found
         return first.predicate
 
-    def _grown(self, doubt: Doubt) -> Explained | Broken | None:
-        """The decision if a predicate may hold at lengths beyond those claimed: repeats the whole decision for each
-        range."""
-        others = [p for p in self.claims.predicates if p is not doubt.predicate]
-        for chosen in doubt.ranges:
+    def _try_longer(self, pending: OpenPredicate) -> Solution | Violation | None:
+        """Solve from the start for each range of a predicate that may hold beyond the claimed length."""
+        others = [p for p in self.claims.predicates if p is not pending.predicate]
+        for chosen in pending.ranges:
             self.trials_left[0] -= 1
             if self.trials_left[0] < 0:
                 return None
-            looks = sorted([*self.claims.looks, as_look(doubt, chosen)], key=lambda look: look.op.call)
-            found = _decide(replace(self.claims, looks=looks, predicates=others), self.trials_left)
-            if found is None or isinstance(found, Explained):
+            observations = sorted(
+                [*self.claims.observations, as_observation(pending, chosen)],
+                key=lambda observation: observation.op.call,
+            )
+            found = _decide(replace(self.claims, observations=observations, predicates=others), self.trials_left)
+            if found is None or isinstance(found, Solution):
                 return found
-        return doubt.predicate
+        return pending.predicate
 
-    def _fill(self, bounds: Bounds, looks: list[Look]) -> Explained | Broken:
+    def _fill(self, bounds: Bounds, observations: list[Observation]) -> Solution | Violation:
         at = self.binding.at
         holes = [p for p in range(1, self.length + 1) if at[p] is None] if self.candidates else []
         if not self.candidates and len(self.binding.position_of) < self.length:
             holes = [next(p for p in range(1, self.length + 1) if at[p] is None)]
-        placed = fill(holes, self.candidates, bounds, self.length)
-        if isinstance(placed, NoPlace):
+        placed = _fill_holes(holes, self.candidates, bounds, self.length)
+        if isinstance(placed, Unmatched):
             return Unplaced(self.claims, placed, bounds, self.binding.position_of)
         by_message = self.by_message
         order = [
@@ -259,7 +273,202 @@ class _Assignment:
         for position, append in placed.items():
             bounds.place(position, append)
         fits = bounds.settle()
-        assert fits, "placed appends contradict each other: the argument in holes.py is wrong"
-        if not looks:
-            return Explained(order, bounds.earliest, self.claims.looks)
-        return Explained(order, bounds.earliest, sorted([*self.claims.looks, *looks], key=lambda look: look.op.call))
+        assert fits, "placed appends contradict each other: the argument in fill is wrong"
+        if not observations:
+            return Solution(order, bounds.earliest, self.claims.observations)
+        return Solution(
+            order,
+            bounds.earliest,
+            sorted([*self.claims.observations, *observations], key=lambda observation: observation.op.call),
+        )
+
+
+# --- holes ---------------------------------------------------------------------------------------------------------
+
+
+def _deadline(append: Append) -> int:
+    """Return the latest instant at which an append can have happened."""
+    return NO_BOUND if append.op.ret is None else append.op.ret
+
+
+def _fill_holes(
+    holes: Sequence[int], candidates: Sequence[Append], bounds: Bounds, length: int
+) -> dict[int, Append] | Unmatched:
+    """Assign a candidate to every hole, and the remaining acknowledged ones to positions after ``length``.
+
+    ``holes`` must be ascending and ``candidates`` in call order. ``bounds`` must be settled, and cover ``length`` plus
+    one position per acknowledged candidate.
+
+    Candidate u fits hole p if ``u.call <= latest[p]`` and ``earliest[p] <= u.ret``. Neither bound decreases with p, so
+    each candidate fits a run of adjacent holes, and it is optimal to give each hole in turn the available candidate
+    with the earliest deadline (Glover 1967). Candidates of unknown outcome have no deadline and come last. This also
+    respects real time: if u' returned before u was called, u' is available wherever u is, has the earlier deadline, and
+    is placed first.
+    """
+    placed: dict[int, Append] = {}
+    available: list[tuple[int, int]] = []  # (deadline, number of the candidate)
+    called = 0
+    for hole in holes:
+        latest, earliest = bounds.latest[hole], bounds.earliest[hole]
+        while called < len(candidates) and candidates[called].op.call <= latest:
+            heapq.heappush(available, (_deadline(candidates[called]), called))
+            called += 1
+        if not available:
+            return Unmatched(hole, None)
+        due, number = heapq.heappop(available)
+        if due < earliest:
+            return Unmatched(hole, candidates[number])
+        placed[hole] = candidates[number]
+    rest = [(due, number) for due, number in available if due < NO_BOUND]
+    rest += [
+        (_deadline(c), number) for number, c in enumerate(candidates[called:], called) if c.op.outcome is Outcome.OK
+    ]
+    for position, (due, number) in enumerate(sorted(rest), length + 1):
+        if due < bounds.earliest[position]:
+            return Unmatched(position, candidates[number])
+        placed[position] = candidates[number]
+    return placed
+
+
+# --- predicates ----------------------------------------------------------------------------------------------------
+
+MAX_TRIALS = 64
+"""The number of predicate choices to try before the general search takes over. Each takes linear time."""
+
+
+class Change(NamedTuple):
+    """A length from which a predicate has the value ``holds``, until the next change."""
+
+    length: int
+    holds: bool
+
+
+def ranges_where(changes: Iterable[Change], wanted: bool) -> tuple[Range, ...]:
+    """Return the lengths at which a predicate equals ``wanted``. It starts as false; ``changes`` must ascend."""
+    ranges: list[Range] = []
+    since, now = 0, False
+    for length, holds in changes:
+        if holds != now:
+            if now == wanted and length > since:
+                ranges.append(Range(since, length - 1))
+            since, now = length, holds
+    if now == wanted:
+        ranges.append(Range(since, NO_BOUND))
+    return tuple(ranges)
+
+
+class OpenPredicate(NamedTuple):
+    """An undecided predicate and its remaining ranges."""
+
+    predicate: Predicate
+    ranges: tuple[Range, ...]
+
+
+def possible(pending: OpenPredicate, bounds: Bounds) -> tuple[Range, ...]:
+    """Return the ranges of a predicate that the time bounds allow."""
+    op = pending.predicate.op
+    assert op.ret is not None
+    highest = bisect_right(bounds.earliest, op.ret) - 1  # the greatest length that may have been reached by the return
+    lowest = (
+        bisect_left(bounds.latest, op.call, lo=1) - 1
+    )  # the smallest length that the log may still have had at the call
+    if highest == bounds.size:
+        highest = NO_BOUND  # there may be more entries than the bounds cover
+    return tuple(r for r in pending.ranges if r.least <= highest and r.most >= lowest)
+
+
+def as_observation(pending: OpenPredicate, chosen: Range) -> Observation:
+    """Return the observation that results from choosing one range of a predicate."""
+    return Observation(pending.predicate.op, chosen.least, chosen.most)
+
+
+class Narrowed(NamedTuple):
+    """The result of ``narrow``: observations for the decided predicates, and those still undecided.
+
+    ``violated`` is a predicate with no range left. ``beyond`` is one that may hold only if the log grew longer than
+    claimed.
+    """
+
+    observations: list[Observation]
+    undecided: list[OpenPredicate]
+    violated: Predicate | None = None
+    beyond: OpenPredicate | None = None
+
+
+def narrow(undecided: Sequence[OpenPredicate], bounds: Bounds, length: int) -> Narrowed:
+    """Decide each predicate that has one possible range and add its bounds, until nothing changes.
+
+    ``bounds`` must be settled, and are settled again afterwards unless a predicate is violated.
+    """
+    observations: list[Observation] = []
+    left = list(undecided)
+    while True:
+        still: list[OpenPredicate] = []
+        before = len(observations)
+        for pending in left:
+            ranges = possible(pending, bounds)
+            if not ranges:
+                return Narrowed(observations, left, violated=pending.predicate)
+            if ranges[-1].least > length:
+                return Narrowed(observations, left, beyond=OpenPredicate(pending.predicate, ranges))
+            if len(ranges) == 1:
+                observations.append(as_observation(pending, ranges[0]))
+            else:
+                still.append(OpenPredicate(pending.predicate, ranges))
+        for observation in observations[before:]:
+            add_bounds(observation, bounds)
+        if len(observations) > before and not bounds.settle():
+            return Narrowed(observations, left, violated=_one_decided(left, still))
+        left = still
+        if len(observations) == before:
+            return Narrowed(observations, left)
+
+
+def _one_decided(before: Sequence[OpenPredicate], after: Sequence[OpenPredicate]) -> Predicate:
+    """Return one of the predicates that were decided between ``before`` and ``after``."""
+    undecided = {pending.predicate.op.index for pending in after}
+    return next(pending.predicate for pending in before if pending.predicate.op.index not in undecided)
+
+
+def add_bounds(observation: Observation, bounds: Bounds) -> None:
+    """Add the time bounds of one observation."""
+    bounds.not_yet(observation.most + 1, observation.op.call)
+    if observation.least and observation.op.ret is not None:
+        bounds.already(observation.least, observation.op.ret)
+
+
+# --- the order -----------------------------------------------------------------------------------------------------
+
+
+def order_of(solution: Solution) -> list[Operation]:
+    """Return the linearization of a solution. It includes operations of unknown outcome only if they took effect.
+
+    The order is: the observations of length 0, the append at 1, the observations of length 1, and so on. Observations
+    of the same length are in call order.
+    """
+    order, earliest, observations = solution
+    count = len(order)
+    keys: list[int] = []
+    stride = len(observations) + 1
+    for number, observation in enumerate(observations):
+        length = observation.least
+        if observation.most > length:
+            length = _observed_length(observation, earliest, count)
+        keys.append(length * stride + number)
+    keys.sort()
+    result: list[Operation] = []
+    done = 0
+    for key in keys:
+        length, number = divmod(key, stride)
+        if length > done:
+            result.extend(append.op for append in order[done:length])
+            done = length
+        result.append(observations[number].op)
+    result.extend(append.op for append in order[done:])
+    return result
+
+
+def _observed_length(observation: Observation, earliest: Sequence[int], count: int) -> int:
+    """Return the greatest length within an observation's window that was reached before its call."""
+    reached = bisect_left(earliest, observation.op.call, 1, count + 1) - 1
+    return max(observation.least, min(observation.most, reached))

@@ -21,10 +21,8 @@ from typing import Any, NamedTuple
 
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.log.claims import NO_BOUND, Append, Claims, Look, Predicate, Range
-from linearizability.log.length_predicates import Change, ranges_where
-from linearizability.log.solver import Explained, decide
-from linearizability.log.witness import order_of
+from linearizability.log.claims import NO_BOUND, Append, Claims, Observation, Predicate, Range
+from linearizability.log.solver import Change, Solution, order_of, ranges_where, solve
 from linearizability.model import NO_REPLY, WHOLE, Model, ModelError
 from linearizability.monitors.log_lengths import Extent, LogLengths
 from linearizability.overrides import built_in
@@ -114,10 +112,10 @@ class GroupLog(Model[State]):
         claims = _claims(operations)
         if claims is None:
             return None
-        found = decide(claims)
+        found = solve(claims)
         if found is None:
             return None
-        if not isinstance(found, Explained):
+        if not isinstance(found, Solution):
             return FastResult(Verdict.INVALID, METHOD)
         return FastResult(Verdict.VALID, METHOD, order_of(found))
 
@@ -162,9 +160,9 @@ def _claims(operations: Sequence[Operation]) -> Claims | None:
         elif op.outcome is Outcome.OK:
             reported, as_of = _parse_reply(f, output)
             if reported is UNKNOWN:
-                claims.looks.append(Look(op, 0, NO_BOUND))
+                claims.observations.append(Observation(op, 0, NO_BOUND))
             elif f == "size":
-                claims.looks.append(Look(op, reported, reported))
+                claims.observations.append(Observation(op, reported, reported))
             elif f == "is_member":
                 _add(
                     claims, op, as_of, members.ranges(value, reported), f"{value} is {'a' if reported else 'no'} member"
@@ -181,7 +179,7 @@ def _add(claims: Claims, op: Operation, length: int | None, ranges: Sequence[Ran
     if length is None:
         claims.predicates.append(Predicate(op, text, tuple(ranges)))
     elif any(r.least <= length <= r.most for r in ranges):
-        claims.looks.append(Look(op, length, length))
+        claims.observations.append(Observation(op, length, length))
     else:
         claims.predicates.append(Predicate(op, text, ()))
 

@@ -17,7 +17,7 @@ from linearizability.log.check import check_log
 from linearizability.log.claims import Claims
 from linearizability.log.multi_log import Chain, Statement, order_of
 from linearizability.log.operations import claims_of, messages_read, validate, window_of
-from linearizability.log.solver import Explained, decide
+from linearizability.log.solver import Solution, solve
 from linearizability.model import Model
 from linearizability.models.log import EMPTY, Entries, Log, Logs, describe, initial_appends
 from linearizability.monitors.log_lengths import Extent, LogLengths
@@ -87,15 +87,15 @@ class JoinedLogs(Model[State]):
             claims = claims_of(projected, tick)
             if claims is None or claims.predicates or claims.presences or claims.conditional:
                 return None
-            found = decide(claims)
+            found = solve(claims)
             if found is None:
                 return None
-            if not isinstance(found, Explained):
+            if not isinstance(found, Solution):
                 return _single_log_violation(name, projected, recorded, tick)
             if _has_unlocated(claims, found):
                 return None
             appends[name] = [append.op for append in found.order]
-            statements += [Statement(name, look) for look in found.looks]
+            statements += [Statement(name, look) for look in found.observations]
         order = order_of(appends, statements)
         if isinstance(order, Chain):
             return FastResult(Verdict.INVALID, METHOD, contradiction=_contradiction(order, recorded))
@@ -145,10 +145,10 @@ def _projections(operations: Sequence[Operation]) -> dict[Hashable, list[Operati
     return parts
 
 
-def _has_unlocated(claims: Claims, found: Explained) -> bool:
+def _has_unlocated(claims: Claims, found: Solution) -> bool:
     """Return whether the solver chose the position of an append that no reply locates."""
     reported = {a.message for a in claims.appends if a.position}
-    shown = {message for look in claims.looks for message in look.shown}
+    shown = {message for look in claims.observations for message in look.shown}
     return any(append.message not in reported and append.message not in shown for append in found.order)
 
 

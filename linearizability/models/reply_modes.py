@@ -19,7 +19,7 @@ from linearizability.models.kv import value_of
 from linearizability.models.operation_parsing import is_word
 from linearizability.models.register import is_mismatch
 from linearizability.overrides import built_in
-from linearizability.search.witness import objection
+from linearizability.search.witness import replay_error
 from linearizability.values import as_integer, as_value, equal, literal
 from linearizability.verdict import Verdict
 
@@ -137,7 +137,7 @@ class WithReplies(ModelWrapper):
         if found is None or not any(type(op.output) is Reply for op in operations):
             return found
         if found.verdict is Verdict.VALID:
-            return None if objection(self, operations, found.order, tick) else replace(found, is_replayed=True)
+            return None if replay_error(self, operations, found.order, tick) else replace(found, is_replayed=True)
         # An earlier reply may be wrong too, so the first offending operation is not known.
         if found.contradiction is None:
             return None

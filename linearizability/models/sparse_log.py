@@ -17,13 +17,12 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Claims, Flaw, key_of
-from linearizability.log.content import Fault, noticed
-from linearizability.log.contradictions import ANOMALIES, crossed
+from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, key_of
+from linearizability.log.content import ContentFault, by_return
+from linearizability.log.contradictions import ANOMALIES, explain_bounds_conflict
 from linearizability.log.operations import is_window
-from linearizability.log.solver import Crossed, Explained, decide
-from linearizability.log.sparse import NOBODY, Gap, Window, by_rank
-from linearizability.log.witness import order_of
+from linearizability.log.solver import BoundsConflict, Solution, order_of, solve
+from linearizability.log.sparse import PLACEHOLDER, Gap, Window, by_rank
 from linearizability.model import WHOLE, Model, ModelError
 from linearizability.models.initial_values import match_values
 from linearizability.models.log import EMPTY, Entries
@@ -91,10 +90,10 @@ class SparseLog(Model[State]):
         claims = by_rank(appends, windows)
         if claims is None:
             return None
-        found = decide(claims) if isinstance(claims, Claims) else claims
+        found = solve(claims) if isinstance(claims, Claims) else claims
         if found is None:
             return None
-        if isinstance(found, Explained):
+        if isinstance(found, Solution):
             return FastResult(Verdict.VALID, METHOD, _with_positions(order_of(found), windows))
         return FastResult(Verdict.INVALID, METHOD, contradiction=_contradiction(found, appends, windows))
 
@@ -136,7 +135,7 @@ def _parse_operations(operations: Sequence[Operation]) -> tuple[list[Append], li
         if f == "append":
             if op.outcome is not Outcome.OK and (op.ret is not None or op.output is not UNKNOWN):
                 return None
-            appends.append(Append(op, key_of(value), op.output if type(op.output) is int else NOT_TOLD))
+            appends.append(Append(op, key_of(value), op.output if type(op.output) is int else NO_POSITION))
         elif op.outcome is Outcome.OK:
             if op.output is UNKNOWN:
                 windows.append(Window(op, 1, 0, ()))
@@ -151,7 +150,7 @@ def _with_positions(order: Sequence[Operation], windows: Sequence[Window]) -> li
     return [
         replace(op, output=seen[key_of(op.input[1])]) if op.input[0] == "append" and type(op.output) is not int else op
         for op in order
-        if op.index != NOBODY
+        if op.index != PLACEHOLDER
     ]
 
 
@@ -166,7 +165,7 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
     def first_reporter(position: int, message: Hashable) -> Operation | None:
         reporters = [a.op for a in appends if (a.position, a.message) == (position, message)]
         reporters += [w.op for w in windows if (position, message) in w.shown]
-        return min(reporters, key=noticed, default=None)
+        return min(reporters, key=by_return, default=None)
 
     def both(one: Operation, other: Operation | None) -> tuple[Operation, ...]:
         pair = {op.index: op for op in (one, other) if op is not None}
@@ -179,7 +178,7 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
     if isinstance(found, Flaw):
         text = f"operation {found.op.index} got an impossible reply: {found.words}"
         return Contradiction((found.op,), text, "impossible-reply")
-    if isinstance(found, Fault):
+    if isinstance(found, ContentFault):
         text = f"operation {found.op.index} has {literal(found.message)} at position {found.position}"
         other = None
         if found.kind == "diverged":
@@ -187,8 +186,8 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
         elif found.kind == "duplicate":
             other, text = first_reporter(found.elsewhere, found.message), f"{text}, and it is at {found.elsewhere}"
         return Contradiction(both(found.op, other), text, found.kind)
-    if isinstance(found, Crossed):
-        core, anomaly, _, _ = crossed(found)
+    if isinstance(found, BoundsConflict):
+        core, anomaly, _, _ = explain_bounds_conflict(found)
         if all(op.input[0] == "read" or type(op.output) is int for op in core):
             numbers = " and ".join(str(op.index) for op in core)
             return Contradiction(core, f"operations {numbers}: {ANOMALIES[anomaly]}", anomaly)

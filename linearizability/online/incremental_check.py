@@ -21,10 +21,10 @@ from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
 from linearizability.search.frontier import Frontier
-from linearizability.search.interning import UnhashableState
-from linearizability.search.just_in_time import MOVES_AT_ONCE
-from linearizability.search.resumed_search import Onward
-from linearizability.search.state_before_violation import Before, retold
+from linearizability.search.just_in_time import UNLIMITED_MOVES
+from linearizability.search.resumed_search import ResumedSearch
+from linearizability.search.state_before_violation import StateBefore, explain_order
+from linearizability.search.steps import UnhashableState
 from linearizability.verdict import Verdict
 
 STRIDE = 50
@@ -90,7 +90,7 @@ NO_BUDGET = WorkBudget()
 class Counterexample(NamedTuple):
     """The state before a violation, and the retained operations."""
 
-    before: Before
+    before: StateBefore
     operations: list[Operation]
 
 
@@ -164,8 +164,8 @@ class IncrementalCheck:
         since = _called(self._between(start, end))
         self._limits.left = QUICK_BUDGET + QUICK_BUDGET_PER_CALL * len(since)
         with suppress(Exhausted):
-            search = Onward(frontier, since, self._limits)
-            search.run(MOVES_AT_ONCE)
+            search = ResumedSearch(frontier, since, self._limits)
+            search.run(UNLIMITED_MOVES)
             return search.verdict is Verdict.VALID
         return False
 
@@ -179,7 +179,7 @@ class IncrementalCheck:
         """Return whether any order leads from the last checkpoint to the event ``end``. May raise ``Exhausted``."""
         start, frontier = self._frontier_at(self._checkpoints[-1])
         self._limits.left = EXHAUSTIVE_BUDGET
-        return Onward(frontier, _called(self._between(start, end)), self._limits, UNLIMITED).run_up_to()
+        return ResumedSearch(frontier, _called(self._between(start, end)), self._limits, UNLIMITED).run_up_to()
 
     def _between(self, start: int, end: int) -> list[tuple[Operation, bool]]:
         """Return the events in this range with the latest form of their operations, without failed ones."""
@@ -193,7 +193,7 @@ class IncrementalCheck:
         while settled - self._checkpoints[-1][0] >= STRIDE and self._limits.left > 0:
             start, frontier = self._frontier_at(self._checkpoints[-1])
             returns = [position for position in range(start, settled) if self._events[position - self._first][1]]
-            search = Onward(frontier, _called(self._between(start, end)), self._limits, len(returns))
+            search = ResumedSearch(frontier, _called(self._between(start, end)), self._limits, len(returns))
             try:
                 if not search.run_up_to():
                     return False
@@ -265,7 +265,7 @@ class IncrementalCheck:
         start, frontier = self._frontier_at(self._checkpoints[-1])
         events = self._between(start, self._first + len(self._events))
         self._limits.left = UNLIMITED
-        order, offending = Onward(frontier, _called(events), self._limits).furthest(QUICK_BUDGET)
+        order, offending = ResumedSearch(frontier, _called(events), self._limits).furthest(QUICK_BUDGET)
         return self._build_counterexample(frontier, order, (), offending, frontier.states(), _called(events))
 
     def _counterexample_from(self, checkpoint: tuple[int, Frontier | None], is_lazy: bool) -> Counterexample | None:
@@ -293,7 +293,7 @@ class IncrementalCheck:
     ) -> Counterexample:
         unlimited = Limits(lambda: 0.0, max_bytes=None)  # the order is short
         return Counterexample(
-            retold(frontier.steps.model, order, tuple(states), offending, unlimited, start_states), operations
+            explain_order(frontier.steps.model, order, tuple(states), offending, unlimited, start_states), operations
         )
 
 

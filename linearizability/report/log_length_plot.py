@@ -26,9 +26,8 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from linearizability.log.bounds import Bounds
-from linearizability.log.claims import NO_BOUND, NOT_TOLD, Append, Claims
-from linearizability.log.claims import Look as Met
-from linearizability.log.content import told
+from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Observation
+from linearizability.log.content import shown_messages
 from linearizability.report.formatting import shortened, visible
 
 LOGS_MAX = 24
@@ -86,12 +85,14 @@ def stairs_of(name: str, claims: Claims, core: Collection[int] | None = None) ->
     """The staircase of one log. ``core``: indices of the operations that the verdict names: the lines cross where these
     contradict each other, and nowhere else. None: the lines cross wherever any two operations do."""
     position_of = _positions(claims)
-    claimed = max([*position_of.values(), *(look.least for look in claims.looks)], default=0)
+    claimed = max([*position_of.values(), *(look.least for look in claims.observations)], default=0)
     size = min(claimed, len(claims.appends) + BEYOND)
-    appends = [(append, position_of.get(append.message, NOT_TOLD)) for append in claims.appends if append.op.index >= 0]
-    located = [(append, position) for append, position in appends if NOT_TOLD < position <= size]
-    present = [p.look(position_of[p.message]) for p in claims.presences if p.message in position_of]
-    looks = sorted([*claims.looks, *present], key=lambda look: (look.op.call, look.op.index))
+    appends = [
+        (append, position_of.get(append.message, NO_POSITION)) for append in claims.appends if append.op.index >= 0
+    ]
+    located = [(append, position) for append, position in appends if NO_POSITION < position <= size]
+    present = [p.observation(position_of[p.message]) for p in claims.presences if p.message in position_of]
+    looks = sorted([*claims.observations, *present], key=lambda look: (look.op.call, look.op.index))
     earliest, latest = _lines(size, located, looks)
     if core is not None:
         named = _lines(size, [a for a in located if a[0].op.index in core], [k for k in looks if k.op.index in core])
@@ -113,7 +114,7 @@ _Lines: TypeAlias = tuple[Sequence[int], Sequence[int]]
 """For each position the earliest and the latest instant at which it can have been written; both rise."""
 
 
-def _lines(size: int, appends: Sequence[tuple[Append, int]], looks: Sequence[Met]) -> _Lines:
+def _lines(size: int, appends: Sequence[tuple[Append, int]], looks: Sequence[Observation]) -> _Lines:
     """The lines for positions 1 to ``size`` that follow from these operations."""
     bounds = Bounds(size)
     called: dict[int, int] = {}
@@ -141,10 +142,10 @@ def _crossing_only_as(named: _Lines, earliest: Sequence[int], latest: Sequence[i
 
 
 def _positions(claims: Claims) -> dict[Hashable, int]:
-    found: dict[Hashable, int] = {a.message: a.position for a in claims.appends if a.position != NOT_TOLD}
-    if sum(len(look.shown) for look in claims.looks) > TOLD_MAX:
+    found: dict[Hashable, int] = {a.message: a.position for a in claims.appends if a.position != NO_POSITION}
+    if sum(len(look.shown) for look in claims.observations) > TOLD_MAX:
         return found
-    for _, position, message in told(claims):
+    for _, position, message in shown_messages(claims):
         found.setdefault(message, position)
     return found
 
@@ -156,11 +157,11 @@ def chosen(logs: Mapping[str, Claims], core: Iterable[int]) -> list[Stairs]:
     named = set(core)
 
     def is_of_core(claims: Claims) -> bool:
-        return any(a.op.index in named for a in claims.appends) or any(k.op.index in named for k in claims.looks)
+        return any(a.op.index in named for a in claims.appends) or any(k.op.index in named for k in claims.observations)
 
     def weight(item: tuple[str, Claims]) -> tuple[bool, int, str]:
         name, claims = item
-        return (not is_of_core(claims), -len(claims.appends) - len(claims.looks), name)
+        return (not is_of_core(claims), -len(claims.appends) - len(claims.observations), name)
 
     made: list[Stairs] = []
     points = 0

@@ -1,29 +1,23 @@
-"""All states in which an object can be, return by return: breadth first, without leaving out any.
+"""A breadth-first search that tracks every state an object can be in, return by return.
 
 Theory of operation
 -------------------
-``just_in_time`` searches for one order and prunes configurations that cannot matter to a verdict. An explanation needs
-all of them: "every order leaves the mutex held" must be true of every order. So a ``Frontier`` follows a partition
-event by event and holds the configurations of all orders that explain the returns so far: which open operations have
-taken effect, which operations of unknown outcome were used, and the state.
+``just_in_time`` looks for one order, but an explanation such as "every order leaves the mutex held" needs all of them.
+A ``Frontier`` holds the configurations of all orders that explain the returns so far: the open operations that have
+taken effect, the operations of unknown outcome that were used, and the state.
 
-When an operation returns, it must have taken effect. From every configuration in which it has not, the open operations
-are tried one after the other until it has. If no configuration is left, the return is the first that no order explains,
-and ``states`` are those of all configurations that were met on the way: the states in which the object may have been
-when that reply was due.
+When an operation returns, open operations are applied to each configuration until that one has taken effect. If no
+configuration remains, this is the first return that no order explains, and ``states`` has the states that the object
+can have been in at that point.
 
-Reads take effect as soon as they are legal, as in ``just_in_time``. Of equal open operations the one that returns first
-takes effect first, and of equal operations of unknown outcome the one that was called first: exchanging the two makes
-no order wrong. Of two configurations that differ only in the unknown operations used, one that used a superset is left
-out: it leads to no other states.
+Reads take effect as soon as they are legal. Among equal open operations the first to return goes first, and among equal
+unknown ones the first called. A configuration that used a superset of another's unknown operations is dropped.
 
-To follow a long history (``is_lazy``) the frontier has to stay narrow however many operations have an unknown outcome.
-Then such an operation takes effect only where that is of use, as in ``just_in_time``, and configurations that differ
-only in the unknown operations used are merged if there are many. Some states are missing then, and a violation may be
-missed that only the number of unknown operations proves; there are no false alarms.
+A *lazy* frontier stays narrow on long histories with many unknown operations. It applies one only where that makes a
+difference, and merges configurations that differ only in the unknown operations used. It may miss states, and
+violations that depend on the number of unknown operations, but it raises no false alarms.
 
-The frontier can be very wide, for a queue with many values whose order is open, for example. Then ``Exhausted`` is
-raised early.
+A frontier that grows too wide, as for a queue with many unordered values, raises ``Exhausted``.
 """
 
 from __future__ import annotations
@@ -36,51 +30,51 @@ from typing import Any, TypeAlias
 from linearizability.history import OK, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
-from linearizability.search.interning import Steps
+from linearizability.search.steps import Steps
 
 Trail: TypeAlias = "tuple[Trail | None, Operation]"
-"""The operation that took effect last, linked to those before it."""
+"""An order as a linked list, last operation first."""
 
 Open: TypeAlias = tuple[int, int, Operation]
-"""An open operation: its bit, its class, and itself."""
+"""An open operation with its bit and its class."""
 
-Alike: TypeAlias = "list[tuple[int, Trail | None]]"
-"""Configurations that differ only in the unknown operations used: these, and the order."""
+Variants: TypeAlias = "list[tuple[int, Trail | None]]"
+"""Configurations that differ only in the unknown operations used: the mask of those, and the order."""
 
-Configurations: TypeAlias = dict[tuple[int, int], Alike]
-"""By the bits of the open operations that took effect, and the state."""
+Configurations: TypeAlias = dict[tuple[int, int], Variants]
+"""Configurations by the mask of open operations that took effect, and the state."""
 
-GRANTED, GRANTED_PER_RETURN = 150, 3
-"""Configurations that a sparing search may visit at first, and with each return: enough for a narrow frontier."""
+INITIAL_BUDGET, BUDGET_PER_RETURN = 150, 3
+"""The configurations that a budgeted run may visit initially and per return: enough for a narrow frontier."""
 
-STATES_GRANTED = 50
-"""States that a sparing search may meet beside one for each return. States that come back, as those of a lock, cost
-next to nothing; each new one of a queue costs more than a call does in a fast check."""
+EXTRA_STATES = 50
+"""The states that a budgeted run may create beyond one per return. Recurring states are nearly free."""
 
-SHORT = 100
-"""Returns that are followed in a few milliseconds, whatever the states."""
+SHORT_HISTORY = 100
+"""A history with at most this many returns takes milliseconds, so its states are not limited."""
 
-COMPARED = range(7, 100)
-"""Numbers of configurations of a lazy frontier among which those are left out to which another one leads. Fewer are
-narrow enough; to compare more takes longer than to give up."""
+PRUNED_SIZES = range(7, 100)
+"""The sizes at which a lazy frontier drops dominated configurations. For more, giving up is cheaper."""
 
-WIDEST = 500
-"""The most configurations at one return. A frontier as wide as this soon grows beyond every bound."""
+MAX_WIDTH = 500
+"""The maximum number of configurations at one return. A wider frontier soon exceeds every limit."""
 
-ALIKE_MOST = 4
-"""Configurations of a lazy frontier that may differ only in the unknown operations used."""
+MAX_VARIANTS = 4
+"""How many configurations of a lazy frontier may differ only in the unknown operations used."""
 
-SPARE_MOST = 4
-"""Unknown operations that lead from one state to another: a lazy frontier takes more than these for unlimited."""
+MAX_COUNTED_UNKNOWNS = 4
+"""A lazy frontier treats more than this many unknown operations between two states as unlimited."""
 
-STEPS_MOST = 20_000
-"""States and operation classes after which a copy of a frontier numbers anew, with only those that it still needs: some
-megabytes."""
+MAX_STEPS = 20_000
+"""The number of states and classes (a few megabytes) above which a copy discards those that it does not need."""
 
 
 class Frontier:
-    """The configurations of one partition after the events so far. Events come in the order of their instants, calls
-    before returns at the same instant; every operation comes with its final outcome and reply."""
+    """The configurations of one partition after the events so far.
+
+    Events must arrive in time order, calls first at equal instants, and each operation with its final outcome and
+    reply.
+    """
 
     def __init__(self, model: Model[Any], limits: Limits, *, is_lazy: bool = False, steps: Steps | None = None) -> None:
         self.steps = steps or Steps(model, limits.tick)
@@ -90,25 +84,25 @@ class Frontier:
         self._updates: dict[int, Open] = {}  # the open operations by index, in the order of their calls
         self._reads: dict[int, Open] = {}
         self._free = -1  # free bits: at first all
-        self._unknown: list[Operation] = []  # each has the bit of its place
+        self._unknown: list[Operation] = []  # the one at index i has the bit 1 << i
         self._alike: dict[int, int] = {}  # the bits of the unknown operations by class
         self._leads_from: dict[int, dict[int, tuple[int, list[int]]]] = {}  # see ``_leads_of``
-        self._uses: dict[tuple[int, int], tuple[int, int]] = {}  # see ``_is_of_use``, for one return
+        self._uses: dict[tuple[int, int], tuple[int, int]] = {}  # see ``_makes_a_difference``, for one return
         self._now: Configurations = {(0, self.steps.initial()): [(0, None)]}
 
     def copy(self, *, is_lazy: bool = True) -> Frontier:
-        """The same configurations, to go on from without a change to this object. Orders begin here."""
+        """Return an independent frontier with the same configurations and empty orders."""
         other = copy(self)
         other._is_lazy = is_lazy
         other._updates, other._reads = dict(self._updates), dict(self._reads)
         other._unknown, other._alike = list(self._unknown), dict(self._alike)
         other._now = {key: [(used, None) for used, _ in alike] for key, alike in self._now.items()}
-        if len(self.steps.states) + len(self.steps.table) > STEPS_MOST:
-            other._number_anew()
+        if len(self.steps.states) + len(self.steps.table) > MAX_STEPS:
+            other._renumber()
         return other
 
-    def _number_anew(self) -> None:
-        """Forget the states and classes that are not needed any more."""
+    def _renumber(self) -> None:
+        """Discard the states and classes that are no longer needed."""
         self._leads_from = {}
         states = self.steps.states
         steps = self.steps = Steps(self.steps.model, self.steps.tick)
@@ -122,7 +116,7 @@ class Frontier:
             self._alike[number] = self._alike.get(number, 0) | 1 << place
 
     def called(self, op: Operation) -> None:
-        """An operation is called. Uncertain ones that only read are ignored."""
+        """Process a call. Read-only operations without an ok outcome are ignored."""
         if op.outcome is not OK and self._only_reads(op.input, op.output):
             return
         number = self.steps.class_of(op)
@@ -136,13 +130,15 @@ class Frontier:
         (self._reads if self.steps.read_only[number] else self._updates)[op.index] = (bit, number, op)
 
     def returned(self, op: Operation) -> bool:
-        """An operation returns. Returns whether any order explains it; if not, this object is not to be used further
-        but for its results. Raises ``Exhausted``."""
+        """Process a return, and return whether any order explains it. May raise ``Exhausted``.
+
+        After False, the results can be read but no further event may be added.
+        """
         held = self._updates if op.index in self._updates else self._reads
         if op.index not in held:
             return True
         bit = held[op.index][0]
-        most = ALIKE_MOST if self._is_lazy else WIDEST
+        most = MAX_VARIANTS if self._is_lazy else MAX_WIDTH
         self._uses = {}
         done: Configurations = {}
         met: Configurations = {}
@@ -175,7 +171,7 @@ class Frontier:
                         enter(mask | open_bit, after, used, (trail, other))
             for after, (bits, classes) in self._leads_of(state).items():
                 spare = bits & ~used
-                if not spare or (self._is_lazy and not self._is_of_use(mask, state, after, used)):
+                if not spare or (self._is_lazy and not self._makes_a_difference(mask, state, after, used)):
                     continue
                 if self._is_lazy and _is_unlimited(spare):
                     enter(mask, after, used, (trail, self._unknown[_lowest(spare)]))
@@ -185,24 +181,22 @@ class Frontier:
                     if unused:
                         place = _lowest(unused)
                         enter(mask, after, used | 1 << place, (trail, self._unknown[place]))
-            if len(met) > WIDEST:
-                raise Exhausted(f"the orders lead to more than {WIDEST} configurations")
+            if len(met) > MAX_WIDTH:
+                raise Exhausted(f"the orders lead to more than {MAX_WIDTH} configurations")
         if not done:
             self._now = met
             return False
         del held[op.index]
         self._free |= bit
-        self._now = self._undominated(done) if self._is_lazy and len(done) in COMPARED else done
+        self._now = self._undominated(done) if self._is_lazy and len(done) in PRUNED_SIZES else done
         return True
 
     def held(self) -> list[Operation]:
-        """The operations that may still take effect in some configuration: the open ones, and those of unknown
-        outcome."""
+        """Return the operations that may still take effect: open ones and those of unknown outcome."""
         return [op for _, _, op in (*self._updates.values(), *self._reads.values())] + self._unknown
 
     def configurations(self) -> Iterator[tuple[int, list[int], list[int]]]:
-        """Each configuration: the number of its state, and the indices of the open operations that took effect and of
-        the unknown ones that were used."""
+        """Yield each state number with the indexes of the open and unknown operations that took effect."""
         held = [(bit, op.index) for bit, _, op in (*self._updates.values(), *self._reads.values())]
         for (mask, state), alike in self._now.items():
             taken = [index for bit, index in held if mask & bit]
@@ -212,8 +206,10 @@ class Frontier:
     def moved(
         self, events: Iterable[tuple[Operation, bool]], found: Iterable[tuple[int, list[int], list[int]]]
     ) -> Frontier:
-        """The frontier after these events, calls and returns (True), with configurations that were found by a search,
-        each as ``configurations`` gives it."""
+        """Return the frontier after more events, with configurations that a search has found.
+
+        An event is an operation and whether it returns. ``found`` has the format of ``configurations``.
+        """
         other = self.copy()
         for op, is_return in events:
             if not is_return:
@@ -227,15 +223,15 @@ class Frontier:
         other._now = {}
         for state, taken, used in found:
             mask = sum(bits[index] for index in taken)
-            _add(other._now, mask, state, sum(unknown[index] for index in used), None, ALIKE_MOST)
+            _add(other._now, mask, state, sum(unknown[index] for index in used), None, MAX_VARIANTS)
         return other
 
     def states(self) -> list[Hashable]:
-        """The states of all configurations."""
+        """Return the distinct states of all configurations."""
         return [self.steps.states[state] for state in dict.fromkeys(state for _, state in self._now)]
 
     def order(self) -> list[Operation]:
-        """One order that explains all returns so far."""
+        """Return one order that explains all returns so far."""
         backwards: list[Operation] = []
         trail = next(iter(self._now.values()))[0][1]
         while trail is not None:
@@ -244,8 +240,7 @@ class Frontier:
         return backwards[::-1]
 
     def _returning_earlier(self) -> dict[int, int]:
-        """For each open operation, by its bit: the equal ones that return before it. Uncertain ones are left out: they
-        cannot stand for one that has to happen."""
+        """Map the bit of each ok open update to the mask of equal ok ones that return before it."""
         if len({number for _, number, _ in self._updates.values()}) == len(self._updates):
             return {}
         found: dict[int, int] = {}
@@ -256,9 +251,8 @@ class Frontier:
                 alike[number] = found[bit] | bit
         return found
 
-    def _is_of_use(self, mask: int, state: int, changed: int, used: int) -> bool:
-        """Whether any possible next operation leads from the ``changed`` state to one that it does not reach from
-        ``state``."""
+    def _makes_a_difference(self, mask: int, state: int, changed: int, used: int) -> bool:
+        """Return whether some possible next operation has a different result in ``changed`` than in ``state``."""
         found = self._uses.get((state, changed))
         if found is None:
             self._claim()
@@ -277,9 +271,9 @@ class Frontier:
         return bool(found[0] & ~mask or found[1] & ~used)
 
     def _undominated(self, found: Configurations) -> Configurations:
-        """Without those to which another one leads by a single operation, which can take effect later, too."""
+        """Drop each configuration that another one reaches by a single operation, which can happen later."""
         kept: Configurations = {}
-        by_mask: dict[int, list[tuple[int, Alike]]] = {}
+        by_mask: dict[int, list[tuple[int, Variants]]] = {}
         open_operations = (*self._reads.values(), *self._updates.values())
         for (mask, state), alike in sorted(found.items(), key=lambda each: each[0][0].bit_count()):
             same = by_mask.setdefault(mask, [])
@@ -293,9 +287,11 @@ class Frontier:
             same.append((state, alike))
         return kept
 
-    def _leads(self, before: int, state: int, less: Alike, alike: Alike) -> bool:
-        """Whether an unknown operation, or none, leads from one state to another, whatever was used by then.
-        ``less`` and ``alike`` are the operations used at the two."""
+    def _leads(self, before: int, state: int, less: Variants, alike: Variants) -> bool:
+        """Return whether at most one unknown operation leads from ``before`` to ``state``.
+
+        ``less`` and ``alike`` are the unknown operations already used in the two states.
+        """
         if before == state:
             return all(any(used & more == used for used, _ in less) for more, _ in alike)
         bits, _ = self._leads_of(before).get(state, (0, []))
@@ -304,8 +300,8 @@ class Frontier:
             for more, _ in alike
         )
 
-    def _leads_through(self, number: int, before: int, state: int, less: Alike, alike: Alike) -> bool:
-        """The same with an open operation, which may need unlimited unknown ones to become possible."""
+    def _leads_through(self, number: int, before: int, state: int, less: Variants, alike: Variants) -> bool:
+        """Like ``_leads``, but through an open operation, which unlimited unknown ones may enable."""
         if any(self._leads(after, state, less, alike) for after in self._after(number, before)):
             return True
         return any(
@@ -316,8 +312,7 @@ class Frontier:
         )
 
     def _leads_of(self, state: int) -> dict[int, tuple[int, list[int]]]:
-        """The other states to which unknown operations lead from this one, each with the bits of these operations and
-        with their classes."""
+        """Map each other state that an unknown operation leads to, to the mask and classes of such operations."""
         found = self._leads_from.get(state)
         if found is None:
             found = self._leads_from[state] = {}
@@ -334,19 +329,19 @@ class Frontier:
 
 
 def _is_unlimited(spare: int) -> bool:
-    """Whether more than ``SPARE_MOST`` unknown operations are left; a lazy frontier does not count them then."""
-    return spare.bit_count() > SPARE_MOST
+    """Return whether so many unknown operations are unused that a lazy frontier stops counting them."""
+    return spare.bit_count() > MAX_COUNTED_UNKNOWNS
 
 
 def _lowest(bits: int) -> int:
-    """The place of the lowest bit."""
+    """Return the index of the lowest set bit."""
     return (bits & -bits).bit_length() - 1
 
 
 def _add(found: Configurations, mask: int, state: int, used: int, trail: Trail | None, most: int) -> bool:
-    """Add a configuration, unless one is there that used no other unknown operations. Returns whether it was added.
+    """Add a configuration unless one that used a subset of its unknown operations exists. Return whether it was added.
 
-    More than ``most`` that differ only in these operations are merged into one that used what all of them did.
+    More than ``most`` that differ only in these operations are merged into one that used their intersection.
     """
     alike = found.get((mask, state))
     if alike is None:
@@ -364,25 +359,26 @@ def _add(found: Configurations, mask: int, state: int, used: int, trail: Trail |
 
 
 def returns_of(operations: Sequence[Operation]) -> list[Operation]:
-    """The operations that return, in the order of their returns; those of one instant in the order of their calls."""
+    """Return the operations that return, sorted by return time and then by call order."""
     return sorted([op for op in operations if op.ret is not None], key=lambda op: op.ret or 0)
 
 
-def followed(frontier: Frontier, operations: Sequence[Operation], sparing: Limits | None = None) -> Operation | None:
-    """Take a whole partition, in the order of the calls. Returns the operation whose return is the first that no order
-    explains; None if there is none. Raises ``Exhausted``.
+def feed(frontier: Frontier, operations: Sequence[Operation], budget: Limits | None = None) -> Operation | None:
+    """Feed a partition, in call order, to a frontier. Return the operation with the first unexplained return, if any.
 
-    ``sparing``: the limits of the frontier, if a wide one is to be given up early, and one with ever new states.
+    With ``budget``, the frontier's limits, raise ``Exhausted`` early if it grows wide or keeps creating new states.
     """
     place = 0
-    most = sparing.max_configurations if sparing is not None else 0
+    most = budget.max_configurations if budget is not None else 0
     returns = returns_of(operations)
-    per_return = min(GRANTED_PER_RETURN, most / max(1, len(returns)))  # at a greater pace it would not get to the end
+    per_return = min(
+        BUDGET_PER_RETURN, most / max(1, len(returns))
+    )  # a higher rate would exhaust the limit before the end
     for done, returning in enumerate(returns):
-        if sparing is not None:
-            sparing.max_configurations = min(most, GRANTED + int(per_return * done))
-            if len(returns) > SHORT and len(frontier.steps.states) > STATES_GRANTED + done:
-                raise Exhausted("the orders lead to ever new states")
+        if budget is not None:
+            budget.max_configurations = min(most, INITIAL_BUDGET + int(per_return * done))
+            if len(returns) > SHORT_HISTORY and len(frontier.steps.states) > EXTRA_STATES + done:
+                raise Exhausted("the orders keep leading to new states")
         while place < len(operations) and operations[place].call <= (returning.ret or 0):
             frontier.called(operations[place])
             place += 1

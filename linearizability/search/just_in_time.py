@@ -1,80 +1,63 @@
-"""The exact general search: is there an order of these operations that the model allows?
+"""The default engine: a depth-first search for a linearization that applies operations as late as possible.
 
 Theory of operation
 -------------------
-A *configuration* sums up an order of some of the operations: how many returns are explained, which of the open
-operations have already taken effect (a mask over slots, see ``timeline``), the state they led to, and which operations
-of unknown outcome were used. The search walks the graph of configurations depth first, with a stack of its own:
+A *configuration* summarizes a partial order: the number of returns explained, the open operations that have taken
+effect (a mask over slots, see ``timeline``), the state, and the operations of unknown outcome that were used.
 
-* **Settle.** Operations that only read are linearised as soon as they are legal: delaying one never helps, because it
-  changes nothing. If the operation that returns next has taken effect, that return is explained, its slot is free
-  again, and the search goes to the next return. When no return is left, the history is explained: unknown operations
-  that were not used need never have happened.
-* **Branch.** Otherwise something has to happen before that return: one of the open operations takes effect, tried in
-  the order of the calls. Nothing is linearised before a return demands it (Lowe 2017, just-in-time linearisation), so
-  the configurations of one return are few. Of equal operations the one that returns first takes effect first.
-* **Use uncertain operations.** When all that has been tried, an operation that expires may be passed over at its
-  return, as if it had never been called, and one of the unknown operations may take effect. Of equal unknown operations
-  only the first is tried, and none whose effect is *of no use*: if every possible next operation leads to the same
-  state without it, an order with it explains no more than the same order without it. Nor is one tried if an open
-  operation with the same request leads to the same state: exchanging the two makes no order wrong. And a model can tell
-  that an unknown operation need not take effect before any that may be next (``Model.prepares``).
-* **Look ahead.** If the model can tell that a read still to be explained can never be, the configuration is dropped
-  (see ``lookahead``).
-* **Remember.** A configuration seen before is not entered again (Wing and Gong 1993 with Lowe's memory). One that has
-  used a superset of the unknown operations of another, all else being equal, has strictly fewer continuations: it is
-  *dominated* and dropped.
+* **Settle.** Reads are linearized as soon as they are legal, since delaying one never helps. If the operation that
+  returns next has taken effect, the search frees its slot and moves to the next return. After the last return the
+  history is valid; unused unknown operations need not have happened.
+* **Branch.** Otherwise the open operations are tried in call order. Nothing is linearized before a return requires it
+  (Lowe 2017), so each return has few configurations. Among equal operations, the first to return goes first.
+* **Use uncertain operations.** After that, an expiring operation may be skipped at its return, or an unknown operation
+  may take effect. Only the first of equal unknown operations is tried. One is not tried if every possible next
+  operation leads to the same state without it, if an open operation with the same request leads to the same state, or
+  if ``Model.prepares`` rules it out.
+* **Look ahead.** A configuration is dropped if the model proves that a pending read can never become legal.
+* **Memoize.** No configuration is entered twice (Wing and Gong 1993, with Lowe's cache). One that differs from another
+  only by using a superset of its unknown operations is *dominated* and dropped.
 
-The search is exhaustive, so if it ends without explaining all returns there is no such order, and the furthest return
-that it reached is the earliest that cannot be explained. Looking ahead may end the search before it gets there; then
-``locate`` finds that return.
-
-Why depth first: a history that is linearizable is nearly always explained by taking operations in the order of their
-calls, so the first descent finds the order and most configurations are never visited. If there is no order, depth first
-and breadth first visit the same set.
-
-``run`` makes a number of moves and returns, so that several partitions can be searched in turns.
+The search is exhaustive, so if it fails, the furthest return that it reached is the first that no order explains.
+Lookahead can end it earlier, and then ``locate`` finds that return. Depth first suits valid histories, which call order
+nearly always explains; on invalid ones it visits the same configurations as breadth first. ``run`` makes a bounded
+number of moves, so that partitions can be searched in turns.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.history import Operation
+from linearizability.history import OK, Operation
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.search.interning import Steps
-from linearizability.search.lookahead import Lookahead, looks_ahead
+from linearizability.overrides import can_look_ahead
+from linearizability.search.steps import Steps
 from linearizability.search.timeline import Move, Timeline
 from linearizability.verdict import Verdict
 
 Trail: TypeAlias = "tuple[Trail | None, int]"
-"""The place of the operation that was linearised last, linked to those before it."""
+"""An order as a linked list of operation indexes, last operation first."""
 
-MOVES_AT_ONCE = 1 << 62
-"""More moves than any search can make: it ends by itself or by its limits."""
+UNLIMITED_MOVES = 1 << 62
+"""More moves than any search can make."""
 
 FIELD_BITS = 40
-"""Bits for the number of a return, and for that of a state, in the integer that identifies a configuration: neither
-ever needs more."""
+"""The width of the return number and the state number in a configuration's integer key."""
 
 Frame: TypeAlias = tuple[Iterator[Move], int, int, int, int, "Trail | None"]
-"""One configuration on the stack: the moves from it that are still to be tried, its return, mask, state and used
-unknown operations, and its trail."""
+"""A stack entry: the untried moves, return number, mask, state, used unknown operations, and trail."""
 
 
 class Search:
-    """One partition being searched. Call ``run`` until it has ended; then ``verdict`` is not ``unknown`` any more.
-
-    ``explained`` is the number of returns that some order explains, ``configurations`` the number visited.
-    """
+    """The just-in-time search of one partition. See ``search.Engine`` for the interface."""
 
     def __init__(
         self, model: Model[Any], operations: Sequence[Operation], limits: Limits, steps: Steps | None = None
     ) -> None:
-        """Prepares the timeline. Raises ``Exhausted`` if the deadline comes meanwhile. ``steps``: those of an earlier
-        search, to go on with."""
+        """Prepare the timeline, reusing ``steps`` from an earlier search if given. May raise ``Exhausted``."""
         self.model = model
         self.limits = limits
         self.steps = steps if steps is not None else Steps(model, limits.tick)
@@ -84,7 +67,7 @@ class Search:
         self._begin(len(self.timeline.returning))
 
     def _begin(self, until: int) -> None:
-        """Start over, to explain the first ``until`` returns."""
+        """Restart the search, to explain the first ``until`` returns."""
         self._until = until
         self.verdict = Verdict.UNKNOWN
         self.explained = 0
@@ -95,7 +78,7 @@ class Search:
         self._start()
 
     def _start(self) -> None:
-        """Enter the configuration before all operations."""
+        """Enter the initial configuration."""
         self._enter(0, 0, self.steps.initial(), 0, None)
 
     # --- results ---------------------------------------------------------------------------------------------------
@@ -107,14 +90,13 @@ class Search:
 
     @property
     def offending(self) -> Operation | None:
-        """The operation whose return is the first that no order found so far explains; None if there is none, or if the
-        history is invalid and ``locate`` has yet to find it."""
+        """The operation with the first unexplained return so far; None if there is none or it is not located."""
         if self.explained >= self.events or (self.verdict is Verdict.INVALID and not self._is_located):
             return None
         return self.timeline.operations[self.timeline.returning[self.explained]]
 
     def order(self) -> list[Operation]:
-        """The order that explains everything. Only after the verdict ``valid``."""
+        """Return the linearization. Requires the verdict ``valid``."""
         backwards: list[int] = []
         trail = self._last
         while trail is not None:
@@ -124,11 +106,10 @@ class Search:
         return [operations[place] for place in reversed(backwards)]
 
     def locate(self) -> None:
-        """After the verdict ``invalid``: find the earliest return that cannot be explained.
+        """Find the earliest return that no order explains. Requires the verdict ``invalid``; may raise ``Exhausted``.
 
-        Without looking ahead the search has found it on its way, and nothing is left to do. Otherwise it is found by
-        searching prefixes of the history, and meanwhile ``explained`` is the number of returns of the shortest prefix
-        that is known to have no explanation, less one. Raises ``Exhausted``.
+        Only a search with lookahead has to do anything: it bisects prefixes of the history. If that is interrupted,
+        ``explained`` is one less than the number of returns in the shortest prefix known to be invalid.
         """
         if self._is_located:
             return
@@ -137,7 +118,7 @@ class Search:
             while invalid - valid > 1:
                 middle = min(valid + stride, (valid + invalid) // 2) if stride else (valid + invalid) // 2
                 self._begin(middle)
-                while not self.run(MOVES_AT_ONCE):
+                while not self.run(UNLIMITED_MOVES):
                     pass
                 if self.verdict is Verdict.VALID:
                     valid, stride = middle, stride * 2
@@ -151,10 +132,7 @@ class Search:
     # --- the search ------------------------------------------------------------------------------------------------
 
     def run(self, moves: int) -> bool:
-        """Try up to ``moves`` moves. Returns whether the search has ended, with ``verdict`` set.
-
-        Raises ``Exhausted`` if a bound is reached; the search cannot be resumed after that.
-        """
+        """Make up to ``moves`` moves and return whether the search has ended. It cannot resume after ``Exhausted``."""
         stack, table, compute, enter = self._stack, self.steps.table, self.steps.compute, self._enter
         is_certain = self.timeline.is_certain
         while stack and self.verdict is Verdict.UNKNOWN:
@@ -182,7 +160,7 @@ class Search:
         return True
 
     def _enter(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> bool:
-        """Settle a configuration and put it on the stack. Returns whether it is new, or the end."""
+        """Settle a configuration and push it. Return whether it is new or ends the search."""
         returns, lookahead, table, compute = (
             self.timeline.returns,
             self._lookahead,
@@ -224,13 +202,12 @@ class Search:
         return True
 
     def _arrive(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
-        """All returns are explained. Returns whether this is the end."""
+        """Handle a configuration that explains all returns. Return whether that ends the search."""
         self.explained, self.verdict, self._last = self._until, Verdict.VALID, trail
         return True
 
     def _use_uncertain(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> int:
-        """Enter the configurations reached by passing over the operation that returns, if it expires, or by using one
-        more unknown operation. Returns the number of moves."""
+        """Try skipping an expiring operation and applying each unknown one. Return the number of moves."""
         timeline = self.timeline
         moves = 0
         if timeline.returning[position] in timeline.expiring:
@@ -239,22 +216,25 @@ class Search:
         spare = timeline.returns[position][3] & ~used
         if not spare:
             return moves
-        is_of_use = {state: False}  # by the state that an operation leads to
+        is_useful = {state: False}  # by the state that an operation leads to
         unknown = [(number, spare & alike) for number, alike in timeline.alike.items() if spare & alike]
         for class_number, unused in unknown:
             moves += 1
             for changed in self._after(class_number, state):
-                if changed not in is_of_use:
-                    is_of_use[changed] = self._is_of_use(position, mask, state, changed, spare)
-                if is_of_use[changed] and self._is_in_turn(position, mask, state, changed, spare, class_number):
+                if changed not in is_useful:
+                    is_useful[changed] = self._makes_a_difference(position, mask, state, changed, spare)
+                if is_useful[changed] and self._may_be_next(position, mask, state, changed, spare, class_number):
                     first = unused & -unused
                     place = timeline.unknown[first.bit_length() - 1]
                     self._enter(position, mask, changed, used | first, (trail, place))
         return moves
 
-    def _is_in_turn(self, position: int, mask: int, state: int, changed: int, spare: int, unknown: int) -> bool:
-        """Whether an unknown operation of this class, which leads to the ``changed`` state, may have to take effect
-        before any that may be next, and no open one that certainly happens can do the same in its place."""
+    def _may_be_next(self, position: int, mask: int, state: int, changed: int, spare: int, unknown: int) -> bool:
+        """Return whether an unknown operation of this class may have to take effect next.
+
+        It need not if it prepares no possible next operation, or if an open ok operation can lead to ``changed``
+        instead.
+        """
         timeline, steps = self.timeline, self.steps
         _, branching, eager, _ = timeline.returns[position]
         is_needed = False
@@ -271,9 +251,8 @@ class Search:
             or any(spare & alike and steps.prepares(unknown, number) for number, alike in timeline.alike.items())
         )
 
-    def _is_of_use(self, position: int, mask: int, state: int, changed: int, spare: int) -> bool:
-        """Whether any possible next operation leads from the ``changed`` state to a state that it does not reach from
-        ``state``."""
+    def _makes_a_difference(self, position: int, mask: int, state: int, changed: int, spare: int) -> bool:
+        """Return whether some possible next operation has a different result in ``changed`` than in ``state``."""
         self.limits.tick()
         after = self._after
         _, moves, eager, _ = self.timeline.returns[position]
@@ -291,12 +270,12 @@ class Search:
         return False
 
     def _after(self, class_number: int, state: int) -> tuple[int, ...]:
-        """The states to which an operation of this class leads from this one."""
+        """Return the states to which an operation of this class leads."""
         successors = self.steps.table[class_number].get(state)
         return self.steps.compute(class_number, state) if successors is None else successors
 
     def _is_dominated(self, key: int, before: int | list[int], used: int) -> bool:
-        """Whether a configuration that dominates this one was entered before; if not, remember this one as well."""
+        """Return whether a dominating configuration was already entered. If not, record this one."""
         if isinstance(before, int):
             if before & used == before:
                 return True
@@ -308,3 +287,131 @@ class Search:
         before[:] = [other for other in before if other & used != used]
         before.append(used)
         return False
+
+
+# --- lookahead -----------------------------------------------------------------------------------------------------
+
+MAX_WATCHED = 64
+"""How many of the next reads the lookahead watches: a few for each of a dozen keys."""
+
+MAX_RESCUERS = 1_000
+"""A read is not watched if that requires asking the model about more updates than this."""
+
+
+class Read:
+    """An ok read that the lookahead watches from return number ``first`` on."""
+
+    __slots__ = ("first", "led_to", "operation", "rescuers", "unknown")
+
+    def __init__(self, operation: Operation, first: int, rescuers: list[tuple[int, int]], unknown: int) -> None:
+        self.operation = operation
+        self.first = first
+        self.rescuers = rescuers  # updates that may make it legal: the return number and slot bit of each
+        self.unknown = unknown  # the mask of unknown updates that may
+        self.led_to: dict[int, bool] = {}  # caches ``leads_to`` by state
+
+
+Watched: TypeAlias = tuple[tuple[int, int, Read], ...]
+"""Reads to check, each with its slot bit if it is open, and the slots of the operations that may still rescue it."""
+
+
+def looks_ahead(model: Model[Any]) -> bool:
+    """Return whether a model has a ``leads_to`` that matches its ``step``."""
+    return type(model).leads_to is not Model.leads_to and can_look_ahead(model, type(model).leads_to)
+
+
+class Lookahead:
+    """Detects configurations from which a pending read can never become legal.
+
+    Without it, a wrong order of updates is noticed only when a read returns, after all orders of later operations were
+    tried. But a store that holds "xa" can never return "ya" if only appends follow. A model expresses this with
+    ``leads_to``, and names the updates that ``leads_to`` ignores (such as a put) with ``rescues`` and ``may_rescue``. A
+    configuration is *dead* if its state does not lead to some ok read that is not yet linearized, and every rescuer of
+    that read has taken effect, has expired, or is called after the read returned.
+
+    A read is watched once all its rescuers with a return have been called, so only those open at that point matter.
+    Only the next few of the first ``until`` returns are watched, which bounds time and memory; watching fewer is always
+    safe.
+    """
+
+    def __init__(self, model: Model[Any], timeline: Timeline, steps: Steps, until: int) -> None:
+        timeline.complete()
+        self._model = model
+        self._timeline = timeline
+        self._tick = steps.tick
+        self._leads_to = model.leads_to
+        self._states = steps.states
+        operations, returning = timeline.operations, timeline.returning
+        self._ends = [operations[place].ret or 0 for place in returning]
+        self._closing = {place: n for n, place in enumerate(returning)}
+        # Reads that need not have happened are not in the timeline.
+        self._closed = [n for n in range(until) if self._is_expected(operations[returning[n]])]
+        self._reads: list[Read | None] = []  # filled on demand, in the order of ``_closed``
+        self._watched: list[Watched | None] = [None] * (until + 1)
+        unknown_bits = {place: 1 << n for n, place in enumerate(timeline.unknown)}
+        updates = [place for place, op in enumerate(operations) if model.may_rescue(op.input)]
+        self._lasting = [(place, unknown_bits[place]) for place in updates if place in unknown_bits]
+        self._passing = [place for place in updates if place in self._closing]
+        self._passing_calls = [operations[place].call for place in self._passing]
+
+    def _is_expected(self, op: Operation) -> bool:
+        return op.outcome is OK and self._model.is_expected(op.input)
+
+    def is_dead(self, position: int, mask: int, state: int, used: int) -> bool:
+        """Return whether no continuation of a configuration explains all reads. May raise ``Exhausted``."""
+        watched = self._watched[position]
+        if watched is None:
+            watched = self._watched[position] = self._watched_at(position)
+        for slot_bit, rescuers, read in watched:
+            if mask & slot_bit or rescuers & ~mask or read.unknown & ~used:
+                continue
+            led_to = read.led_to.get(state)
+            if led_to is None:
+                led_to = read.led_to[state] = self._leads_to(self._states[state], read.operation)
+            if not led_to:
+                return True
+        return False
+
+    def _watched_at(self, position: int) -> Watched:
+        """Return the reads to check at this return, in the order of their own returns."""
+        timeline = self._timeline
+        next_one = bisect_left(self._closed, position)
+        last = min(next_one + MAX_WATCHED, len(self._closed))
+        while len(self._reads) < last:
+            self._reads.append(self._read(self._closed[len(self._reads)]))
+        found: list[tuple[int, int, Read]] = []
+        for closed, read in zip(self._closed[next_one:last], self._reads[next_one:last], strict=True):
+            if read is not None and read.first <= position:
+                place = timeline.returning[closed]
+                is_open = timeline.operations[place].call <= self._ends[position]
+                rescuers = 0
+                for ends, slot_bit in read.rescuers:
+                    if ends >= position:
+                        rescuers |= slot_bit
+                found.append((timeline.returns[closed][0] if is_open else 0, rescuers, read))
+        return tuple(found)
+
+    def _read(self, closed: int) -> Read | None:
+        """Return the read that ends at this return with its rescuers, or None if it may have too many."""
+        timeline, rescues, operations = self._timeline, self._model.rescues, self._timeline.operations
+        op = operations[timeline.returning[closed]]
+        assert op.ret is not None
+        self._tick()
+        if len(self._lasting) > MAX_RESCUERS:
+            return None
+        unknown = 0
+        for place, bit in self._lasting:
+            if operations[place].call <= op.ret and rescues(operations[place], op):
+                unknown |= bit
+        called = bisect_right(self._passing_calls, op.ret)
+        oldest = max(0, called - MAX_RESCUERS)
+        last = next((n for n in range(called - 1, oldest - 1, -1) if rescues(operations[self._passing[n]], op)), None)
+        if last is None:
+            return Read(op, 0, [], unknown) if oldest == 0 else None
+        first = bisect_left(self._ends, self._passing_calls[last])
+        rescuers = [
+            (self._closing[place], slot_bit)
+            for slot_bit, _, place, _ in timeline.returns[first][1]
+            if rescues(operations[place], op)
+        ]
+        return Read(op, first, rescuers, unknown)

@@ -1,36 +1,23 @@
-"""Explanations: the few operations of an invalid history that contradict each other.
+"""Finds a minimal core of an invalid history: a few operations that contradict each other.
 
 Theory of operation
 -------------------
-*What is a core.* Call an operation *relaxed* when less is claimed about it. Relaxing only ever makes a history easier
-to explain, so "still invalid with only these operations held to what was recorded" is monotone in the set of
-operations held. A minimal such set is a core: its members cannot all be true, whether or not the others took effect.
+*Cores.* Relaxing an operation (claiming less about it) can only make a history easier to explain. A core is a minimal
+set of operations that keeps the history invalid when all others are relaxed. If the model has an open-world variant
+(``Model.explanation_model``), relaxing removes the operation, which gives the smallest cores. Otherwise a read is
+removed, and any other operation becomes optional with an unknown output.
 
-There are two ways to relax:
+*Only the prefix matters.* Operations called after the first unexplained return are removed, and those that returned
+after it become optional. If one of the latter ends up in the core, it did happen and may make others unnecessary, so
+the core is minimized again as of its own last return.
 
-* With the model's **open-world variant** (``Model.explanation_model``) a relaxed operation is removed. This gives the
-  smallest cores, and the trials get shorter and shorter.
-* Otherwise an operation that only reads is removed, and any other one is made *optional with unknown output*: it took
-  effect at some instant of its interval, with any reply, or never did.
+*Algorithm.* Order the candidates and bisect for the shortest prefix that is invalid together with the core so far. Its
+last operation belongs to the core, and everything after it is dropped. Repeat until the core alone is invalid. That
+takes about k log2(n) trials for k operations out of n. A minimal core need not be the smallest, so both directions of
+time are tried. A trial that hits its limit counts as "not invalid", and the core is then reported as not minimal.
 
-*Only the past matters.* Linearizability is prefix-closed, and the search names the earliest return that cannot be
-explained. Operations called after it are removed; those that returned after it are made optional, with the
-output they had. The rest is still invalid. An operation of the core that returned after it did happen all the same, and
-may make some of the others unnecessary: so the core is shrunk once more, as of its own last return.
-
-*How a core is found.* Put the candidates in some order. Take the shortest prefix that is invalid together with the core
-found so far: without its last operation it is not invalid, so this operation belongs to the core. Keep it, drop
-everything after it, and repeat until the core is invalid by itself. A prefix is found by bisection, so a core of *k*
-operations out of *n* takes about *k* log2(*n*) trials. An irreducible core need not be the smallest: so the candidates
-are tried in both directions of time, and the smaller core is reported.
-
-A trial that runs into its bound proves nothing and counts as "not invalid". Then the core is still a contradiction,
-but perhaps not a minimal one, and is reported so.
-
-*A quick core* (``quick_core``) may cost only so much. Nothing but a small core is of use then, and where the first
-return that no order explains is known, the search begins with its operation. If an order is known after which its reply
-is possible, no trial is needed of the operations in that order. The next member of the core mostly follows right behind
-them, so the prefixes that are tried first grow from there, by doubling steps.
+``quick_core`` has a work budget and starts from the offending operation. If an order is known after which that reply is
+possible, its operations need no trials, and the prefixes tried grow from its end by doubling.
 """
 
 from __future__ import annotations
@@ -42,31 +29,30 @@ from typing import Any
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
-from linearizability.search.interning import KnownSteps, Steps
-from linearizability.search.just_in_time import MOVES_AT_ONCE, Search
-from linearizability.search.state_before_violation import Before
+from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
+from linearizability.search.state_before_violation import StateBefore
+from linearizability.search.steps import CachingSteps, Steps
 from linearizability.verdict import Verdict
 
 CONFIGURATIONS_PER_TRIAL = 20_000
-"""A trial that needs more is abandoned: this is about a fifth of a second, and a core may take some dozens of
-trials."""
+"""The limit of one trial, about 0.2 s. A core can take dozens of trials."""
 
 CONFIGURATIONS_PER_CORE = 400_000
-"""All trials of one core together: some seconds. The result by then is a contradiction, if not the smallest."""
+"""The limit of all trials of one core, a few seconds. The result is then not minimal."""
 
-LEAST_PER_QUICK_TRIAL = 100
-"""A trial of a quick core that needs more configurations than this and one for each operation is abandoned: nearly all
-need less."""
+CONFIGURATIONS_PER_QUICK_TRIAL = 100
+"""The configurations that a trial of a quick core may use beyond one per operation."""
 
 SMALL_CORE = 2
-"""A contradiction takes two operations; with a core as small as this no other direction is tried."""
+"""A core of this size is not worth a search in the other direction."""
 
 
 @dataclass(frozen=True, slots=True)
 class Core:
-    """``operations`` cannot all be true; ``is_minimal`` says that each of them was shown to be needed.
+    """Operations that cannot all be correct.
 
-    ``is_open_world`` tells that they contradict each other by themselves, whatever else happened.
+    ``is_minimal``: each was shown to be necessary. ``is_open_world``: they contradict each other whatever else
+    happened.
     """
 
     operations: tuple[Operation, ...]
@@ -80,10 +66,9 @@ def irreducible_core(
     offending: Operation,
     limits: Limits,
 ) -> Core:
-    """The core of one invalid partition. No order explains it up to the return of ``offending``.
+    """Return the core of a partition that is invalid up to the return of ``offending``.
 
-    Never raises ``Exhausted``: when ``limits`` are reached, the best core so far is returned, at worst everything up
-    to the offending return.
+    When ``limits`` are reached, return the best core so far instead of raising, at worst the whole prefix.
     """
     past = until(operations, offending)
     recorded = {op.index: op for op in operations}
@@ -91,16 +76,18 @@ def irreducible_core(
     def as_recorded(found: Sequence[Operation]) -> tuple[Operation, ...]:
         return tuple(recorded[op.index] for op in sorted(found, key=lambda op: (op.call, op.index)))
 
-    def found_in(judge: Model[Any], relax: Callable[[Operation], Operation | None], *, proved: bool) -> Core | None:
-        found = _best_of_both_directions(_Trials(judge, past, relax, limits), proved)
+    def found_in(checked: Model[Any], relax: Callable[[Operation], Operation | None], *, proved: bool) -> Core | None:
+        found = _best_of_both_directions(_Trials(checked, past, relax, limits), proved)
         if found is None:
             return None
         core, is_minimal = as_recorded(found[0]), found[1]
         last = max(core, key=lambda op: op.ret or 0)
         if is_minimal and last.outcome is Outcome.OK and (last.ret or 0) > (offending.ret or 0):
-            again, is_minimal = _shrink(_Trials(judge, until(operations, last), relax, limits), list(core), proved=True)
+            again, is_minimal = _shrink(
+                _Trials(checked, until(operations, last), relax, limits), list(core), proved=True
+            )
             core = as_recorded(again or core)
-        return Core(core, is_minimal, judge is not model)
+        return Core(core, is_minimal, checked is not model)
 
     variant = model.explanation_model()
     found = found_in(variant, _removed, proved=False) if variant is not None else None
@@ -114,24 +101,26 @@ def quick_core(
     is_first: bool,
     limits: Limits,
     spend: int,
-    before: Before | None = None,
+    before: StateBefore | None = None,
 ) -> Core | None:
-    """The core of one invalid partition, if it can be found quickly. It is a contradiction whatever else happened.
+    """Return the core of a partition that is invalid up to the return of ``offending``, or None if that takes too long.
 
-    No order explains the history up to the return of ``offending``; ``is_first`` tells that this is the first such
-    return. ``spend`` bounds the work: a configuration counts 2, an operation of a trial 1. ``before``: the state before
-    that return, if it is known. Raises ``Exhausted`` only at the deadline or the memory cap of ``limits``.
+    ``is_first`` states that this is the first unexplained return, and ``before`` is the state before it, if known.
+    ``spend`` is the work budget: a configuration costs 2 and an operation of a trial 1. Raise ``Exhausted`` only at the
+    deadline or memory cap.
     """
     recorded = {op.index: op for op in operations}
     trials = _Trials(model, until(operations, offending), _relaxation(model), limits, spend, before and before.steps)
-    # Without the first return that no order explains there is an order, so that operation belongs to every core;
-    # unless another one returns at the same instant.
+    # The history is valid without the first unexplained return, so that operation is in every core, unless another
+    # returns at the same instant.
     last_returns = [op for op in trials.past if op.ret == offending.ret and op.outcome is Outcome.OK]
     known = last_returns if is_first and [op.index for op in last_returns] == [offending.index] else []
     if not is_first:
-        trials.most = LEAST_PER_QUICK_TRIAL // 2  # the past may be too hard to search, and more trials are needed
+        trials.most = (
+            CONFIGURATIONS_PER_QUICK_TRIAL // 2
+        )  # the past may be too hard to search, and more trials are needed
     if before is not None and before.since is not None:
-        trials.take_as_possible([*before.order[: before.order.index(before.since)], offending])
+        trials.record_consistent([*before.order[: before.order.index(before.since)], offending])
         trials.is_invalid([offending, before.since])  # the most likely core; if even this is too hard, so is the rest
         if trials.gave_up:
             return None
@@ -156,18 +145,20 @@ def is_contradiction(
     limits: Limits,
     most: int | None = None,
 ) -> bool:
-    """Whether it is quickly proved that the suspects cannot all be true, whatever else happened until the last of them
-    returned. ``most``: the configurations that this is worth, if fewer than one for each operation. Raises
-    ``Exhausted`` only at the deadline or the memory cap of ``limits``."""
+    """Return whether a quick search proves that the suspects contradict each other as of their last return.
+
+    ``most`` lowers the default limit of one configuration per operation. Raise ``Exhausted`` only at the deadline or
+    memory cap.
+    """
     last = max(suspects, key=lambda op: op.ret or 0)
     trials = _Trials(model, until(operations, last), _relaxation(model), limits, len(operations))
     if most is not None:
-        trials.most = min(trials.most, LEAST_PER_QUICK_TRIAL + most)
+        trials.most = min(trials.most, CONFIGURATIONS_PER_QUICK_TRIAL + most)
     return trials.is_invalid(suspects)
 
 
 def _relaxation(model: Model[Any]) -> Callable[[Operation], Operation | None]:
-    """Relaxes operations of a model without an open-world variant."""
+    """Return the function that relaxes an operation of a model without an open-world variant."""
 
     def relaxed(op: Operation) -> Operation | None:
         return None if model.only_reads(op.input, op.output) else optional(op)
@@ -176,8 +167,7 @@ def _relaxation(model: Model[Any]) -> Callable[[Operation], Operation | None]:
 
 
 def until(operations: Sequence[Operation], offending: Operation) -> list[Operation]:
-    """The history up to the return of ``offending``: without later calls; operations that returned later are
-    uncertain."""
+    """Return the history as of the return of ``offending``. Operations still open then get an unknown outcome."""
     end = offending.ret
     assert end is not None, "an operation that never returns cannot offend"
     past = [op for op in operations if op.call <= end]
@@ -185,7 +175,7 @@ def until(operations: Sequence[Operation], offending: Operation) -> list[Operati
 
 
 def optional(op: Operation) -> Operation:
-    """The operation with nothing claimed but its interval."""
+    """Return the operation with an unknown outcome and output, so that it claims only its interval."""
     return Operation(op.index, op.process, op.call, op.ret, op.input, UNKNOWN, Outcome.UNKNOWN)
 
 
@@ -194,7 +184,7 @@ def _removed(op: Operation) -> None:
 
 
 class _Trials:
-    """Asks, of one partition, whether some of its operations suffice for a contradiction."""
+    """Tests whether subsets of a partition's operations suffice for a contradiction."""
 
     def __init__(
         self,
@@ -205,26 +195,26 @@ class _Trials:
         spend: int | None = None,
         steps: Steps | None = None,
     ) -> None:
-        """``spend`` bounds the work of a quick core; see there. ``steps``: those of an earlier search."""
+        """``spend`` is the budget of ``quick_core``; ``steps`` can be reused from an earlier search."""
         self.model = model
         self.past = past
         self.limits = limits
         self.gave_up = False
         self.left = CONFIGURATIONS_PER_CORE if spend is None else spend
-        self.most = CONFIGURATIONS_PER_TRIAL if spend is None else LEAST_PER_QUICK_TRIAL + len(past)
+        self.most = CONFIGURATIONS_PER_TRIAL if spend is None else CONFIGURATIONS_PER_QUICK_TRIAL + len(past)
         self._weight = 0 if spend is None else 1
         self._invalid: list[frozenset[int]] = []  # the operations held in earlier trials, by their verdict
         self._valid: list[frozenset[int]] = []
-        self._steps = steps or KnownSteps(model, limits.tick)
+        self._steps = steps or CachingSteps(model, limits.tick)
         self._relaxed = {op.index: relaxed(op) for op in past}
 
-    def take_as_possible(self, order: Sequence[Operation]) -> None:
-        """These operations can all be true: they are an order, in which none of the uncertain ones has to be."""
+    def record_consistent(self, order: Sequence[Operation]) -> None:
+        """Record that the operations of a known order, with all uncertain ones, are consistent."""
         uncertain = [op for op in self.past if op.outcome is not Outcome.OK]
         self._valid.append(frozenset(op.index for op in (*order, *uncertain)))
 
-    def known_possible(self, held: Sequence[Operation], more: Sequence[Operation]) -> int:
-        """The length of the longest prefix of ``more`` that is known to be possible together with ``held``."""
+    def consistent_prefix(self, held: Sequence[Operation], more: Sequence[Operation]) -> int:
+        """Return the length of the longest prefix of ``more`` that is known to be consistent with ``held``."""
         strict = {op.index for op in held}
         lengths = (
             next((place for place, op in enumerate(more) if op.index not in explained), len(more))
@@ -234,10 +224,7 @@ class _Trials:
         return max(lengths, default=0)
 
     def is_invalid(self, held: Sequence[Operation]) -> bool:
-        """Whether it is proved that these operations cannot all be true.
-
-        Raises ``Exhausted`` at the deadline, and when the trials together have used up their configurations.
-        """
+        """Return whether these operations are proved contradictory. Raise ``Exhausted`` at a limit."""
         if self.left <= 0:
             raise Exhausted(f"{CONFIGURATIONS_PER_CORE} configurations were spent on the explanation")
         strict = frozenset(op.index for op in held)
@@ -250,7 +237,7 @@ class _Trials:
         limits.tick()
         try:
             search = Search(self.model, [op for op in trial if op is not None], limits, self._steps)
-            search.run(MOVES_AT_ONCE)
+            search.run(UNLIMITED_MOVES)
         except Exhausted:
             self.limits.tick()
             self.gave_up = True
@@ -264,8 +251,10 @@ class _Trials:
 def _best_of_both_directions(
     trials: _Trials, proved: bool, known: Sequence[Operation] = ()
 ) -> tuple[tuple[Operation, ...], bool] | None:
-    """The smaller of the cores found forwards and backwards in time, and whether it is minimal; None if there is
-    none, because the relaxed history is valid or time is out. The rest is as for ``_shrink``."""
+    """Run ``_shrink`` forward and backward in time, and return the smaller core and whether it is minimal.
+
+    Return None if the relaxed history is valid or time runs out.
+    """
     best: tuple[tuple[Operation, ...], bool] | None = None
     # Uncertain operations come last: a core of operations that did happen is easier to understand.
     forwards = sorted(trials.past, key=lambda op: (op.outcome is not Outcome.OK, op.ret or 0, op.call, op.index))
@@ -289,9 +278,11 @@ def _shrink(
     known: Sequence[Operation] = (),
     below: int | None = None,
 ) -> tuple[list[Operation] | None, bool]:
-    """One pass of the algorithm above. Returns a core, or None if even all candidates are no contradiction, and
-    whether it is minimal. ``proved``: all candidates together are known to be a contradiction. ``known``: operations
-    that belong to every core. ``below``: a core of this size is of no use, and None is returned instead."""
+    """Return a core, or None if the candidates are not contradictory, and whether the core is minimal.
+
+    ``proved`` states that all candidates together are contradictory. ``known`` belong to every core. Give up and return
+    None if the core would reach the size ``below``.
+    """
     trials.gave_up = False
     core = list(known)
     pool = candidates
@@ -303,15 +294,15 @@ def _shrink(
         while pool and not trials.is_invalid(core):
             if below is not None and len(core) + 1 >= below:
                 return None, False
-            enough_not = trials.known_possible(core, pool)
-            stride = 1 if enough_not and len(core) == len(known) else len(pool)
-            while len(pool) - enough_not > 1:
-                middle = min(enough_not + stride, (enough_not + len(pool)) // 2)
+            too_few = trials.consistent_prefix(core, pool)
+            stride = 1 if too_few and len(core) == len(known) else len(pool)
+            while len(pool) - too_few > 1:
+                middle = min(too_few + stride, (too_few + len(pool)) // 2)
                 stride *= 2
                 if trials.is_invalid([*core, *pool[:middle]]):
                     pool = pool[:middle]
                 else:
-                    enough_not = middle
+                    too_few = middle
             core.append(pool[-1])
             pool = pool[:-1]
     except Exhausted:

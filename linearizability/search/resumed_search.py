@@ -1,15 +1,11 @@
-"""A search that goes on from the configurations of a frontier.
+"""Resumes the just-in-time search from the configurations of a frontier.
 
-Theory of operation
--------------------
-A ``Frontier`` tries all orders up to an event and knows nothing of what comes after it. Where that is known already,
-``just_in_time`` finds out with much less work whether one of them goes on, because it ends at the first that does and
-looks ahead. An ``Onward`` search begins with all configurations of a frontier at once. So if it finds no order there is
-none.
+A ``Frontier`` tracks all orders without knowing later events. Once those are known, a depth-first search from all of
+its configurations is much cheaper, because it stops at the first order and looks ahead. It is still exhaustive.
 
-With ``up_to`` it goes on return by return instead and collects all configurations. Those are left out from which a
-later reply can never come, and those to which another one leads by a few operations: these can take effect later as
-well. So the configurations stay few, also if many operations have an unknown outcome.
+With ``up_to``, the search instead advances return by return and collects all configurations. It drops those that cannot
+explain a later reply, and those that another one reaches by a few operations, which can still take effect later. That
+keeps them few even if many operations have an unknown outcome.
 """
 
 from __future__ import annotations
@@ -21,26 +17,24 @@ from typing import TypeAlias
 from linearizability.history import Operation
 from linearizability.limits import Limits
 from linearizability.search.frontier import Frontier
-from linearizability.search.just_in_time import MOVES_AT_ONCE, Search, Trail
+from linearizability.search.just_in_time import UNLIMITED_MOVES, Search, Trail
 from linearizability.verdict import Verdict
 
-DIFFERENT_MOST = 3
-"""Operations that two configurations may differ by to be compared."""
+MAX_DIFFERENCE = 3
+"""Two configurations are compared only if they differ by at most this many operations."""
 
 NARROW, WIDE, GAP = 5, 100, 20
-"""Configurations from which it is good to go on, and from which it is possible: then only if there were no fewer for
-that many returns."""
+"""A checkpoint needs at most ``NARROW`` configurations, or ``WIDE`` if the last one was ``GAP`` returns ago."""
 
-COMPARED_MOST = 50
-"""Configurations with which each one is compared."""
+MAX_COMPARISONS = 50
+"""The maximum number of configurations with which each one is compared."""
 
 Arrived: TypeAlias = dict[int, list[tuple[int, int]]]
-"""Configurations at one return: by the slots of the operations that took effect, the state and the unknown operations
-used."""
+"""The configurations at one return: for each mask, the pairs of state and used unknown operations."""
 
 
-class Onward(Search):
-    """``since`` are the operations that were called after the events of the frontier."""
+class ResumedSearch(Search):
+    """A search that starts from a frontier and covers ``since``, the operations called after its last event."""
 
     def __init__(
         self, frontier: Frontier, since: Sequence[Operation], limits: Limits, up_to: int | None = None
@@ -70,11 +64,13 @@ class Onward(Search):
                 self._arrived.setdefault(mask, []).append((state, spent))
 
     def run_up_to(self) -> bool:
-        """Find the configurations after ``up_to`` returns, return by return. Returns whether there are any. Raises
-        ``Exhausted``; then some that were met on the way are still ``narrow``."""
+        """Compute the configurations after ``up_to`` returns, and return whether there are any.
+
+        After ``Exhausted``, ``narrow`` still returns the last checkpoint.
+        """
         assert self._up_to is not None
         for position in range(min(self._up_to, self.events)):
-            self._pass(position)
+            self._advance(position)
             if not self._arrived:
                 return False
             if position + 1 < self.events and self._end(position) == self._end(position + 1):
@@ -85,12 +81,14 @@ class Onward(Search):
         return True
 
     def _end(self, position: int) -> int | None:
-        """The instant of a return."""
+        """Return the instant of a return."""
         return self.timeline.operations[self.timeline.returning[position]].ret
 
     def furthest(self, tries: int) -> tuple[list[Operation], Operation]:
-        """The order that explains the most returns, as far as a search of ``tries`` moves finds it, and the operation
-        that returns next. Only if there is no order for all returns."""
+        """Return the order that explains the most returns, and the operation that returns next.
+
+        Each attempt is limited to ``tries`` moves. Requires that no order explains all returns.
+        """
         explained, refused, order = 0, self.events, self._ordered(0, tries) or []
         while refused - explained > 1:
             middle = (explained + refused) // 2
@@ -102,24 +100,24 @@ class Onward(Search):
         return order, self.timeline.operations[self.timeline.returning[explained]]
 
     def _ordered(self, returns: int, tries: int) -> list[Operation] | None:
-        """An order that explains this number of returns; None if ``tries`` moves find none."""
+        """Return an order that explains this many returns, or None if ``tries`` moves find none."""
         self._up_to = None
         self._begin(returns)
         self.run(tries)
         return self.order() if self.verdict is Verdict.VALID else None
 
-    def _pass(self, position: int) -> None:
-        """Go on from the configurations before this return to those after it."""
+    def _advance(self, position: int) -> None:
+        """Advance the configurations past one return."""
         before, self._arrived = self._arrived, {}
         self._until = position + 1
         self._seen.clear()
         for mask, alike in before.items():
             for state, used in alike:
                 self._enter(position, mask, state, used, None)
-        self.run(MOVES_AT_ONCE)
+        self.run(UNLIMITED_MOVES)
         self.verdict = Verdict.UNKNOWN
         if len(self._arrived) > 1 or any(len(alike) > 1 for alike in self._arrived.values()):
-            self._leave_out_dominated()
+            self._drop_dominated()
 
     def _arrive(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
         if self._up_to is None:
@@ -130,8 +128,8 @@ class Onward(Search):
                 alike.append((state, used))
         return False
 
-    def _leave_out_dominated(self) -> None:
-        """Leave out the configurations to which another one leads by a few operations: those can take effect later."""
+    def _drop_dominated(self) -> None:
+        """Drop each configuration that another one reaches by a few operations."""
         timeline = self.timeline
         if self._until == len(timeline.returns) < self.events:
             timeline.advance()
@@ -145,7 +143,7 @@ class Onward(Search):
             fewer = [(0, mask), *((bit, mask ^ bit) for bit in taken)]
             fewer += [(one | other, mask ^ one ^ other) for one, other in combinations(taken, 2)]
             rivals = [(left, rival) for left, less in fewer if less in self._arrived for rival in self._arrived[less]]
-            del rivals[COMPARED_MOST:]
+            del rivals[MAX_COMPARISONS:]
             alike = [
                 (state, used)
                 for state, used in self._arrived[mask]
@@ -161,11 +159,11 @@ class Onward(Search):
         self._arrived = kept
 
     def _leads(self, before: int, state: int, classes: Sequence[int], unknown: int) -> bool:
-        """Whether operations of these classes, and any of these unknown ones, lead from one state to another."""
+        """Return whether operations of these classes, and any of these unknown ones, lead from one state to another."""
         self.limits.claim()
         if not classes and before == state:
             return True
-        if len(classes) + unknown.bit_count() > DIFFERENT_MOST:
+        if len(classes) + unknown.bit_count() > MAX_DIFFERENCE:
             return False
         for place, number in enumerate(classes):
             rest = [*classes[:place], *classes[place + 1 :]]
@@ -179,8 +177,10 @@ class Onward(Search):
         return False
 
     def narrow(self) -> tuple[int, list[tuple[int, list[int], list[int]]]]:
-        """A number of returns after which there are few configurations, and these, as ``Frontier.configurations`` has
-        them. The number is 0 if there are many after each."""
+        """Return a checkpoint: a number of returns after which there are few configurations, and those configurations.
+
+        The format is that of ``Frontier.configurations``. The number is 0 if there are many after every return.
+        """
         timeline = self.timeline
         returns, arrived, _ = self._narrow
         if returns == len(timeline.returns) < self.events:

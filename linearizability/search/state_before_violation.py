@@ -1,26 +1,22 @@
-"""The state before the first reply that no order explains, and the few calls that made it.
+"""Finds the state before the first unexplained reply, and the few calls that produced it.
 
 Theory of operation
 -------------------
-The operations that contradict each other whatever else happened (``core``) can be nearly all of them: a mutex that two
-clients hold at once contradicts every acquire and release before it. People tell such a story in another way: "by then
-the mutex was held, by this call, and yet that client got it". This module finds the parts of that story:
+A minimal core can be most of a history: two holders of a mutex contradict every earlier acquire and release. It is
+clearer to report "the mutex was held by this call, but that client acquired it". Such an explanation consists of:
 
 * the *offending* operation, whose return is the first that no order explains;
-* an *order* that explains all returns before it, as long as any can be;
-* the *states* to which all such orders lead (``frontier``), unless they are too many. Then there is only the order,
-  which the model's fast check or the search finds for the history before that return;
-* the calls *behind* the state: without them, or before them, the offending reply would have been possible.
+* an *order* that explains all earlier returns;
+* the *states* to which all such orders lead (``frontier``). If there are too many, the order comes from the model's
+  fast path or the search instead;
+* the calls *behind* the state, without which the offending reply would have been possible.
 
-*The calls behind the state.* The last calls of the order usually suffice to lead from the initial state to the same
-one, if calls that are impossible by themselves are skipped: the last write to a register, the enqueues of the values
-that are still in a queue. The shortest such ending is found by doubling its length, and is then reduced. If it is
-longer than ``BEHIND_MOST``, only those of its calls are named without which the reply is possible: one of them, or the
-oldest or the newest ones, such as the values before the one that left a queue. If there are none, it is the call after
-which the reply was never possible again. Reads lead to no state and are ignored.
+A short suffix of the order usually leads from the initial state to the same state if illegal calls are skipped: the
+last write to a register, or the enqueues of the values still in a queue. The suffix is found by doubling and then
+minimized; reads are ignored. If it is still too long, only calls whose removal makes the reply possible are reported,
+or else the call after which the reply was never possible again.
 
-All work is counted in steps of the model and configurations, not in seconds, so the same history always has the same
-explanation.
+Work is limited in steps and configurations, not in seconds, so a history always gets the same explanation.
 """
 
 from __future__ import annotations
@@ -35,43 +31,35 @@ from linearizability.fast_check import FastCheck, FastResult
 from linearizability.history import OK, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
-from linearizability.search.frontier import Frontier, followed
-from linearizability.search.interning import KnownSteps, Steps
-from linearizability.search.just_in_time import MOVES_AT_ONCE, Search
+from linearizability.search.frontier import Frontier, feed
+from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
+from linearizability.search.steps import CachingSteps, Steps
 from linearizability.verdict import Verdict
 
-BEHIND_MOST = 3
-"""The most calls behind a state that are named: with the offending operation four, which a reader takes in at once."""
+MAX_CAUSES = 3
+"""The maximum number of calls that are reported as the cause of a state."""
 
-ENDING_MOST = 64
-"""The longest ending of an order that is reduced: the work grows with its square."""
+MAX_SUFFIX = 64
+"""The longest suffix that is minimized; the work is quadratic in its length."""
 
 PREFIXES_TRIED = 3
-"""How often an earlier return is taken for the offending one, if the history before the last one is invalid too."""
+"""How often the offending return is moved earlier because the history before it is invalid too."""
 
 States: TypeAlias = tuple[int, ...]
-"""The numbers of the states that are possible at one point of an order: several if the model is not deterministic."""
+"""The numbers of the possible states at one point of an order; several if the model is nondeterministic."""
 
 
-class Before(NamedTuple):
-    """See the theory of operation.
-
-    ``states`` is empty if they are too many; ``reached`` is the state to which ``order`` leads.
-    ``reached``, ``behind`` and ``since`` are empty if they were not asked for. ``behind`` and ``order`` are in the
-    order in which the operations take effect.
-    ``is_short``: whether ``behind`` leads to the state by itself.
-    ``since``: the call after which the reply was never possible again in ``order``; None if it never was.
-    ``steps``: those that were computed on the way, for further searches.
-    """
+class StateBefore(NamedTuple):
+    """The state before a violation. ``reached``, ``behind`` and ``since`` are empty in a brief explanation."""
 
     offending: Operation
     order: tuple[Operation, ...]
-    states: tuple[Hashable, ...]
-    reached: Hashable
-    behind: tuple[Operation, ...]
-    is_short: bool
-    since: Operation | None
-    steps: Steps | None = None
+    states: tuple[Hashable, ...]  # empty if there are too many
+    reached: Hashable  # the state to which ``order`` leads
+    behind: tuple[Operation, ...]  # in the order in which they take effect
+    is_short: bool  # whether ``behind`` alone leads to that state
+    since: Operation | None  # the call after which the reply stays impossible; None if it was never possible
+    steps: Steps | None = None  # for reuse by further searches
 
 
 def state_before(
@@ -83,22 +71,20 @@ def state_before(
     spend: int,
     *,
     briefly: bool = False,
-) -> Before | None:
-    """The state before the first return that no order explains. None if it was not found.
+) -> StateBefore | None:
+    """Return the state before the first unexplained return of an invalid partition, or None if it was not found.
 
-    ``operations`` are one invalid partition, in the order of the calls. ``offending`` is an operation up to whose
-    return it is known to be invalid, if one is known; with ``briefly`` a guess will do. ``spend`` bounds the
-    configurations. ``briefly``: a reason is known, so the calls behind the state are not looked for; if the states are
-    too many, only the model's fast check is asked for an order.
-
-    Raises ``Exhausted`` only at the deadline or the memory cap of ``limits``.
+    ``operations`` must be in call order. ``offending``, if given, is a return up to which they are invalid. ``spend``
+    limits the configurations. With ``briefly``, ``offending`` may be a guess, the calls behind the state are not
+    computed, and only the model's fast path is used if there are too many states. Raise ``Exhausted`` only at the
+    deadline or memory cap.
     """
     states: tuple[Hashable, ...] = ()
     order: Sequence[Operation] | None = None
     bound = limits.within(spend)
-    frontier = Frontier(model, bound, steps=None if briefly else KnownSteps(model, limits.tick))
+    frontier = Frontier(model, bound, steps=None if briefly else CachingSteps(model, limits.tick))
     with suppress(Exhausted):
-        offending = followed(frontier, operations, bound if briefly else None) or offending
+        offending = feed(frontier, operations, bound if briefly else None) or offending
         states, order = tuple(frontier.states()), frontier.order()
     limits.tick()
     if order is None and offending is not None and briefly:
@@ -108,16 +94,20 @@ def state_before(
     if order is None or offending is None:
         return None
     if briefly:
-        return Before(offending, tuple(order), states, None, (), False, None)
-    return retold(model, order, states, offending, limits, steps=frontier.steps)
+        return StateBefore(offending, tuple(order), states, None, (), False, None)
+    return explain_order(model, order, states, offending, limits, steps=frontier.steps)
 
 
-def located(model: Model[Any], operations: Sequence[Operation], limits: Limits, spend: int) -> Operation | None:
-    """The operation whose return is the first that no order explains, which a search that looks ahead does not meet on
-    its way; None if ``spend`` configurations are too few. Raises ``Exhausted`` as ``state_before`` does."""
+def locate_violation(
+    model: Model[Any], operations: Sequence[Operation], limits: Limits, spend: int
+) -> Operation | None:
+    """Return the operation with the first unexplained return, or None if that takes more than ``spend`` configurations.
+
+    A search with lookahead does not find it by itself. Raise ``Exhausted`` only at the deadline or memory cap.
+    """
     with suppress(Exhausted):
         search = Search(model, operations, limits.within(spend))
-        search.run(MOVES_AT_ONCE)
+        search.run(UNLIMITED_MOVES)
         if search.verdict is Verdict.INVALID:
             search.locate()
             return search.offending
@@ -125,7 +115,7 @@ def located(model: Model[Any], operations: Sequence[Operation], limits: Limits, 
     return None
 
 
-def retold(
+def explain_order(
     model: Model[Any],
     order: Sequence[Operation],
     states: tuple[Hashable, ...],
@@ -133,10 +123,12 @@ def retold(
     limits: Limits,
     beginnings: Sequence[Hashable] = (),
     steps: Steps | None = None,
-) -> Before:
-    """The story of an order that explains all returns before the offending one. ``beginnings``: the states in one of
-    which it begins, if that is not the model's initial state. ``steps``: those of the search, to go on with.
-    Raises ``Exhausted``."""
+) -> StateBefore:
+    """Build the explanation from an order that explains all returns before the offending one. May raise ``Exhausted``.
+
+    ``beginnings`` are the possible start states, if not the model's initial state. ``steps`` can be reused from a
+    search.
+    """
     replay = _Replay(steps or Steps(model, limits.tick))
     for state in beginnings:
         replay.initial = (replay.steps.number(state),)
@@ -147,13 +139,13 @@ def retold(
     since = _since(replay, order, path, offending)
     behind = _behind(replay, order, path, offending, since)
     is_short = replay.of(behind)[0] == path[-1]
-    return Before(offending, tuple(order), states, reached, tuple(behind), is_short, since, replay.steps)
+    return StateBefore(offending, tuple(order), states, reached, tuple(behind), is_short, since, replay.steps)
 
 
 def _fast_order(
     fast_check: FastCheck, operations: Sequence[Operation], offending: Operation, limits: Limits
 ) -> Sequence[Operation] | None:
-    """An order that explains all returns before the offending one, if the model's fast check finds it at once."""
+    """Return an order for all returns before the offending one, if the model's fast path finds one."""
     past = next(_before(operations, offending))
     if not _offends(fast_check, operations, offending, limits):
         return None
@@ -167,8 +159,10 @@ def _fast_order(
 
 
 def _offends(fast_check: FastCheck, operations: Sequence[Operation], suspect: Operation, limits: Limits) -> bool:
-    """Whether an invalid history is known to be so by the return of the suspect. The last return of a contradiction
-    may be too early: a later reply may show that a value had stayed inside."""
+    """Return whether an invalid history is provably invalid by the return of the suspect.
+
+    The last return of a contradiction can be too early: only a later reply may prove that a value was still there.
+    """
     if all(op.ret is None or op.ret < _end(suspect) or op is suspect for op in operations):
         return True
     fast = fast_check(sorted([*next(_before(operations, suspect)), suspect], key=by_call), limits.tick)
@@ -183,7 +177,7 @@ def _one_order(
     limits: Limits,
     spend: int,
 ) -> tuple[Operation, Sequence[Operation] | None]:
-    """An order that explains all returns before the offending one, which may turn out to be an earlier one."""
+    """Return the offending operation, possibly an earlier one, and an order for all returns before it."""
     for _ in range(PREFIXES_TRIED):
         earlier = offending
         for past in _before(operations, offending):
@@ -193,7 +187,7 @@ def _one_order(
             if fast is not None and fast.verdict is Verdict.VALID:
                 return offending, fast.order
             if fast is not None:
-                earlier = min(earlier, *_up_to(fast), key=_end)
+                earlier = min(earlier, *_likely_offenders(fast), key=_end)
         if _end(earlier) >= _end(offending):
             break
         earlier = next(op for op in operations if op.index == earlier.index)
@@ -202,14 +196,14 @@ def _one_order(
         offending = earlier
     with suppress(Exhausted):
         search = Search(model, next(_before(operations, offending)), limits.within(spend))
-        search.run(MOVES_AT_ONCE)
+        search.run(UNLIMITED_MOVES)
         if search.verdict is Verdict.VALID:
             return offending, search.order()
     return offending, None
 
 
-def _up_to(fast: FastResult) -> list[Operation]:
-    """Operations up to whose return a history is most likely invalid."""
+def _likely_offenders(fast: FastResult) -> list[Operation]:
+    """Return operations at whose return the history is probably already invalid."""
     known = [fast.offending]
     if fast.contradiction is not None:
         known += [fast.contradiction.offending, max(fast.contradiction.operations, key=_end)]
@@ -221,8 +215,11 @@ def _end(op: Operation) -> float:
 
 
 def _before(operations: Sequence[Operation], offending: Operation) -> Iterator[list[Operation]]:
-    """The history before the return of ``offending``, told in three ways: with the operations that returned later as
-    uncertain, as certain, and without them. An order for any of them explains the returns before."""
+    """Yield three variants of the history before the return of ``offending``; an order for any explains the earlier
+    returns.
+
+    Operations that returned later are uncertain in the first, certain in the second, and omitted in the third.
+    """
     end = offending.ret or 0
     called = [op for op in operations if op.call <= end and op is not offending]
 
@@ -242,7 +239,7 @@ class _Replay:
         self.initial: States = (steps.initial(),)
 
     def after(self, states: States, op: Operation) -> States:
-        """The states after this operation; none if it is impossible."""
+        """Return the states after an operation; empty if it is illegal."""
         number = self.steps.class_of(op)
         table = self.steps.table[number]
         found: dict[int, None] = {}
@@ -252,14 +249,14 @@ class _Replay:
         return tuple(found)
 
     def path(self, order: Iterable[Operation]) -> list[States]:
-        """The states at the beginning and after each operation."""
+        """Return the states at the start and after each operation."""
         path = [self.initial]
         for op in order:
             path.append(self.after(path[-1], op) or path[-1])
         return path
 
     def of(self, order: Iterable[Operation]) -> tuple[States, list[Operation]]:
-        """The states after these operations, and the operations without those that are impossible."""
+        """Apply the operations, skipping illegal ones. Return the final states and the operations applied."""
         states, possible = self.initial, []
         for op in order:
             after = self.after(states, op)
@@ -279,15 +276,15 @@ def _behind(
     offending: Operation,
     since: Operation | None,
 ) -> list[Operation]:
-    """The calls behind the last state of the path; at most ``BEHIND_MOST``."""
+    """Return at most ``MAX_CAUSES`` calls that produced the last state of the path."""
     updates = [op for op in order if replay.changes(op)]
     if not updates or path[-1] == replay.initial:
         return [since] if since is not None else []
-    ending = _ending(replay, updates, path[-1])
-    if ending is not None and len(ending) <= BEHIND_MOST:
-        return ending
-    if ending is not None:
-        needed = _without_which(replay, ending, offending)
+    suffix = _suffix(replay, updates, path[-1])
+    if suffix is not None and len(suffix) <= MAX_CAUSES:
+        return suffix
+    if suffix is not None:
+        needed = _blocking_calls(replay, suffix, offending)
         if needed:
             return needed
     if since is not None:
@@ -295,15 +292,14 @@ def _behind(
     return [next(order[place] for place in reversed(range(len(order))) if path[place] != path[place + 1])]
 
 
-def _ending(replay: _Replay, updates: Sequence[Operation], wanted: States) -> list[Operation] | None:
-    """The last updates that lead to the wanted states by themselves, without those that can be left out; None if they
-    are more than ``ENDING_MOST``."""
+def _suffix(replay: _Replay, updates: Sequence[Operation], wanted: States) -> list[Operation] | None:
+    """Return a minimized suffix of the updates that leads to ``wanted``, or None if it exceeds ``MAX_SUFFIX``."""
     length = 1
     while True:
         states, found = replay.of(updates[-length:])
         if states == wanted:
             break
-        if length >= min(len(updates), ENDING_MOST):
+        if length >= min(len(updates), MAX_SUFFIX):
             return None
         length *= 2
     place = 0
@@ -316,30 +312,32 @@ def _ending(replay: _Replay, updates: Sequence[Operation], wanted: States) -> li
     return found
 
 
-def _without_which(replay: _Replay, ending: Sequence[Operation], offending: Operation) -> list[Operation]:
-    """The calls without which the offending reply is possible: a single one, or the ends of the shortest run of the
-    oldest or the newest calls, with the call next to it; none if there are none."""
+def _blocking_calls(replay: _Replay, suffix: Sequence[Operation], offending: Operation) -> list[Operation]:
+    """Return calls whose removal makes the offending reply possible, if there are any.
+
+    The result is one call, or else it marks the boundary of the shortest such run of the oldest or newest calls.
+    """
 
     def is_possible_without(first: int, last: int) -> bool:
-        states, _ = replay.of([*ending[:first], *ending[last:]])
+        states, _ = replay.of([*suffix[:first], *suffix[last:]])
         return bool(replay.after(states, offending))
 
-    count = len(ending)
+    count = len(suffix)
     for place in reversed(range(count)):
         if is_possible_without(place, place + 1):
-            return [ending[place]]
+            return [suffix[place]]
     for length in range(2, count):
         if is_possible_without(0, length):
-            return [ending[0], ending[length]]
+            return [suffix[0], suffix[length]]
         if is_possible_without(count - length, count):
-            return [ending[count - length - 1], ending[count - length]]
+            return [suffix[count - length - 1], suffix[count - length]]
     return []
 
 
 def _since(
     replay: _Replay, order: Sequence[Operation], path: Sequence[States], offending: Operation
 ) -> Operation | None:
-    """The call since which the offending reply is impossible; None if it never was possible."""
+    """Return the call after which the offending reply stays impossible, or None if it was never possible."""
     for place in reversed(range(len(order))):
         if path[place] != path[place + 1] and replay.after(path[place], offending):
             return order[place]

@@ -1,25 +1,14 @@
-"""The preparation of a search: one partition, seen return by return.
+"""Prepares a partition for the search: for each return, the operations that are open at that time.
 
-Theory of operation
--------------------
-What must be explained is a sequence of *returns*: when an operation returns, it must have taken effect. The timeline
-sweeps the partition once in time, calls before returns at the same instant (closed intervals: ties are concurrent),
-and notes for each return which operations are open then, that is called and not returned.
+The timeline sweeps the partition in time order, calls before returns at equal instants. It advances only as far as the
+search gets, because an invalid history is often refuted long before its end.
 
-*Slots.* Every operation with a return holds a slot, the lowest that is free, from its call to its return. Which of the
-open operations have taken effect is a bit mask over slots: as wide as the concurrency, not as long as the history.
-
-*Expiring operations* have an unknown outcome and a return: they took effect by then, or never. At their return they
-are the only ones that may be passed over.
-
-*Unknown operations* without a return may happen at any time. They hold a bit of their own for good, apart from the
-slots, and may be used at any return at or after their call, or never. Uncertain operations that only read are dropped.
-from the start.
-
-*Eager operations* are those that the model declares read-only. They are not branched on: see ``just_in_time``.
-
-*Only as far as needed.* An invalid history is often found to be so long before its end. So the sweep continues
-(``advance``) only when the search gets to where it stopped.
+* Each operation with a return holds the lowest free *slot* from its call to its return. So a mask over slots is as wide
+  as the concurrency, not as long as the history.
+* An *expiring* operation has an unknown outcome and a return: it took effect by then or never, and may be skipped.
+* An *unknown* operation has no return and may take effect at any time after its call, or never. It has a permanent bit
+  in a separate mask. Uncertain read-only operations are dropped.
+* An *eager* operation is read-only, and the search does not branch on it.
 """
 
 from __future__ import annotations
@@ -31,36 +20,33 @@ from typing import Any, TypeAlias
 
 from linearizability.history import OK, Operation, by_call
 from linearizability.model import Model
-from linearizability.search.interning import Steps
+from linearizability.search.steps import Steps
 
 RETURNS_AT_ONCE = 8
-"""Returns that the sweep prepares at once: enough to make the cost of resuming it negligible, few compared with most
-histories."""
+"""The number of returns per sweep: enough to amortize resuming it, and few compared with most histories."""
 
 Move: TypeAlias = tuple[int, int, int, int]
-"""One open operation: its slot bit, its class, its place in ``Timeline.operations``, and the slot bits of equal ones
-that take effect before it. A plain tuple, as ``Return`` is: there is one for each operation, and the search takes it
-apart at every step."""
+"""An open operation: its slot bit, class, index, and the slots of equal operations that must go first.
+
+This and ``Return`` are plain tuples because the search unpacks them at every step.
+"""
 
 CLASS = itemgetter(1)
-"""The class of a move."""
 
 Return: TypeAlias = tuple[int, tuple[Move, ...], tuple[Move, ...], int]
-"""One return, as the search meets it: the slot bit of the operation that returns; the open operations that the search
-branches on, in the order of their calls; those that are eager; and the unknown operations that have been called, as a
-mask over their bits."""
+"""A return: its operation's slot bit, the moves to branch on, the eager moves, and the unknown operations called."""
 
 
 class Timeline:
-    """One partition, prepared as far as the search has got.
+    """One partition, prepared as far as the search has advanced.
 
-    ``operations``  in the order of their calls; the *place* of an operation is its index here.
-    ``returning``   the places of the operations that return, in the order of their returns. Complete from the start.
+    ``operations``  in call order; an operation's *place* is its index here.
+    ``returning``   the places of all operations that return, in return order.
     ``expiring``    the places of the expiring operations.
-    ``is_certain``  whether there is no expiring and no unknown operation.
-    ``returns``     the returns in the same order, as far as the sweep has got.
-    ``unknown``     the places of the unknown operations that were called by then; entry *i* has the bit ``1 << i``.
-    ``alike``       the bits of the unknown operations of each class, by class.
+    ``is_certain``  whether there are no expiring or unknown operations.
+    ``returns``     the returns that are prepared so far.
+    ``unknown``     the places of the unknown operations called so far; entry *i* has the bit ``1 << i``.
+    ``alike``       for each class, the mask of its unknown operations.
     """
 
     def __init__(self, model: Model[Any], operations: Sequence[Operation], steps: Steps) -> None:
@@ -96,12 +82,12 @@ class Timeline:
         self._eager: dict[int, Move] = {}
 
     def complete(self) -> None:
-        """Sweep to the end."""
+        """Prepare all remaining returns."""
         while len(self.returns) < len(self.returning):
             self.advance()
 
     def advance(self) -> None:
-        """Sweep on, by some returns."""
+        """Prepare the next few returns."""
         steps, operations, calls, ends = self._steps, self.operations, self._calls, self._ends
         branching, eager, place, free = self._branching, self._eager, self._next, self._free
         steps.tick()
@@ -134,8 +120,7 @@ class Timeline:
         self._next, self._free = place, free
 
     def _in_turn(self, moves: tuple[Move, ...]) -> tuple[Move, ...]:
-        """The same, but of equal operations that certainly happen the one that returns first takes effect first:
-        exchanging the two makes no order wrong."""
+        """Constrain equal ok operations to take effect in return order. Exchanging them invalidates no order."""
         before: dict[int, int] = {}  # by place
         alike: dict[int, int] = {}  # by class
         for slot_bit, class_number, place, _ in sorted(moves, key=lambda move: self._ends[move[2]]):

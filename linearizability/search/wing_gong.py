@@ -1,28 +1,20 @@
-"""The second engine: Wing and Gong's search with Lowe's memory, as in the papers.
+"""The reference engine: Wing and Gong's search with Lowe's cache, as published.
 
 Theory of operation
 -------------------
-Calls and returns stand in a doubly linked list in the order of their instants, calls first where instants are equal. A
-cursor walks along it from its head:
+Calls and returns form a doubly linked list in time order, calls first at equal instants. A cursor starts at the head:
 
-* At a *call* the operation is tried as the next to take effect. If the model allows it, and the same operations have
-  not led to the same state before, the operation is *lifted*: its call and its return are taken out of the list, and
-  the cursor goes back to the head.
-* At a *return* the operation has still not taken effect, and nothing after the return may come before it. So the last
-  operation lifted was wrong: it is put back, and the cursor continues after its call.
+* At a *call*, the operation is tried next. If the model allows it and the same operations have not led to the same
+  state before, it is *lifted*: its call and return are unlinked, and the cursor goes back to the head.
+* At a *return*, the operation should have taken effect and has not. The last lift is undone, and the cursor continues
+  after that call.
 
-Operations that are ok have to be lifted; when all are, the order in which they were lifted explains the history. An
-operation of unknown outcome without a return has no return in the list either: it never ends a walk. One that has a
-return may be *dropped* at it, which is a lift that does not change the state.
+Once all ok operations are lifted, the order of the lifts is a linearization. An operation of unknown outcome either has
+no return in the list, or may be *dropped* at its return, which is a lift that keeps the state. To support
+nondeterministic models, a state here is a set of possible states. The cursor never passes the return of an operation
+that has not taken effect, so the furthest return that it reaches is the first that no order explains.
 
-For models that are not deterministic, a state here is the set of all states that are possible.
-
-Nothing is shared with the first engine but the operations, the model and the limits: no slots, no classes of
-operations, no read-only operations, no order among unknown ones, no looking ahead. The operations that have taken
-effect are a mask as wide as the history.
-
-The walk never passes a return whose operation has not taken effect. So the furthest such return that it met is the
-first that no order explains.
+This engine uses none of the optimizations of ``just_in_time``, so that each can test the other.
 """
 
 from __future__ import annotations
@@ -33,8 +25,7 @@ from typing import Any, TypeAlias
 from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.search.interning import UnhashableState
-from linearizability.search.step_validation import note_truth_value, require_states
+from linearizability.search.steps import UnhashableState, note_boolean_state, validate_step_result
 from linearizability.verdict import Verdict
 
 States: TypeAlias = frozenset[Hashable]
@@ -42,11 +33,11 @@ States: TypeAlias = frozenset[Hashable]
 CALL, RETURN = 0, 1
 
 HEAD = 0
-"""The entry before all others in the linked list; it is also the one after the last."""
+"""The sentinel of the circular list."""
 
 
 class WingGong:
-    """One partition being searched; see ``search.Engine``."""
+    """The Wing-Gong search of one partition. See ``search.Engine`` for the interface."""
 
     def __init__(self, model: Model[Any], operations: Sequence[Operation], limits: Limits) -> None:
         self.model = model
@@ -63,13 +54,13 @@ class WingGong:
         self._due = sum(self._is_due)
         self._lifted = 0
         self._initial = model.init()
-        self._now = self._number(self._together([self._initial]))
-        self._met = {(self._lifted, self._now)}  # the operations that took effect, and the states that they led to
+        self._now = self._number(self._state_set([self._initial]))
+        self._seen = {(self._lifted, self._now)}  # the operations that took effect, and the states that they led to
         self._stack: list[tuple[int, int]] = []  # the entry at which the cursor stood, the states before
         self._cursor = self._next[HEAD]
 
     def _link(self) -> None:
-        """Make the list. Entry numbers begin after that of the head."""
+        """Build the linked list. Entries are numbered from 1."""
         entries: list[tuple[tuple[int, int], int, int]] = []
         for number, op in enumerate(self._operations):
             entries.append(((op.call, CALL), number, CALL))
@@ -107,7 +98,7 @@ class WingGong:
         return [self._operations[self._operation_at[entry]] for entry, _ in self._stack if self._kind[entry] == CALL]
 
     def locate(self) -> None:
-        """Nothing is left to do: see the theory of operation."""
+        """Do nothing: the search has already found the first unexplained return."""
 
     # --- the search ------------------------------------------------------------------------------------------------
 
@@ -119,7 +110,7 @@ class WingGong:
         return self.verdict is not Verdict.UNKNOWN
 
     def _move(self) -> None:
-        """Look at one entry of the list."""
+        """Process the list entry at the cursor."""
         if not self._due:
             self.explained = self.events
             self.verdict = Verdict.VALID
@@ -136,12 +127,12 @@ class WingGong:
             self._put_back()
 
     def _lift(self, entry: int, number: int, after: int) -> bool:
-        """Take an operation out of the list, unless the search has met the result before."""
+        """Unlink an operation unless the resulting configuration was seen before. Return whether it was lifted."""
         lifted = self._lifted | 1 << number
         key = (lifted, after)
-        if key in self._met:
+        if key in self._seen:
             return False
-        self._met.add(key)
+        self._seen.add(key)
         self.configurations += 1
         self.limits.claim()
         self._stack.append((entry, self._now))
@@ -155,7 +146,7 @@ class WingGong:
         return True
 
     def _put_back(self) -> None:
-        """Undo the last lift at a call, and all those at returns since: after a return there is nothing to try."""
+        """Undo the last lift at a call, and all later lifts at returns, which have no alternative."""
         while self._stack:
             entry, self._now = self._stack.pop()
             number = self._operation_at[entry]
@@ -171,7 +162,7 @@ class WingGong:
         self.verdict = Verdict.INVALID
 
     def _step(self, number: int) -> int | None:
-        """The states after this operation, by their number; None if the model does not allow it in any."""
+        """Return the number of the state set after an operation, or None if it is illegal in every state."""
         key = (number, self._now)
         if key in self._steps:
             return self._steps[key]
@@ -182,16 +173,16 @@ class WingGong:
             try:
                 answer = self.model.step(state, op.input, op.output)
             except Exception as error:
-                note_truth_value(error, self._initial, [state])
+                note_boolean_state(error, self._initial, [state])
                 raise
-            require_states(self.model, (self._initial, state), op.input, op.output, answer)
+            validate_step_result(self.model, (self._initial, state), op.input, op.output, answer)
             for successor in answer:
                 after.append(successor)
                 self.limits.tick()
-        found = self._steps[key] = self._number(self._together(after)) if after else None
+        found = self._steps[key] = self._number(self._state_set(after)) if after else None
         return found
 
-    def _together(self, states: list[Hashable]) -> States:
+    def _state_set(self, states: list[Hashable]) -> States:
         try:
             return frozenset(states)
         except TypeError:

@@ -1,11 +1,7 @@
-"""Replay of an order: the proof that a history is valid, checked by other means than the search that found it.
+"""Replays an order to verify it independently of the search that found it.
 
-Theory of operation
--------------------
-A search that has a mistake may report an order that explains nothing. So every order is replayed, with the
-model's own ``step`` and with the operations' own instants, without slots, numbers, memory or eagerness. The replay
-checks the definition of linearizability: every operation that is ok is there once, no other twice, no operation comes
-after one that was called only after it had returned, and the model allows every reply in turn.
+The replay checks the definition of linearizability directly, with the model's ``step`` and the recorded intervals:
+every ok operation appears once, no operation appears twice, real-time order is respected, and every reply is legal.
 """
 
 from __future__ import annotations
@@ -15,13 +11,13 @@ from typing import Any
 
 from linearizability.history import Operation, Outcome
 from linearizability.model import Model
-from linearizability.search.step_validation import note_truth_value
+from linearizability.search.steps import note_boolean_state
 
 
-def objection(
+def replay_error(
     model: Model[Any], operations: Sequence[Operation], order: Sequence[Operation], tick: Callable[[], None]
 ) -> str | None:
-    """The reason, in words, why ``order`` does not explain ``operations``; None if it does.
+    """Return why ``order`` is not a linearization of ``operations``, or None if it is one.
 
     ``tick`` is called before each step and may raise to end the replay.
     """
@@ -52,7 +48,7 @@ def objection(
             else:
                 states = [after for state in states for after in model.step(state, op.input, op.output)]
         except Exception as error:
-            note_truth_value(error, initial, states)
+            note_boolean_state(error, initial, states)
             raise
         if not states:
             return f"the model does not allow operation {op.index} in its place"

@@ -12,7 +12,7 @@ from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.fast_paths import minimal_conflicts
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.search.witness import objection
+from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.collections_played import KINDS, played
 
@@ -50,7 +50,7 @@ def compare(name, seeds):
                 assert searched.verdict is found.verdict, f"{engine}, seed {seed}: {recorded}"
         seen[found.verdict] += 1
         if expected:
-            assert objection(model, operations, found.order, lambda: None) is None, f"seed {seed}: {operations}"
+            assert replay_error(model, operations, found.order, lambda: None) is None, f"seed {seed}: {operations}"
         else:
             assert found.contradiction is not None, f"seed {seed}: {operations}"
             assert 1 <= len(found.contradiction.operations) <= 5, f"seed {seed}: {operations}"

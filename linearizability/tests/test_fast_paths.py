@@ -16,12 +16,12 @@ from linearizability.fast_check import FastResult
 from linearizability.limits import Limits
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.search.just_in_time import MOVES_AT_ONCE
+from linearizability.search.just_in_time import UNLIMITED_MOVES
 from linearizability.search.minimal_core import optional
-from linearizability.search.witness import objection
+from linearizability.search.tests.test_minimal_core import of_one_object
+from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import Subject, draw
-from linearizability.tests.test_core import of_one_object
 
 HISTORIES = 500
 
@@ -129,7 +129,7 @@ def test_fast_verdict_is_that_of_brute_force(name: str) -> None:
         assert found.method == name
         assert (found.verdict is Verdict.VALID) == explainable(model, operations), operations
         if found.verdict is Verdict.VALID:
-            assert objection(model, operations, found.order, in_time) is None
+            assert replay_error(model, operations, found.order, in_time) is None
         else:
             _judge(name, operations, found)
         seen[found.verdict] += 1
@@ -164,7 +164,7 @@ def _judge(name: str, operations: list[Operation], found: FastResult) -> None:
         assert found.contradiction.offending is None  # an earlier return may be in another contradiction
         return
     search = ENGINES["just-in-time"](of_one_object(model), operations, Limits(time.monotonic))
-    search.run(MOVES_AT_ONCE)
+    search.run(UNLIMITED_MOVES)
     search.locate()
     offending, located = found.contradiction.offending, search.offending
     assert offending is not None

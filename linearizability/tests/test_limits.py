@@ -279,7 +279,7 @@ def test_both_engines_keep_their_limits_and_say_how_far_they_got(engine: str) ->
 
 
 def test_an_engine_that_is_none_is_refused() -> None:
-    with pytest.raises(ModelError, match="Known engines: just-in-time, wing-gong-lowe"):
+    with pytest.raises(ModelError, match="expected one of just-in-time, wing-gong-lowe"):
         check(find("register"), [], engine="quick")
 
 

@@ -13,7 +13,7 @@ from linearizability.fast_paths import (
     unique_stack,
 )
 from linearizability.models import find
-from linearizability.search.witness import objection
+from linearizability.search.witness import replay_error
 from linearizability.tests.collections_played import KINDS, played
 from linearizability.tests.test_collections import compare
 
@@ -52,7 +52,7 @@ def test_the_pass_finds_an_order_of_valid_histories_without_peeks(name, monkeypa
         if found is None:
             missed.append(operations)
         else:
-            assert objection(model, operations, found.order, lambda: None) is None, operations
+            assert replay_error(model, operations, found.order, lambda: None) is None, operations
     assert valid > 300
     assert len(missed) <= valid // 100, missed
     assert all(any(op.outcome is not Outcome.OK for op in operations) for operations in missed)

@@ -8,7 +8,7 @@ from collections import Counter
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.fast_paths import minimal_conflicts
 from linearizability.models import find
-from linearizability.search.witness import objection
+from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.test_fast_paths import in_time
 from linearizability.tests.test_models import sequence
@@ -50,7 +50,7 @@ def test_the_verdict_is_that_of_brute_force():
         assert (found.verdict is Verdict.VALID) == explainable(model, part), operations
         seen[found.verdict] += 1
         if found.verdict is Verdict.VALID:
-            assert objection(model, part, found.order, in_time) is None
+            assert replay_error(model, part, found.order, in_time) is None
             continue
         core = found.contradiction.operations
         assert [op.input[0] for op in core] == ["acquire"] * 2
@@ -73,7 +73,7 @@ def test_refusals_are_explained_as_brute_force_does(monkeypatch):
         assert (found.verdict is Verdict.VALID) == explainable(model, part), part
         seen[found.verdict] += 1
         if found.verdict is Verdict.VALID:
-            assert objection(model, part, found.order, in_time) is None, part
+            assert replay_error(model, part, found.order, in_time) is None, part
         else:
             core = found.contradiction.operations
             assert len(core) <= 3

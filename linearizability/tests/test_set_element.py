@@ -11,7 +11,7 @@ import pytest
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.fast_paths import set_element
 from linearizability.models import find
-from linearizability.search.witness import objection
+from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import forgotten
 from linearizability.tests.test_models import sequence
@@ -47,7 +47,7 @@ def compare(seeds):
         assert (found.verdict is Verdict.VALID) == explainable(model, part), f"seed {seed}: {part}"
         seen[found.verdict] += 1
         if found.verdict is Verdict.VALID:
-            assert objection(model, part, found.order, lambda: None) is None, f"seed {seed}: {part}"
+            assert replay_error(model, part, found.order, lambda: None) is None, f"seed {seed}: {part}"
         else:
             assert 1 <= len(found.contradiction.operations) <= 4, f"seed {seed}: {part}"
             assert not explainable(model, found.contradiction.operations), f"seed {seed}: {part}"

@@ -62,7 +62,7 @@ from harness.chat.oracle.evidence import Evidence, ObservedLog, collect_evidence
 from harness.chat.oracle.history_records import Call
 from harness.chat.oracle.spec_steps import ByIdentity, Existence, Request, Retain
 from linearizability import UNKNOWN, Operation
-from linearizability.log.claims import NO_BOUND, Append, Claims, Look
+from linearizability.log.claims import NO_BOUND, Append, Claims, Observation
 from spec import chat as spec
 
 UNOBSERVED = "\0unseen"
@@ -295,5 +295,5 @@ def length_claims(operations: Sequence[Operation]) -> dict[str, Claims]:
                 claims.appends.append(Append(call.operation, claim.least, claim.least))
             else:
                 most = NO_BOUND if claim.most is None else claim.most
-                claims.looks.append(Look(call.operation, claim.least, most))
+                claims.observations.append(Observation(call.operation, claim.least, most))
     return {("directory" if log == DIRECTORY else f"chat {log}"): claims for log, claims in found.items()}

@@ -38,9 +38,8 @@ from linearizability import Operation, Verdict
 from linearizability.fast_check import FastResult
 from linearizability.history import OK
 from linearizability.limits import collector_paused, ticking
-from linearizability.log.claims import NO_BOUND, Append, Claims, Look, Predicate, Range
-from linearizability.log.solver import Explained, decide
-from linearizability.log.witness import order_of
+from linearizability.log.claims import NO_BOUND, Append, Claims, Observation, Predicate, Range
+from linearizability.log.solver import Solution, order_of, solve
 from spec import chat as spec
 
 METHOD = "chain of all logs"
@@ -253,11 +252,11 @@ class _Schedule:
         operations = self._evidence.operations
         appends = [Append(operations[number], rank, rank) for rank, number in enumerate(self._authors)][1:]
         observations = [
-            Look(operations[number], least, beyond - 1)
+            Observation(operations[number], least, beyond - 1)
             for number, least, beyond in zip(self._observers, self._least, self._beyond, strict=True)
         ]
-        found = decide(Claims(sorted(appends, key=lambda a: (a.op.call, a.op.index)), observations, self._predicates))
-        if not isinstance(found, Explained):
+        found = solve(Claims(sorted(appends, key=lambda a: (a.op.call, a.op.index)), observations, self._predicates))
+        if not isinstance(found, Solution):
             return None
         number_of = {op.index: number for number, op in enumerate(operations)}
         return [number_of[op.index] for op in order_of(found)]

@@ -186,7 +186,7 @@ def test_partitions_of_the_chat_are_named_in_words() -> None:
 def test_a_damaged_record_is_quoted_as_json() -> None:
     script = Script()
     script.write(20, 21, "send", ANN, "t6", 6, as_of=None)
-    with pytest.raises(HistoryError, match="field 'as_of' is not a count but null"):
+    with pytest.raises(HistoryError, match="field 'as_of' must be a non-negative integer, not null"):
         judged(script.operations)
 
 

@@ -14,15 +14,15 @@ import pytest
 
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.log.check import METHOD, check_log
-from linearizability.log.earliest_violation import up_to
+from linearizability.log.diagnosis import up_to
 from linearizability.log.tests.corners import CORNERS
 from linearizability.log.tests.histories import draw
 from linearizability.models.log import Log
 from linearizability.search import ENGINES
 from linearizability.search.minimal_core import until
-from linearizability.search.witness import objection
+from linearizability.search.tests.test_against_brute_force import PARTS
+from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
-from linearizability.tests.test_against_brute_force import PARTS
 
 DEFAULT_HISTORIES = 1_500
 SLOW_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
@@ -53,7 +53,7 @@ def compare(seeds: range) -> Counter[str]:
         assert fast.verdict is expected, f"history {seed}: the check of the log says {fast.verdict}"
         seen[str(fast.verdict)] += 1
         if fast.verdict is Verdict.VALID:
-            fault = objection(model, operations, fast.order, no_tick)
+            fault = replay_error(model, operations, fast.order, no_tick)
             assert fault is None, f"history {seed}: {fault}"
         elif fast.contradiction is not None:
             seen[fast.contradiction.anomaly or ""] += 1

@@ -8,7 +8,7 @@ from harness.bench.histories.objects import log_history
 from harness.bench.histories.simulation import Shape
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.log import ANOMALIES as CLASSES
-from linearizability.log.clock_error import widened
+from linearizability.log.diagnosis import widened
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
 from linearizability.models.log import Log
 

@@ -12,7 +12,7 @@ from harness.bench.histories.objects import log_history
 from harness.bench.histories.simulation import Shape
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.history import UNKNOWN
-from linearizability.log.clock_error import widened
+from linearizability.log.diagnosis import widened
 from linearizability.log.tests.corners import ANOMALIES
 from linearizability.log.tests.histories import draw
 from linearizability.models.log import Log, Logs

@@ -12,8 +12,7 @@ from harness.bench.histories.simulation import Shape
 from linearizability import HistoryError, Operation, Outcome, Verdict
 from linearizability.history import UNKNOWN
 from linearizability.log.check import check_log
-from linearizability.log.online import Following
-from linearizability.log.running_bounds import FIRST_CAPACITY, RunningBounds
+from linearizability.log.online import FIRST_CAPACITY, Following, RunningBounds
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
 from linearizability.log.tests.test_agreement import history, no_tick
 
@@ -128,7 +127,7 @@ def test_what_cannot_be_followed_is_refused() -> None:
         following.ended(Operation(9, 0, 7, 8, ("append", "b"), 1))
     with pytest.raises(HistoryError, match="backwards"):
         following.called(replace(append, index=1, call=6))
-    with pytest.raises(HistoryError, match="means nothing"):
+    with pytest.raises(HistoryError, match="unknown log operation"):
         following.called(replace(append, index=2, input=("push", 1)))
 
 

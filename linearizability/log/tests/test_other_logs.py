@@ -16,16 +16,16 @@ import pytest
 
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
 from linearizability.log.claims import NO_BOUND, Range
-from linearizability.log.length_predicates import Change, ranges_where
+from linearizability.log.solver import Change, ranges_where
 from linearizability.models import find
 from linearizability.models.group_log import GroupLog
 from linearizability.models.joined_logs import JoinedLogs
 from linearizability.models.sparse_log import SparseLog
 from linearizability.monitors import run_monitor
 from linearizability.search import ENGINES
+from linearizability.search.tests.test_against_brute_force import PARTS
+from linearizability.search.tests.test_minimal_core import contradict_each_other
 from linearizability.tests.brute_force import explainable
-from linearizability.tests.test_against_brute_force import PARTS
-from linearizability.tests.test_core import contradict_each_other
 
 SLOW_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
 

@@ -11,11 +11,10 @@ from harness.bench.histories.objects import log_history
 from harness.bench.histories.simulation import Shape
 from linearizability import HistoryError, Operation, Outcome, check
 from linearizability.history import UNKNOWN
-from linearizability.log import replay
-from linearizability.log.check import check_log
+from linearizability.log.check import MutableLog, check_log, replay_error
 from linearizability.log.tests.test_agreement import history, no_tick
 from linearizability.models.log import EMPTY, Entries, Log
-from linearizability.search.witness import objection
+from linearizability.search import witness
 
 GOOD = log_history(Shape(300, clients=6))
 
@@ -27,23 +26,23 @@ def good_order() -> list[Operation]:
 
 
 def test_the_order_of_a_good_run_stands() -> None:
-    assert replay.objection(GOOD, good_order(), no_tick) is None
+    assert replay_error(GOOD, good_order(), no_tick) is None
 
 
 def test_damaged_orders_are_refused() -> None:
     order = good_order()
-    assert "never takes effect" in str(replay.objection(GOOD, order[:-1], no_tick))
-    assert "twice" in str(replay.objection(GOOD, [*order, order[0]], no_tick))
+    assert "never takes effect" in str(replay_error(GOOD, order[:-1], no_tick))
+    assert "twice" in str(replay_error(GOOD, [*order, order[0]], no_tick))
     stranger = replace(order[0], index=10**6)
-    assert "not in the history" in str(replay.objection(GOOD, [*order, stranger], no_tick))
+    assert "not in the history" in str(replay_error(GOOD, [*order, stranger], no_tick))
     first_append = next(n for n, op in enumerate(order) if op.input[0] == "append")
     too_late = [*order[:first_append], *order[first_append + 1 :], order[first_append]]
-    assert replay.objection(GOOD, too_late, no_tick) is not None
+    assert replay_error(GOOD, too_late, no_tick) is not None
     early, late = Operation(0, 0, 0, 1, ("size", None), 0), Operation(1, 0, 5, 6, ("size", None), 0)
-    assert "had returned when one was called" in str(replay.objection([early, late], [late, early], no_tick))
+    assert "was called after it returned" in str(replay_error([early, late], [late, early], no_tick))
     kept = next(n for n, op in enumerate(order) if op.input[0] == "append" and op.outcome is Outcome.OK)
     spoilt = [replace(op, output=op.output + 1) if n == kept else op for n, op in enumerate(order)]
-    assert "does not allow" in str(replay.objection(GOOD, spoilt, no_tick))
+    assert "does not allow" in str(replay_error(GOOD, spoilt, no_tick))
 
 
 def test_two_neighbours_exchanged_are_refused_where_that_matters() -> None:
@@ -51,8 +50,8 @@ def test_two_neighbours_exchanged_are_refused_where_that_matters() -> None:
     refused = 0
     for at in range(0, len(order) - 1, 3):
         swapped = [*order[:at], order[at + 1], order[at], *order[at + 2 :]]
-        said = replay.objection(GOOD, swapped, no_tick)
-        assert (said is None) == (objection(model, GOOD, swapped, no_tick) is None)
+        said = replay_error(GOOD, swapped, no_tick)
+        assert (said is None) == (witness.replay_error(model, GOOD, swapped, no_tick) is None)
         refused += said is not None
     assert refused > 10
 
@@ -63,11 +62,11 @@ def test_step_and_replay_are_the_same_sequential_object() -> None:
         rng = random.Random(seed)
         operations = history(seed)
         rng.shuffle(operations)
-        log, states = replay.GrowingLog(), [EMPTY]
+        log, states = MutableLog(), [EMPTY]
         for op in operations:
             states = list(Log().step(states[0], op.input, op.output))
             f, value = op.input
-            assert log.carry_out(f, value, op.output) == bool(states), (seed, op)
+            assert log.apply(f, value, op.output) == bool(states), (seed, op)
             compared += 1
             if not states:
                 break

@@ -9,8 +9,8 @@ from itertools import pairwise
 import pytest
 
 from linearizability import Operation, Verdict, check, models
-from linearizability.log.claims import NO_BOUND, Append, Claims, Look, Presence
-from linearizability.log.solver import Crossed, Explained, decide
+from linearizability.log.claims import NO_BOUND, Append, Claims, Observation, Presence
+from linearizability.log.solver import BoundsConflict, Solution, solve
 from linearizability.log.tests.histories import draw
 from linearizability.report.log_length_plot import LOGS_MAX, Stairs, chosen, packed, stairs_of
 from linearizability.report.tests.fixtures import MS, STALE_LOG, done, lost
@@ -44,13 +44,13 @@ def test_the_lines_cross_exactly_where_time_contradicts_itself() -> None:
         claims = models.find("log").logs(draw(rng)).get("whole history")
         if claims is None:
             continue  # not everything was understood
-        found, decided = stairs_of("log", claims), decide(claims)
+        found, decided = stairs_of("log", claims), solve(claims)
         assert all(a is None or (b is not None and a <= b) for a, b in pairwise(found.earliest))
         assert all(b is None or (a is not None and a <= b) for a, b in pairwise(found.latest))
-        if isinstance(decided, Crossed):
+        if isinstance(decided, BoundsConflict):
             assert found.crosses, claims
             seen["crossed"] += 1
-        elif isinstance(decided, Explained):
+        elif isinstance(decided, Solution):
             assert not found.crosses, claims
             seen["explained"] += 1
     assert min(seen.values()) > HISTORIES // 50
@@ -107,7 +107,7 @@ def test_relatives_have_staircases_too() -> None:
 
 def test_the_logs_of_the_contradiction_come_first_and_few_are_kept() -> None:
     def claims(n: int) -> Claims:
-        return Claims(looks=[Look(done(n, 0, 0, 1, "size", None, 1), 1, NO_BOUND)] * (n + 1))
+        return Claims(observations=[Observation(done(n, 0, 0, 1, "size", None, 1), 1, NO_BOUND)] * (n + 1))
 
     logs = {f"log {n}": claims(n) for n in range(LOGS_MAX + 10)}
     names = [found.name for found in chosen(logs, [3])]

@@ -14,7 +14,7 @@ from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
 from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find
 from linearizability.search.frontier import returns_of
-from linearizability.search.witness import objection
+from linearizability.search.witness import replay_error
 from linearizability.tests.collections_played import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_models import sequence
@@ -71,7 +71,7 @@ def test_the_states_are_those_of_all_orders(name: str) -> None:
         end = returns_of(part).index(offending)
         past = [op for op in part if op in returns_of(part)[:end] or op in result.explained_order]
         past = [op for op in past if not (model.only_reads(op.input, op.output) and op.outcome is not Outcome.OK)]
-        assert objection(model, past, result.explained_order, lambda: None) is None, seed
+        assert replay_error(model, past, result.explained_order, lambda: None) is None, seed
         assert 0 < len(result.core) <= DRAWN_MOST
     assert seen > HISTORIES_PER_MODEL // 8
 
@@ -79,8 +79,8 @@ def test_the_states_are_those_of_all_orders(name: str) -> None:
 @pytest.mark.parametrize("name", KINDS)
 def test_where_the_states_are_too_many_the_fast_check_gives_the_order(name: str, monkeypatch) -> None:
     monkeypatch.setattr("linearizability.fast_paths.minimal_conflicts.SHORT", 0)
-    monkeypatch.setattr("linearizability.search.frontier.STATES_GRANTED", -1_000)
-    monkeypatch.setattr("linearizability.search.frontier.SHORT", 0)
+    monkeypatch.setattr("linearizability.search.frontier.EXTRA_STATES", -1_000)
+    monkeypatch.setattr("linearizability.search.frontier.SHORT_HISTORY", 0)
     model, invalid, told = find(name), 0, 0
     for seed in range(400):
         operations = played(random.Random(f"order {name} {seed}"), name)
@@ -93,7 +93,7 @@ def test_where_the_states_are_too_many_the_fast_check_gives_the_order(name: str,
         assert result.offending == check(model, operations, fast=False).offending, seed
         past = [op for op in part if op.ret is not None and op.ret < result.offending.ret]
         past += [op for op in result.explained_order if op not in past]
-        assert objection(model, past, result.explained_order, lambda: None) is None, seed
+        assert replay_error(model, past, result.explained_order, lambda: None) is None, seed
     assert told > invalid // 2 > 20
 
 
@@ -172,8 +172,8 @@ SENTENCES: dict[str, tuple[list[tuple[Any, Any]], str]] = {
     ),
     "log": (
         [(("append", "a"), 1), (("read", None), [])],
-        "operation 1 (read) was called after operation 0 (append) had returned with its message at 1, yet met a log of "
-        "at most 0",
+        "operation 1 (read) was called after operation 0 (append) had returned with its message at 1, but saw "
+        "at most 0 entries",
     ),
 }
 """A small wrong history of each model, and what is said of it."""
@@ -227,7 +227,7 @@ def test_of_returns_at_one_instant_a_fast_check_names_the_one_that_offends() -> 
 
 
 def test_a_reason_names_the_offending_reply_or_none_but_never_just_the_last(monkeypatch) -> None:
-    monkeypatch.setattr("linearizability.search.frontier.WIDEST", 0)
+    monkeypatch.setattr("linearizability.search.frontier.MAX_WIDTH", 0)
     monkeypatch.setattr("linearizability.explanation.TRIALS", 0)
     calls = [("add", 1, None), ("remove", 1, None), ("add", 1, None), ("read", None, [])]
     calls += [("add", n, None) for n in range(2, 8)]

@@ -16,7 +16,7 @@ from linearizability.history import UNKNOWN
 from linearizability.limits import Limits
 from linearizability.models import find
 from linearizability.search import ENGINES
-from linearizability.search.just_in_time import MOVES_AT_ONCE, Search
+from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
 from linearizability.search.minimal_core import irreducible_core
 from linearizability.tests.brute_force import explainable
 from linearizability.tests.histories import SUBJECTS, draw
@@ -89,7 +89,7 @@ def test_offending_return_is_the_earliest_that_cannot_be_explained(name: str, en
         for part in model.partition(draw(random.Random(f"earliest {name} {seed}"), subject)).values():
             limits = Limits(time.monotonic)
             search = ENGINES[engine](of_one_object(model), part, limits)
-            search.run(MOVES_AT_ONCE)
+            search.run(UNLIMITED_MOVES)
             if search.verdict is not Verdict.INVALID:
                 continue
             search.locate()

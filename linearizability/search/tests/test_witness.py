@@ -9,7 +9,7 @@ from typing import Any
 from linearizability import Model, Operation, Outcome, Verdict, check
 from linearizability.history import UNKNOWN
 from linearizability.models import find
-from linearizability.search.witness import objection
+from linearizability.search.witness import replay_error
 
 WRITE = Operation(0, 0, 0, 5, ("write", 1), None)
 READ = Operation(1, 1, 6, 7, ("read", None), 1)
@@ -18,7 +18,7 @@ HISTORY = [WRITE, READ, PERHAPS]
 
 
 def said(order: list[Operation]) -> str | None:
-    return objection(find("register"), HISTORY, order, lambda: None)
+    return replay_error(find("register"), HISTORY, order, lambda: None)
 
 
 def test_right_orders() -> None:
@@ -38,7 +38,7 @@ def test_wrong_orders() -> None:
 
 def test_order_that_the_model_does_not_allow() -> None:
     wrong = Operation(1, 1, 6, 7, ("read", None), 2)
-    assert objection(find("register"), [WRITE, wrong], [WRITE, wrong], lambda: None) == (
+    assert replay_error(find("register"), [WRITE, wrong], [WRITE, wrong], lambda: None) == (
         "the model does not allow operation 1 in its place"
     )
 

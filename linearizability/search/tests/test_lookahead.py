@@ -12,8 +12,7 @@ from linearizability import Model, Operation, Outcome, Verdict
 from linearizability.limits import Limits
 from linearizability.models import BUILT_IN, find
 from linearizability.models.counter import Counter
-from linearizability.search.just_in_time import MOVES_AT_ONCE, Search
-from linearizability.search.lookahead import WATCHED_AT_MOST, looks_ahead
+from linearizability.search.just_in_time import MAX_WATCHED, UNLIMITED_MOVES, Search, looks_ahead
 from linearizability.tests.histories import SUBJECTS, draw
 
 LOOKING_AHEAD = [name for name in SUBJECTS if looks_ahead(SUBJECTS[name].model())]
@@ -72,7 +71,7 @@ def test_the_earliest_offending_return_is_the_same_without(name: str) -> None:
             found: list[tuple[Verdict, Operation | None]] = []
             for engine in (model, without(name)):
                 search = Search(engine, part, Limits(time.monotonic))
-                search.run(MOVES_AT_ONCE)
+                search.run(UNLIMITED_MOVES)
                 if search.verdict is Verdict.INVALID:
                     search.locate()
                     invalid += 1
@@ -106,9 +105,9 @@ def test_its_work_grows_with_the_length_and_no_faster() -> None:
         for n in range(2_000)
     ]
     search = Search(Asking(), operations, Limits(time.monotonic))
-    search.run(MOVES_AT_ONCE)
+    search.run(UNLIMITED_MOVES)
     assert search.verdict is Verdict.VALID
-    assert 1_000 < len(asked) <= 1_100 * WATCHED_AT_MOST
+    assert 1_000 < len(asked) <= 1_100 * MAX_WATCHED
 
 
 def test_it_saves_the_search_from_orders_that_end_nowhere() -> None:
@@ -117,7 +116,7 @@ def test_it_saves_the_search_from_orders_that_end_nowhere() -> None:
     for model in (find("kv"), without("kv")):
         (part,) = model.partition(operations).values()
         search = Search(model, part, Limits(time.monotonic))
-        search.run(MOVES_AT_ONCE)
+        search.run(UNLIMITED_MOVES)
         assert search.verdict is Verdict.INVALID
         visited.append(search.configurations)
     assert visited[0] * 20 < visited[1]

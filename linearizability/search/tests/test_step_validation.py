@@ -87,7 +87,7 @@ def test_a_truth_value_may_be_one_of_two_states(initial, step, update, reads, en
 MAYBE_MEANT = {
     "a coin, or (ok, state)": (False, lambda state, input, output: (False, True), "a pair like"),
     "a register that was never written": (None, lambda state, input, output: (output == state, state), "a pair like"),
-    "the state, or one of its characters": ("a", lambda state, input, output: "bc", "a text"),
+    "the state, or one of its characters": ("a", lambda state, input, output: "bc", "a string"),
 }
 
 

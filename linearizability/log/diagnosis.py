@@ -1,0 +1,262 @@
+"""Locates and minimizes a violation in a log, mostly by repeating the check on modified histories.
+
+The solver keeps only positions and instants. The operations behind them are looked up here, after a violation and only
+for the few positions involved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple, TypeAlias
+
+from linearizability.history import UNKNOWN, Operation, Outcome
+from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation, Predicate
+from linearizability.log.content import ContentFault, by_return, first_to_show
+from linearizability.log.operations import is_read_only
+from linearizability.log.solver import Absent, BoundsConflict, Misplaced, Solution, TooLong, Violation, solve
+
+ClaimsOf: TypeAlias = Callable[[Sequence[Operation]], Claims | None]
+
+
+class Prefix(NamedTuple):
+    """The shortest invalid prefix of a history, which ends at the return of ``offending``, and its violation."""
+
+    offending: Operation
+    operations: list[Operation]
+    claims: Claims
+    violation: Violation
+
+
+def _relaxed(op: Operation) -> Operation:
+    """Return the operation with an unknown outcome, so that it claims only its call."""
+    return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
+
+
+def up_to(operations: Sequence[Operation], last: Operation) -> list[Operation]:
+    """Return the history as of the return of ``last``. Simultaneous returns count in the order of ``operations``."""
+    end = last.ret
+    assert end is not None
+    place = next(n for n, op in enumerate(operations) if op.index == last.index)
+    kept: list[Operation] = []
+    for number, op in enumerate(operations):
+        if op.call > end:
+            break
+        is_later = op.ret is not None and (op.ret > end or (op.ret == end and number > place))
+        kept.append(_relaxed(op) if is_later else op)
+    return kept
+
+
+def shortest_invalid_prefix(
+    operations: Sequence[Operation],
+    claims: Claims,
+    violation: Violation,
+    claims_of: ClaimsOf,
+) -> Prefix | None:
+    """Return the shortest invalid prefix of an invalid history, or None if the check does not apply to some prefix.
+
+    Linearizability is prefix-closed, so bisection finds it. A guess from the violation in the whole history is nearly
+    always right, which takes two checks instead of twenty.
+    """
+    places = {op.index: n for n, op in enumerate(operations)}
+    returns = [op for op in operations if op.ret is not None and op.outcome is Outcome.OK]
+    returns.sort(key=lambda op: (op.ret or 0, places[op.index]))
+    known: dict[int, Prefix | None] = {}
+
+    def is_invalid(number: int) -> bool:
+        prefix = up_to(operations, returns[number])
+        claimed = claims_of(prefix)
+        found = None if claimed is None else solve(claimed)
+        if claimed is None or found is None:
+            raise _UndecidableError
+        known[number] = None if isinstance(found, Solution) else Prefix(returns[number], prefix, claimed, found)
+        return known[number] is not None
+
+    least, most = 0, len(returns) - 1  # inclusive bounds on the index of the offending return
+    guess = {op.index: n for n, op in enumerate(returns)}.get(_guess_offending(claims, violation).index, most)
+    try:
+        for number in (guess, guess - 1):
+            if least <= number <= most and number not in known:
+                if is_invalid(number):
+                    most = number
+                else:
+                    least = number + 1
+        while least < most:
+            middle = (least + most) // 2
+            if is_invalid(middle):
+                most = middle
+            else:
+                least = middle + 1
+        if most not in known:
+            is_invalid(most)
+    except _UndecidableError:
+        return None
+    return known[most]
+
+
+class _UndecidableError(Exception):
+    """The log check does not apply to a modified history."""
+
+
+# --- the operations behind a bound ---------------------------------------------------------------------------------
+
+
+class BoundSource(NamedTuple):
+    """The claim from which it follows that ``position`` was written not before, or not after, ``instant``."""
+
+    claim: Append | Observation
+    position: int
+    instant: int
+
+    @property
+    def op(self) -> Operation:
+        return self.claim.op
+
+
+def lower_bound_source(claims: Claims, position_of: Mapping[Hashable, int], position: int) -> BoundSource | None:
+    """Return the claim that determines ``earliest[position]``."""
+    best: BoundSource | None = None
+    for append in claims.appends:
+        at = position_of.get(append.message, NO_BOUND)
+        if at <= position and (best is None or append.op.call > best.instant):
+            best = BoundSource(append, at, append.op.call)
+    for observation in claims.observations:
+        if observation.most < position and (best is None or observation.op.call > best.instant):
+            best = BoundSource(observation, observation.most + 1, observation.op.call)
+    return best
+
+
+def upper_bound_source(claims: Claims, position_of: Mapping[Hashable, int], position: int) -> BoundSource | None:
+    """Return the claim that determines ``latest[position]``."""
+    best: BoundSource | None = None
+    for append in claims.appends:
+        at, ret = position_of.get(append.message, NO_POSITION), append.op.ret
+        if at >= position and ret is not None and (best is None or ret < best.instant):
+            best = BoundSource(append, at, ret)
+    for observation in claims.observations:
+        ret = observation.op.ret
+        if observation.least >= position and ret is not None and (best is None or ret < best.instant):
+            best = BoundSource(observation, observation.least, ret)
+    return best
+
+
+def position_source(claims: Claims, source: BoundSource, other: BoundSource | None = None) -> Operation | None:
+    """Return the operation that shows the position of a bound's message; None if one of the two claims shows it."""
+    claim = source.claim
+    if isinstance(claim, Observation):
+        if claim.about is None:
+            return None
+        missed = first_to_show(claims, claim.most + 1, claim.about)
+        return first_to_show(claims, claim.least, claim.about) if missed is None else missed
+    if claim.position != NO_POSITION:
+        return None
+    if other is not None and isinstance(other.claim, Observation):
+        at = source.position - other.claim.start
+        if 0 <= at < len(other.claim.shown) and other.claim.shown[at] == claim.message:
+            return None
+    return first_to_show(claims, source.position, claim.message)
+
+
+def _guess_offending(claims: Claims, violation: Violation) -> Operation:
+    """Guess the operation whose return is the first that no order explains."""
+    if isinstance(violation, Flaw | ContentFault | TooLong | Absent | Predicate):
+        return violation.op
+    if isinstance(violation, Misplaced):
+        return violation.append.op
+    if isinstance(violation, BoundsConflict):
+        return _first_conflict(violation)
+    lost = violation.reason.lost
+    if lost is not None:
+        return lost.op
+    forced = upper_bound_source(violation.claims, violation.position_of, violation.reason.position)
+    return claims.appends[0].op if forced is None else forced.op
+
+
+def _first_conflict(violation: BoundsConflict) -> Operation:
+    claims = violation.claims
+    latest, size = violation.bounds.latest, violation.bounds.size
+    late = [a.op for a in claims.appends if a.op.call > latest[violation.position_of.get(a.message, 0)]]
+    late += [k.op for k in claims.observations if k.most < size and k.op.call > latest[k.most + 1]]
+    return min(late, key=by_return)
+
+
+# --- clock error ---------------------------------------------------------------------------------------------------
+
+MAX_BISECTED_OPERATIONS = 20_000
+"""Longer histories are not bisected for a core or a clock error, which repeats the check up to 50 times."""
+
+
+def widened(operations: Sequence[Operation], by: int) -> list[Operation]:
+    """Return the operations with each interval extended by ``by`` at both ends."""
+    return [replace(op, call=op.call - by, ret=None if op.ret is None else op.ret + by) for op in operations]
+
+
+def clock_error(operations: Sequence[Operation], violation: Violation, claims_of: ClaimsOf) -> int | None:
+    """Return the smallest clock error that would make the history linearizable; None if there is none or it is unknown.
+
+    With an error of e, an operation recorded as [call, ret] took place within [call - e, ret + e]. Time bounds that
+    conflict by d need e >= d / 2, which suffices if nothing else is wrong. Otherwise e is found by bisection.
+    """
+
+    def is_excused(by: int) -> bool:
+        claims = claims_of(widened(operations, by))
+        return claims is not None and isinstance(solve(claims), Solution)
+
+    least = 1
+    if isinstance(violation, BoundsConflict):
+        least = (violation.bounds.excess() + 1) // 2
+        if is_excused(least):
+            return least
+    if len(operations) > MAX_BISECTED_OPERATIONS:
+        return None
+    span = max(op.ret or op.call for op in operations) - min(op.call for op in operations)
+    if not is_excused(span):
+        return None
+    most = span  # at most this much, and at least ``least``
+    while least < most:
+        middle = (least + most) // 2
+        if is_excused(middle):
+            most = middle
+        else:
+            least = middle + 1
+    return most
+
+
+# --- minimal cores -------------------------------------------------------------------------------------------------
+
+
+def minimal_core(operations: Sequence[Operation], claims_of: ClaimsOf) -> list[Operation] | None:
+    """Return a minimal set of operations that keeps an invalid history invalid when all others are relaxed.
+
+    A relaxed append keeps only its call, and a relaxed read is removed. The algorithm is that of
+    ``search.minimal_core``. Return None if the history is too long or the check does not apply to one of the trials.
+    """
+    if len(operations) > MAX_BISECTED_OPERATIONS:
+        return None
+
+    def is_invalid(held: Sequence[Operation]) -> bool:
+        kept = {op.index for op in held}
+        trial = [op if op.index in kept else _relaxed(op) for op in operations]
+        claims = claims_of([op for op in trial if op.outcome is Outcome.OK or not is_read_only(op.input)])
+        found = None if claims is None else solve(claims)
+        if found is None:
+            raise _UndecidableError
+        return not isinstance(found, Solution)
+
+    # Try the latest returns first, because they are needed most often.
+    pool = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (-(op.ret or 0), op.index))
+    core: list[Operation] = []
+    try:
+        while pool and not is_invalid(core):
+            too_few = 0
+            while len(pool) - too_few > 1:
+                middle = (too_few + len(pool)) // 2
+                if is_invalid([*core, *pool[:middle]]):
+                    pool = pool[:middle]
+                else:
+                    too_few = middle
+            core.append(pool[-1])
+            pool = pool[:-1]
+    except _UndecidableError:
+        return None
+    return sorted(core, key=lambda op: (op.call, op.index))
