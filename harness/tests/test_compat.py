@@ -1,5 +1,6 @@
 """The compatibility table in a checkout. ``test_distribution.py`` covers the wheel."""
 
+import os
 import pickle
 import pkgutil
 import subprocess
@@ -16,7 +17,9 @@ ROOT = Path(__file__).parents[2]
 
 
 def python(folder: Path, *arguments: str) -> str:
-    return subprocess.run([sys.executable, *arguments], cwd=folder, capture_output=True, text=True, check=True).stdout
+    """Run Python with ``folder`` first on the import path, as for a user's program there."""
+    command, environment = [sys.executable, "-P", *arguments], os.environ | {"PYTHONPATH": str(folder)}
+    return subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout
 
 
 @pytest.mark.parametrize(("old", "new"), MOVED.items())

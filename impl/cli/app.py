@@ -114,7 +114,7 @@ LISTED = {
         "bench": "Run benchmarks and compare the results with their targets.",
     },
     "telegraft.model_checks.cli:register": {
-        "model": "Explore the specification: every interleaving, up to a bound.",
+        "model": "Model-check the specification, and check the implementation against it.",
     },
 }
 """The commands that the project's other packages register, by entry point, each with its line in the list of commands.

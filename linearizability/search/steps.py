@@ -33,7 +33,8 @@ class UnhashableState(ModelError):
     def __init__(self, model: Model[Any], state: Any) -> None:
         super().__init__(
             f"model {model.name or type(model).__name__!r} has the state {state!r}, which cannot be hashed. Make it a "
-            "value, such as a tuple, a frozenset or a frozen dataclass, or wrap the model: wrapped.Copying(model)"
+            "value, such as a tuple, a frozenset or a frozen dataclass, or wrap the model in "
+            "linearizability.model_wrappers.CopyingModel"
         )
 
 

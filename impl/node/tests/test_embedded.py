@@ -1,6 +1,7 @@
 """The node as a library (``telegraft.embedded``), on real disks and loopback sockets."""
 
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -332,9 +333,10 @@ assert "impl.node.node" in sys.modules
 loaded = [name for name in sys.modules if name.startswith(("impl.chat", "impl.api", "impl.plugin", "impl.client"))]
 assert not loaded, loaded
 """
+    environment = os.environ | {"PYTHONPATH": str(DOCS / "examples")}
     for count in (101, 102):
-        command = [sys.executable, "-B", "-c", script]
-        done = subprocess.run(command, cwd=DOCS / "examples", capture_output=True, text=True, timeout=120, check=False)
+        command = [sys.executable, "-P", "-B", "-c", script]
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
         assert done.returncode == 0, done.stderr
         assert f"count: {count}\n" in done.stdout
 
@@ -345,7 +347,8 @@ assert not loaded, loaded
     ("option", "verdict"), [("", "valid"), ("stale-reads", "invalid"), ("no-request-ids", "invalid")]
 )
 def test_the_example_under_the_harness(option, verdict, tmp_path):
-    command = [sys.executable, "-m", "impl", "harness", "run", "--system", DOCS / "examples/embedded_counter_system.py"]
+    command = [sys.executable, "-P", "-m", "impl", "harness", "run"]
+    command += ["--system", DOCS / "examples/embedded_counter_system.py"]
     command += ["--faults", "kill,pause,partition", "--duration", "15", "--seed", "1", "--no-report", "--json"]
     command += ["--out", tmp_path, *(["--option", option] if option else [])]
     done = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
