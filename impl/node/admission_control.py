@@ -1,16 +1,9 @@
-"""The writes that are not in the leader's log yet: they wait for room there, or are refused.
+"""Admission control: queues writes until the leader's log has room, and rejects them under overload.
 
-Theory of operation
--------------------
-A write in the log can no longer be refused: it may be committed whatever happens, so when its time is up its outcome is
-*unknown*. So a leader puts no more writes into its log than it can apply in a moment (``MAX_IN_LOG``). The others wait
-here, in the order of their arrival, and those that cannot be done in time are refused, certainly not done:
-
-- a write that arrives while the first one here has waited for ``LONG_WAIT_S``: it would have to wait as long,
-- a write that has waited for ``MAX_WAIT_S``: the leader has become slower than it was.
-
-No rate is measured or guessed. A burst waits its turn, and an overloaded leader continues at full speed with the writes
-that it has accepted.
+A write in the log may still commit, so its timeout leaves the outcome unknown. The leader therefore appends only what
+it can apply promptly (``MAX_IN_LOG``). Other writes wait in a FIFO queue, where they can be rejected without effect: on
+arrival if the oldest has waited ``LONG_WAIT_S``, or after waiting ``MAX_WAIT_S`` themselves. No rate is estimated:
+bursts queue up, and an overloaded leader processes the accepted writes at full speed.
 """
 
 from __future__ import annotations
@@ -22,31 +15,27 @@ from itertools import islice
 from impl.raft.events import Token
 
 MAX_IN_LOG = 1024
-"""Entries in the leader's log that it has not applied: a fifth of a second's work for a usual machine, and enough that
-its disk, its network and the state machine are all busy."""
+"""Limit on unapplied entries in the leader's log: about 0.2 s of work, enough to keep disk, network and CPU busy."""
 
 LONG_WAIT_S = 1.0
 """Enough for 64 clients that send 100 messages each at the same moment."""
 
 MAX_WAIT_S = 1.5
-"""A client with the project's library gives up an attempt after 2 s."""
+"""Below the client library's timeout of 2 s per attempt."""
 
 MAX_IN_LOG_BYTES = 512 * 1024
-"""The same in bytes of payload, for entries that hold many messages."""
+"""Limit on the payload of unapplied entries, which may each hold many messages."""
 
 MAX_GROUP_BYTES = 2 * 1024 * 1024
-"""Payload of the writes handed to the core at once, and of the batches written as one frame: large enough that a sync
-is shared by all that wait, well below what one frame of the log may hold."""
+"""Payload limit per proposal and per group commit: enough to share an fsync, well below the log's frame limit."""
 
 
 class BeforeLog:
-    """The writes that wait, by token. Times in seconds of one clock.
-
-    They are in an ``OrderedDict``: the first item of an ordinary dictionary is slow to find after many before it have
-    been removed."""
+    """A FIFO queue of writes, by token. Uses ``OrderedDict`` because a ``dict`` is slow to find its first item after
+    many removals."""
 
     def __init__(self) -> None:
-        self._waiting: OrderedDict[Token, tuple[float, bytes]] = OrderedDict()  # since when, and the payload
+        self._waiting: OrderedDict[Token, tuple[float, bytes]] = OrderedDict()  # arrival time, payload
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -55,19 +44,19 @@ class BeforeLog:
         self._waiting[token] = now_s, payload
 
     def withdraw(self, token: Token) -> None:
-        """Without effect if the write is not here any more."""
+        """Remove a write if it is still queued."""
         self._waiting.pop(token, None)
 
     def wait_s(self, now_s: float) -> float:
-        """How long the first write has waited."""
+        """Return how long the oldest write has waited."""
         if not self._waiting:
             return 0.0
         since_s, _ = next(iter(self._waiting.values()))
         return now_s - since_s
 
     def is_full(self, now_s: float) -> bool:
-        """Whether another write would have to wait for too long."""
-        # Not ``wait_s``: one call less for each message.
+        """Return whether a new write would wait too long."""
+        # Inlines ``wait_s`` to save a call per message.
         return bool(self._waiting) and now_s - next(iter(self._waiting.values()))[0] > LONG_WAIT_S
 
     def take_late(self, now_s: float) -> list[Token]:
@@ -79,8 +68,7 @@ class BeforeLog:
         return late
 
     def take(self, room: int, room_bytes: int = MAX_GROUP_BYTES) -> tuple[tuple[Token, bytes], ...]:
-        """Remove and return the next writes: as many as may be handed to the core together, and as there is room for.
-        The first fits into any room."""
+        """Dequeue as many writes as fit the limits. The first may exceed a positive byte limit."""
         if room_bytes <= 0:
             return ()
         sizes_bytes = [len(payload) for _, payload in islice(self._waiting.values(), room)]
@@ -92,7 +80,7 @@ class BeforeLog:
 
 
 def within_bytes(sizes_bytes: Iterable[int], limit_bytes: int) -> int:
-    """How many of the first sizes fit the limit together; at least one."""
+    """Return how many leading sizes fit within the limit; the first always counts."""
     total = count = 0
     for size_bytes in sizes_bytes:
         total += size_bytes

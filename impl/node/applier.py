@@ -1,30 +1,20 @@
-"""The state machine and its task: committed entries in order, queries in between, whole states from snapshots.
+"""Runs the state machine: applies committed entries in order, answers queries and restores snapshots.
 
-Theory of operation
--------------------
-One task applies the entries, and then answers the queries for which the state has become recent enough. After that it
-runs the jobs of other parts (``between_batches``). A received snapshot has its place in the order of the entries:
-entries before it that have not been applied yet are dropped, because the snapshot holds them.
+One task applies entries, answers the queries whose read index has been reached, and then runs jobs
+(``between_batches``). A received snapshot replaces the unapplied entries before it.
 
-*In place, or in a worker thread.* Short queries, and a few entries at a time, are carried out in the node's own thread.
-A worker thread would not relieve it: each SQL statement releases Python's global lock, and has to wait for it again
-while the node is busy (512 messages took three times as long as in an idle one). Long answers, and everything that
-writes to the disk, go to a worker, one call at a time and each to its end; entries and queries wait meanwhile, and the
-rest of the node goes on. Pages of the file that are in no cache are read from the disk in either case: so nothing runs
-in place while the disk may hang. Everything goes to the worker if ``Application.may_block`` is set.
+*Threads.* Short queries and small batches run on the event loop. A worker would be slower: each SQL statement releases
+the GIL and must reacquire it from the busy node (3x slower for 512 messages). Long queries and disk writes go to a
+worker, one call at a time, while other entries and queries wait. Everything goes there if ``Application.may_block`` is
+set or the disk may be hanging, because any statement can read uncached pages.
 
-*At leisure.* Requests wait for their entries only at the leader. The other nodes collect entries for a moment, and
-apply them as a batch, or at once when there is a query.
+*Batching.* Writes wait for their entries only on the leader, so followers batch entries briefly unless a query arrives.
 
-*Commits.* The reply is given as soon as an entry is applied: the logs of a majority have it. The transaction of the
-state machine stays open for ``COMMIT_ENTRIES`` or ``COMMIT_PERIOD_S``. Entries that a crash rolls back with it are
-applied again from the log.
+*Commits.* A response is sent as soon as its entry is applied, since a quorum has it. The transaction stays open for
+``COMMIT_ENTRIES`` or ``COMMIT_PERIOD_S``; after a crash, its entries are replayed from the log.
 
-A query waits for an index. It is answered from the first state that has applied it, never from an earlier one.
-
-A full disk fails the transaction as a whole; it is tried again until there is room. Queries do not wait for that:
-between the attempts, a query for an index that is applied is answered, and one for a later index is refused, because
-the answer could take any time.
+*Full disk.* The transaction fails and is retried until there is space. Meanwhile, queries for an applied index are
+answered and the others are rejected.
 """
 
 from __future__ import annotations
@@ -52,27 +42,26 @@ from impl.raft.messages import Base, Entry
 from impl.runtime.event_loop import Wakeup
 
 MAX_APPLY_ENTRIES = 64
-"""Entries applied at once: a few milliseconds, less than a tick. The rest of the node goes on in between."""
+"""Entries per batch: a few milliseconds of work, less than a tick. Other tasks run between batches."""
 
 MAX_APPLY_BYTES = 32 * 1024
-"""The same in bytes of payload, for entries that hold many messages; but one entry at least."""
+"""Payload per batch. A batch always has at least one entry."""
 
 MAX_ENTRIES_AT_ONCE = 4
-"""Entries that ``take`` applies itself, which spares a wake-up of the task. The core takes nothing else meanwhile, so
-more entries are left to the task."""
+"""Entries that ``take`` applies inline to save a task wake-up. Kept small because it blocks the core."""
 
 MAX_BATCH_DELAY_S = 0.05
-"""How long entries may wait for a batch when nobody here waits for them: less than the time between heartbeats. In a
-batch each entry costs a third, and a follower that is not applying entries answers its leader at once."""
+"""Batching delay for entries that no local request waits for; shorter than the heartbeat interval. Batching cuts the
+cost per entry to a third and leaves a follower free to respond to its leader."""
 
 COMMIT_ENTRIES = 2048
-"""Writes after which a transaction is committed: enough that the share of each in its costs is small."""
+"""Writes per transaction: enough to amortize the commit."""
 
 COMMIT_PERIOD_S = 0.25
-"""The longest time that a transaction stays open when little is written."""
+"""Maximum time that a transaction stays open."""
 
 WRITER = "state machine"
-"""Its name among the writers that may find the disk full."""
+"""The state machine's name in ``DiskRoom``."""
 
 T = TypeVar("T")
 M = TypeVar("M", bound=StateMachine)
@@ -83,13 +72,13 @@ class ApplyingStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
     queries: int  # answered
-    restored: int  # states that were replaced by a received snapshot
-    backlog: int  # committed entries that wait now
-    waiting_queries: int  # now
+    restored: int  # snapshots restored
+    backlog: int  # committed entries not yet applied (gauge)
+    waiting_queries: int  # gauge
 
 
 class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
-    """Ordered by index and token: no two have the same."""
+    """A pending query, ordered by read index and unique token."""
 
     index: int
     token: Token
@@ -122,14 +111,14 @@ class Applying(Generic[M]):
         self._tell_applied = applied
         self._tell_restored = restored
         self._entries: deque[Entry] = deque()
-        self._last_index = 0  # of the entry taken last
+        self._last_index = 0  # of the last entry received
         self._snapshot: Base | None = None  # to be restored before the entries
         self._queries: list[_WaitingQuery] = []  # a heap by read index
         self._jobs: deque[tuple[Callable[[M], Any], Callable[[Any], None], Slot[tuple[Any]]]] = deque()
         self._job_slots: Slots[tuple[Any]] = Slots(tokens)
         self._wake = Wakeup()
-        self._left = trio.Event()  # entries wait for a batch
-        self._applied = trio.Event()  # something is applied, and not committed yet
+        self._left = trio.Event()  # set while entries wait for a batch
+        self._applied = trio.Event()  # set while applied entries are uncommitted
         self._commit_is_due = False
         self._committed = trio.Event()
         self._answered = self._restored = 0
@@ -140,18 +129,18 @@ class Applying(Generic[M]):
 
     @property
     def lacks_room(self) -> bool:
-        """Whether entries wait for room on the disk, so that reads which have to show them are refused."""
+        """Whether a full disk keeps entries from being applied, so that reads that need them are rejected."""
         return self._disk_room.is_lacked_by(WRITER) and self.machine.applied_index < self._last_index
 
     def take(self, entries: Sequence[Entry], *, at_leisure: bool = False) -> None:
-        """Apply committed entries, after all before them."""
+        """Apply or queue committed entries. ``at_leisure`` allows a delay for batching."""
         self._last_index = entries[-1].index
         is_at_once = not at_leisure and len(entries) <= MAX_ENTRIES_AT_ONCE and self._is_at_rest
         if is_at_once and not self._entries and not self._queries and self._is_quick(()):
             try:
                 replies = self.machine.apply(entries, commit=False)
             except sqlite3.Error:
-                pass  # the task meets the error again, and knows what to do
+                pass  # the task retries and handles the error
             else:
                 self._have_applied(entries, replies)
                 return
@@ -162,17 +151,16 @@ class Applying(Generic[M]):
             self._left.set()
 
     def take_snapshot(self, base: Base) -> None:
-        """Replace the state by the received snapshot that ends at ``base``; later entries continue from it."""
+        """Schedule a restore of the received snapshot that ends at ``base``; later entries follow it."""
         self._entries.clear()
         self._last_index = base.index
         self._snapshot = base
         self._wake.notify()
 
     async def query(self, query: Any, index: int, deadline: float = math.inf) -> Any:
-        """Answer from the first state that has applied ``index``; 0 for the present state. Raises ``NotDone``, and
-        ``TimeIsUp`` at the deadline."""
+        """Answer a query once ``index`` is applied (0: now). Raises ``NotDone``, or ``TimeIsUp`` at the deadline."""
         if index <= self.machine.applied_index and not self._entries and self._is_at_rest and self._is_quick((query,)):
-            with suppress(sqlite3.Error):  # as above
+            with suppress(sqlite3.Error):  # the task retries and handles the error
                 reply = self.machine.query(query)
                 self._answered += 1
                 return reply
@@ -181,27 +169,27 @@ class Applying(Generic[M]):
             self._wake.notify()
             try:
                 return await slot.wait()
-            except (trio.Cancelled, TimeIsUp):  # it may wait for an index that never comes
+            except (trio.Cancelled, TimeIsUp):  # the index may never be reached
                 self._queries = [waiting for waiting in self._queries if waiting.token != slot.token]
                 heapq.heapify(self._queries)
                 raise
 
     async def between_batches(self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
-        """Run a short job on the state machine, in its worker, while nothing else uses it. If the caller is cancelled,
-        the job's result goes to ``release`` instead, which closes what the job has opened."""
+        """Run a short job on the worker thread with exclusive access to the state machine. If the caller is cancelled,
+        the result is passed to ``release`` for cleanup."""
         with self._job_slots.open() as slot:
             self._jobs.append((job, release, slot))
             self._wake.notify()
             try:
                 (result,) = await slot.wait()
             except trio.Cancelled:
-                if isinstance(slot.value, tuple):  # it arrived between the cancellation and this task's turn
+                if isinstance(slot.value, tuple):  # the result arrived just after the cancellation
                     release(slot.value[0])
                 raise
             return cast("T", result)
 
     async def run(self) -> None:
-        """Apply and answer, for ever. Raises an error that makes the state machine unusable."""
+        """Background task: apply entries and answer queries. Raises if the state machine becomes unusable."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._have_committed)
             nursery.start_soon(self._have_left_applied)
@@ -210,7 +198,7 @@ class Applying(Generic[M]):
                 await self._take_turn()
 
     async def _have_committed(self) -> None:
-        """Have applied entries committed after ``COMMIT_PERIOD_S``, for ever."""
+        """Background task: request a commit ``COMMIT_PERIOD_S`` after entries are applied."""
         while True:
             await self._applied.wait()
             await trio.sleep(COMMIT_PERIOD_S)
@@ -224,7 +212,7 @@ class Applying(Generic[M]):
         self._committed = trio.Event()
 
     async def _have_left_applied(self) -> None:
-        """Have entries that wait for a batch applied after ``MAX_BATCH_DELAY_S``, for ever."""
+        """Background task: flush pending entries after ``MAX_BATCH_DELAY_S``."""
         while True:
             await self._left.wait()
             await trio.sleep(MAX_BATCH_DELAY_S)
@@ -255,7 +243,7 @@ class Applying(Generic[M]):
                 release(result)
 
     async def _apply(self, entries: Sequence[Entry]) -> None:
-        """Apply entries, and then answer the queries for which the state has become recent enough."""
+        """Apply entries, then answer the queries whose read index has been reached."""
         reachable = entries[-1].index if entries else self.machine.applied_index
         if not entries and not self._is_due(reachable):
             return
@@ -286,12 +274,11 @@ class Applying(Generic[M]):
 
     @property
     def _is_at_rest(self) -> bool:
-        """Whether the task waits for something to do: nothing else uses the state machine then."""
+        """Whether the task is idle, so that nothing else is using the state machine."""
         return self._wake.is_awaited
 
     def _is_quick(self, queries: Iterable[Any]) -> bool:
-        """Whether these queries, and some entries before them, may be done in place: that takes little time, and the
-        disk is in order."""
+        """Return whether these queries and a small batch may run on the event loop."""
         is_in_order = not self._disk_room.is_lacked_by(WRITER) and not self._disk_room.may_hang
         return is_in_order and not self._application.may_block and all(map(self._application.is_short, queries))
 
@@ -317,23 +304,23 @@ class Applying(Generic[M]):
                 return result
 
     async def _answer_until(self, time_s: float) -> None:
-        """While nothing can be applied: answer the queries that the present state can answer, and refuse the others."""
+        """While the disk is full, answer the queries that the current state can serve and reject the rest."""
         while trio.current_time() < time_s:
             queries = self._take_due(self.machine.applied_index)
-            while self._queries:  # before others come, which may be due
+            while self._queries:  # reject before awaiting: new arrivals may be answerable
                 heapq.heappop(self._queries).slot.put(
                     NotDone("disk-full", "the disk of this node has no room for what the read has to show: ask another")
                 )
             self._give(queries, (await self._run_blocking(self._apply_and_query, (), queries))[1])
             with trio.move_on_at(time_s):
                 await self._wake.wait()
-        self._wake.notify()  # for entries and jobs that have come meanwhile
+        self._wake.notify()  # for entries and jobs that arrived meanwhile
 
     def _is_due(self, index: int) -> bool:
         return bool(self._queries) and self._queries[0].index <= index
 
     def _take_due(self, index: int) -> list[_WaitingQuery]:
-        """The queries that a state which has applied ``index`` may answer."""
+        """Remove and return the queries whose read index is at most ``index``."""
         due = []
         while self._is_due(index):
             due.append(heapq.heappop(self._queries))
@@ -359,7 +346,7 @@ class Applying(Generic[M]):
             return NotDone("disk-full", "the disk of this node has no room to work out the answer: ask another node")
 
     def close(self) -> None:
-        """Close the state machine, which writes everything applied into the file."""
+        """Close the state machine, flushing all applied entries to its file."""
         self.machine.close()
 
     def statistics(self) -> ApplyingStatistics:

@@ -1,18 +1,14 @@
-"""A data directory, opened: log, snapshots and state machine, made to fit together.
+"""Opens a data directory and reconciles its log, snapshots and state machine after a crash.
 
-Theory of operation
--------------------
-The log decides. It begins after its base, and a snapshot that is at least as new as the base stands for the entries
-before. A crash may have interrupted two things, which are finished here:
+The log is authoritative; a snapshot at least as new as its base covers the earlier entries. Recovery handles two cases:
 
-- A snapshot had been received completely, but the log, which lacks the snapshot's last entry, did not begin at it yet.
-  The snapshot holds only committed entries, so the log is made to begin there now.
-- The stored state is behind the beginning of the log, damaged, or of another log. The application rebuilds it from the
-  newest snapshot and the log.
+- A snapshot was fully received, but the log lacks its last entry and was not yet reset. A snapshot holds only committed
+  entries, so the log is reset to start there.
+- The stored state is behind the log's base, damaged, or from another log. The application rebuilds it from the newest
+  snapshot and the log.
 
-A directory in a state that no crash can leave is refused. The state machine gets an entry only once it is durable in
-the log of this node. So if the log ends before the applied index of the state, it has lost its end, and with it
-acknowledged entries and perhaps votes.
+States that no crash can produce are rejected. Entries are applied only once locally durable, so a log that ends before
+the applied index has lost acknowledged entries and possibly votes.
 """
 
 from __future__ import annotations
@@ -111,17 +107,17 @@ def open_directory(
 
 
 def learn_of_accounts(disk: Disk, directory: Path, snapshots: SnapshotStore) -> None:
-    """Write down that the group was founded by a release that has accounts, there and in new snapshots."""
+    """Record, in the directory and in new snapshots, that a release with accounts bootstrapped the cluster."""
     note_accounts(disk, directory)
     snapshots.has_accounts = True
 
 
 def owner_of(disk: Disk, config: NodeConfig) -> Identity:
-    """The node to which the directory belongs. Raises ``WrongIdentity``, and as ``check_formatted`` and
+    """Return the directory's identity. Raises ``WrongIdentity``, or an error of ``check_formatted`` or
     ``read_identity``."""
     found = read_identity(disk, config.data_dir)
     if found is None:
-        check_formatted(disk, config.data_dir)  # it is not: the error says what is there instead
+        check_formatted(disk, config.data_dir)  # raises a more specific error if it can
         raise NotFormatted(config.data_dir)
     wanted = Identity(config.cluster, config.node_id, incarnation=found.incarnation)
     if found != wanted:
@@ -134,7 +130,7 @@ def last_index(base: Base | None, entries: list[Entry]) -> int:
 
 
 def fits(snapshot: Base, base: Base | None, entries: list[Entry]) -> bool:
-    """Whether the log has the last entry of a snapshot, or begins behind it."""
+    """Return whether the log contains the snapshot's last entry or starts after it."""
     begin = base or Base()
     if snapshot.index <= begin.index:
         return True
@@ -144,8 +140,8 @@ def fits(snapshot: Base, base: Base | None, entries: list[Entry]) -> bool:
 
 
 def begin_at(wal: Wal, base: Base, hard_state: HardState) -> tuple[HardState, Base, list[Entry]]:
-    """Have the log begin at a snapshot that does not fit it. This node had reached the term in which the snapshot ends
-    when it received it, and that term may not have become durable."""
+    """Reset the log to start at a snapshot. Also restores the snapshot's term, which this node had reached on receiving
+    it but may not have persisted."""
     if hard_state.term < base.term:
         hard_state = HardState(base.term, NOBODY)
     wal.append(hard_state, [], base)

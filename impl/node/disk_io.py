@@ -1,16 +1,10 @@
-"""Waiting for disks: work that blocks runs in threads, and work that finds a disk full waits for room.
+"""Runs blocking disk work on threads, and tracks whether the disk is full or hanging.
 
-Theory of operation
--------------------
-Two parts of a node must be able to write, the log and the state machine, and either may find the disk full. Both keep
-their data, wait for room and try again; nothing is lost, and reads of applied entries go on. The core is told once when
-the first writer runs out of room, and once when all have it again.
+When the log or the state machine finds the disk full, it keeps its data and retries; reads of applied entries continue.
+The core is notified when the first writer runs out of space and when all have recovered. Code that reads files on the
+event loop must check ``DiskRoom.may_hang`` first, or a hanging disk would stall the whole node.
 
-A disk may also hang. Code that reads a file in the node's own thread would then stop the whole node, so it checks
-``DiskRoom.may_hang`` before.
-
-SQLite tells a full file system from a broken one. But it reports an exhausted quota, or a file at the limit of its
-size, as a failed write. Then the node tests whether a file as long as the database can grow.
+SQLite reports an exhausted quota or a file size limit as a generic write error, so ``is_full`` probes for those.
 """
 
 from __future__ import annotations
@@ -32,33 +26,32 @@ from impl.storage.disk import FILE_MODE
 from impl.storage.errors import lacks_room
 
 RETRY_S = 0.5
-"""Between attempts to write to a full disk: soon after an operator has made room, rare enough to cost nothing."""
+"""Retry interval on a full disk."""
 
 HANGS_AFTER_S = 0.1
 """The longest time that a write of the log takes on a disk that is merely busy."""
 
 FULL_CODES = frozenset({sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE})
-"""SQLite's codes for a lack of room for the database or its -wal file. The transaction is rolled back, and succeeds
-once there is room."""
+"""SQLite's out-of-space codes for the database or its -wal file. The transaction rolls back and can be retried."""
 
 UNCLEAR_CODES = frozenset({sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_CANTOPEN})
-"""SQLite's codes for a failed write, or a file that could not be made, for want of room or for another reason."""
+"""SQLite's codes for a failed write or open, which may or may not mean that the disk is full."""
 
 PROBE_BYTES = 64 * 1024
-"""More than a page with its header: where SQLite could not write one, this does not fit either."""
+"""Larger than a page with its header, so the probe fails wherever SQLite's write did."""
 
 T = TypeVar("T")
 log = structlog.get_logger()
 
 
 class RunBlocking(Protocol):
-    """Runs a function that may block, and waits for its end whatever is cancelled meanwhile."""
+    """Runs a blocking function and waits for it to finish, even if cancelled."""
 
     async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T: ...
 
 
 class InThread:
-    """Worker threads for the node's files alone: in trio's common pool, other work may hang, name resolution say."""
+    """A thread pool for the node's files. In trio's shared pool, other work such as DNS lookups may hang."""
 
     def __init__(self, threads: int) -> None:
         self._limiter = trio.CapacityLimiter(threads)
@@ -68,8 +61,8 @@ class InThread:
 
 
 def is_full(error: sqlite3.OperationalError | OSError, database: Path | None = None) -> bool:
-    """Whether a write failed for want of room alone. Where the error leaves that open, a file beside the ``database``
-    is written to find out, and removed."""
+    """Return whether a write failed for lack of space. Ambiguous errors are resolved with a temporary probe file next
+    to ``database``."""
     if isinstance(error, OSError):
         return lacks_room(error)
     code = getattr(error, "sqlite_errorcode", None)
@@ -77,7 +70,7 @@ def is_full(error: sqlite3.OperationalError | OSError, database: Path | None = N
 
 
 def _can_grow(database: Path) -> bool:
-    """Whether a file that is as long as the database or its journal, whichever is longer, could be longer still."""
+    """Return whether a file can grow beyond the size of both the database and its journal."""
     probe = database.with_name(database.name + ".probe")
     length = 0
     for file in (database, database.with_name(database.name + "-wal")):
@@ -100,13 +93,13 @@ def _can_grow(database: Path) -> bool:
 
 
 class DiskRoom:
-    """The writers that wait for room, and whether the disk still does its work."""
+    """Tracks which writers wait for disk space, and whether the disk is responsive."""
 
     def __init__(self, post: Callable[[Event], None]) -> None:
         self._post = post
         self._waiting: set[str] = set()
         self.log_writes_since_s = math.inf
-        """When the present write of the log began, which may wait for room; infinity if there is none."""
+        """Start time of the current log write, which may be waiting for space; infinity if idle."""
 
     @property
     def may_hang(self) -> bool:
@@ -118,16 +111,16 @@ class DiskRoom:
         return bool(self._waiting)
 
     def is_lacked_by(self, writer: str) -> bool:
-        """Whether this writer waits for room."""
+        """Return whether a writer is waiting for disk space."""
         return writer in self._waiting
 
     async def wait_for(self, writer: str, error: Exception) -> None:
-        """This writer found the disk full: wait before it tries again."""
+        """Record that a writer found the disk full, and sleep until its next retry."""
         self.lacks(writer, error)
         await trio.sleep(RETRY_S)
 
     def lacks(self, writer: str, error: Exception) -> None:
-        """This writer found the disk full. It waits ``RETRY_S`` in its own way before it tries again."""
+        """Record that a writer found the disk full. The caller waits ``RETRY_S`` before retrying."""
         if not self._waiting:
             self._post(DiskSpace(True))
         if writer not in self._waiting:
@@ -135,7 +128,7 @@ class DiskRoom:
         self._waiting.add(writer)
 
     def found(self, writer: str) -> None:
-        """This writer has written."""
+        """Record a successful write, clearing the writer's disk-full state."""
         if writer in self._waiting:
             self._waiting.remove(writer)
             log.info("the disk has room again", writer=writer)

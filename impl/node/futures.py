@@ -1,15 +1,8 @@
-"""One-shot futures for the outcomes of requests, found by the token of the request.
+"""One-shot futures for request outcomes, keyed by request token.
 
-Theory of operation
--------------------
-A request that waits for the core, for the log or for another node opens a slot, and sends the slot's token along. The
-part that learns the outcome puts it into the slot, which wakes the request's task; the first outcome counts, later ones
-are dropped. A slot is closed with its request, so there are as many as there are requests in progress, and a late
-outcome finds none.
-
-*Deadlines.* A cancel scope for each request would cost more than all else that the request does here. One task watches
-the deadlines of all slots instead: a timeout is an outcome like any other (``TimeIsUp``), and the part that owns the
-slot decides what it means.
+A request opens a ``Slot`` and passes its token along. The first outcome put into the slot wakes the request; later ones
+are dropped. A cancel scope per request would be too costly, so one task watches all deadlines and delivers a timeout as
+an ordinary outcome (``TimeIsUp``), which the slot's owner interprets.
 """
 
 from __future__ import annotations
@@ -24,15 +17,13 @@ from impl.raft.events import Token
 from impl.runtime.event_loop import Waiter, current_time
 
 MIN_WATCHED = 1024
-"""Deadlines that are kept before those of ended requests are removed. At most half of them, or this number, belong to
-ended requests."""
+"""Minimum heap size before finished requests are pruned. The threshold grows to twice the live entries plus this."""
 
 T = TypeVar("T")
 
 
 class Overtaken(Exception):
-    """The leader lost its leadership, or the link to it broke, before it answered: the request may have been carried
-    out."""
+    """The leader stepped down or was disconnected before it responded. The request may have been executed."""
 
 
 class TimeIsUp(Exception):
@@ -40,7 +31,7 @@ class TimeIsUp(Exception):
 
 
 CLOSED = TimeIsUp("the request has ended")
-"""The outcome in a slot whose request has ended, in place of an answer that nobody needs any more."""
+"""The outcome of a closed slot. Replaces the response so that it can be freed."""
 
 
 class Slot(Waiter[T | Exception]):
@@ -49,7 +40,7 @@ class Slot(Waiter[T | Exception]):
     __slots__ = ("_open", "token")
 
     def __init__(self, token: Token, open_slots: dict[Token, Slot[T]]) -> None:
-        self.task = self.value = None  # as ``Waiter`` does, in one call less for each request
+        self.task = self.value = None  # inlines ``Waiter.__init__`` to save a call
         self.token = token
         self._open = open_slots
 
@@ -65,7 +56,7 @@ class Slot(Waiter[T | Exception]):
         return self.value is None
 
     def close(self) -> None:
-        """The request has ended, whether or not it has an outcome."""
+        """Unregister the slot, with or without an outcome."""
         del self._open[self.token]
         self.value = CLOSED
 
@@ -83,17 +74,16 @@ class Slot(Waiter[T | Exception]):
 
 
 class Deadlines:
-    """The deadlines of open slots, and the task that ends the requests whose time is up."""
+    """Times out open slots at their deadlines."""
 
     def __init__(self) -> None:
-        self._watched: list[tuple[float, Token, Slot[Any]]] = []  # a heap; with slots that have an outcome by now
+        self._watched: list[tuple[float, Token, Slot[Any]]] = []  # a heap; includes completed slots
         self._look_for_ended_at = MIN_WATCHED
         self._sleep = trio.CancelScope()  # until the first deadline
         self._first = math.inf
 
     def watch(self, slot: Slot[Any], deadline: float) -> None:
-        """Put ``TimeIsUp`` into the slot at this time, unless it has an outcome by then. At once if it has passed: the
-        machine may have paused since the request arrived."""
+        """Put ``TimeIsUp`` into the slot at the deadline, or now if that has passed (the process may have paused)."""
         if deadline <= current_time():
             slot.put(TimeIsUp())
             return
@@ -106,7 +96,7 @@ class Deadlines:
             self._first = self._sleep.deadline = deadline
 
     async def run(self) -> None:
-        """End the requests whose time is up, for ever."""
+        """Background task: time out expired requests."""
         while True:
             now = trio.current_time()
             while self._watched and (self._watched[0][0] <= now or not self._watched[0][2].is_open):
@@ -117,12 +107,11 @@ class Deadlines:
 
 
 class Tokens:
-    """Numbers for all that this process asks of its core and of other nodes; no two requests share one."""
+    """Allocates request tokens that are unique within this process."""
 
     def __init__(self) -> None:
         self.deadlines = Deadlines()
         self.last: Token = 0
-        """The last number that was given out."""
 
 
 class Slots(dict[Token, Slot[T]]):
@@ -133,8 +122,7 @@ class Slots(dict[Token, Slot[T]]):
         self._tokens = tokens
 
     def open(self, deadline: float = math.inf) -> Slot[T]:
-        """A new slot, to be closed with its request: use it as a context manager. Its outcome is ``TimeIsUp`` if there
-        is no other by the deadline."""
+        """Return a new slot, for use as a context manager. It receives ``TimeIsUp`` at the deadline."""
         self._tokens.last = token = self._tokens.last + 1
         slot = self[token] = Slot(token, self)
         if deadline < math.inf:
@@ -142,7 +130,7 @@ class Slots(dict[Token, Slot[T]]):
         return slot
 
     def put(self, token: Token, outcome: T | Exception) -> bool:
-        """Set an outcome. False if no request with this token waits."""
+        """Set a slot's outcome. Return False if the token has no open slot."""
         slot = self.get(token)
         if slot is not None and slot.value is None:
             slot.wake(outcome)

@@ -1,18 +1,12 @@
-"""Group commit: the batches that the core wants durable are written and synced, one frame after the other.
+"""Group commit: writes and syncs the core's batches to the log, one frame at a time.
 
-Theory of operation
--------------------
-A batch goes to an idle disk at once: the log's thread has it before the task that takes the thread's reports would have
-been woken up.
+An idle log thread gets a batch immediately. Batches that arrive while it is busy are merged into one frame with one
+fsync, and ``Persisted`` for the last batch confirms them all. A batch with a base may replace earlier entries, so it
+always starts a new frame.
 
-Batches that pile up while the disk is busy are merged and written as one frame with one sync. The core is told the
-number of the last batch, which confirms all before it. A batch with a base replaces the entries before it if the log
-does not hold the base's entry. So it is never merged with batches before it: it begins a frame of its own.
-
-A failed write or sync raises and ends the node. A *full* disk does not: the log is unchanged, and the batches are kept
-and tried again until there is room. On a full disk batches are written one by one: the first may still fit into the
-reserve that the log keeps for votes and bases, where the merged frame would not, and a base even makes room. Their
-order stays: ``Persisted`` confirms all batches before it, so a vote after entries that wait for room waits with them.
+A failed write or sync stops the node. On a full disk the log is unchanged, and batches are retried singly and in order:
+the first may fit the log's reserve for votes and bases, and a base even frees space. A vote queued behind entries waits
+with them.
 """
 
 from __future__ import annotations
@@ -36,7 +30,7 @@ from impl.storage.errors import DiskFull
 from impl.storage.wal import Wal, WalStatistics
 
 SYNC_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096)
-"""Upper bounds of the histogram of durations: from a fast disk with a cache of its own to one that hangs."""
+"""Upper bounds of the sync latency histogram."""
 
 log = structlog.get_logger()
 
@@ -46,9 +40,9 @@ class PersistenceStatistics(msgspec.Struct, frozen=True):
 
     syncs: int  # frames made durable
     written_bytes: int  # payload of entries in them
-    sync_seconds: float  # spent on writing and syncing, in all
-    sync_counts: tuple[int, ...]  # by ``SYNC_BUCKETS_S``; the last: above all of them
-    waiting_batches: int  # now, those being written included
+    sync_seconds: float  # total time spent writing and syncing
+    sync_counts: tuple[int, ...]  # per bucket of ``SYNC_BUCKETS_S``, plus overflow
+    waiting_batches: int  # gauge; includes batches being written
     log: WalStatistics
 
 
@@ -69,29 +63,29 @@ class Persistence:
         self._post = post
         self._clock_s = clock_s
         self._waiting: list[Persist] = []
-        self._begun: Sequence[Persist] = ()  # of those: in the frame that is being written
+        self._begun: Sequence[Persist] = ()  # the waiting batches that are being written
         self._is_idle = False  # while ``run`` awaits a result, and nothing is being written
-        self._begins_file = False  # after what is being written now
-        self._is_writing = False  # perhaps in a thread that was given up, because the disk hangs
+        self._begins_file = False  # start a new log file after the current write
+        self._is_writing = False  # may stay set in an abandoned thread if the disk hangs
         self._syncs = self._written_bytes = 0
         self._seconds = 0.0
         self._counts = [0] * (len(SYNC_BUCKETS_S) + 1)
 
     def take(self, batch: Persist) -> None:
-        """Make a batch durable, after all before it, and then tell the core."""
+        """Queue a batch. The core is notified once it is durable."""
         self._waiting.append(batch)
         if self._is_idle:
             self._go_on()
 
     def begin_file(self) -> None:
-        """As ``Wal.begin_file``, soon. Without room for another file nothing happens."""
+        """Schedule ``Wal.begin_file``. Has no effect if the disk is full."""
         self._begins_file = True
         if self._is_idle:
             self._is_idle = False
             self._begin(())
 
     async def run(self) -> None:
-        """Write the batches that arrive, for ever. Raises ``StorageError``."""
+        """Background task: write queued batches. Raises ``StorageError``."""
         self._go_on()
         try:
             while True:
@@ -114,7 +108,7 @@ class Persistence:
             self._is_idle = False
 
     def _go_on(self) -> None:
-        """Begin to write the batches that wait, if there are any. Called when the disk has finished the last ones."""
+        """Start writing the next frame, or go idle. The previous write must have finished."""
         self._is_idle = not self._waiting
         if self._is_idle:
             self._disk_room.log_writes_since_s = math.inf
@@ -122,13 +116,13 @@ class Persistence:
             self._begin(self._next_batches())
 
     def _begin(self, batches: Sequence[Persist]) -> None:
-        """Have these made durable as one frame."""
+        """Start writing these batches as one frame."""
         self._begun = batches
         self._disk_room.log_writes_since_s = current_time()
         self._disk.begin(self._write, *merged(batches))
 
     def _next_batches(self) -> Sequence[Persist]:
-        """The oldest batches, as many as fit into one frame."""
+        """Return the oldest batches that fit into one frame."""
         if len(self._waiting) == 1:
             return self._waiting[:]
         count = within_bytes((_payload_bytes(batch.entries) for batch in self._waiting), MAX_GROUP_BYTES)
@@ -136,7 +130,7 @@ class Persistence:
         return self._waiting[:count]
 
     def _write(self, hard_state: HardState | None, entries: Sequence[Entry], base: Base | None) -> tuple[float, int]:
-        """Write one frame, and make it durable. Returns the seconds that this took, and the payload in bytes."""
+        """Write and sync one frame. Return the duration in seconds and the payload size in bytes."""
         started = self._clock_s()
         self._is_writing = True
         try:
@@ -175,7 +169,7 @@ class Persistence:
 
 
 def merged(batches: Sequence[Persist]) -> tuple[HardState | None, Sequence[Entry], Base | None]:
-    """The contents of one frame that replaces these batches; only the first may have a base."""
+    """Merge batches into the contents of one frame. Only the first may have a base."""
     if not batches:
         return None, (), None
     if len(batches) == 1:

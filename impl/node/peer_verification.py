@@ -1,31 +1,23 @@
-"""Which peers a node accepts messages from: one incarnation of each node, and one data directory of each incarnation.
+"""Verifies peers: accepts one incarnation of each node, and one data directory per incarnation.
 
-Theory of operation
--------------------
-Each peer that opens a stream names its data directory, which is compared with the recorded ones
-(``impl.storage.peer_pins``) before any message on the stream is delivered. An unknown peer is recorded durably first,
-along with the peers that it reports. A peer with another directory than the recorded one is refused: it is a node that
-was formatted, or restored, a second time, and its directory lacks the votes and entries that the first one had
-acknowledged.
+Before any message is delivered, the peer's directory id is checked against ``impl.storage.peer_pins``. An unknown peer
+is first recorded durably, with the peers that it reports. A different directory is rejected: it was formatted or
+restored a second time and lacks the votes and entries that the first acknowledged.
 
-A node that was removed and replaced under the same id may still run, or come back. So may all nodes of a group after a
-backup was restored under the group's name. A peer's report of its configuration therefore counts only if the peer is
-*of this group*: the configuration in force here names its incarnation, or its configuration names the incarnation of
-this node. The indexes of two groups cannot be compared. Three rules follow:
+A replaced node may still be running, as may a whole cluster whose backup was restored under the same name. Log indexes
+of different clusters are not comparable, so a peer's configuration counts only if the peer belongs to this cluster: our
+configuration names its incarnation, or its configuration names ours. Then:
 
-- Of two *incarnations* of a node, the one in the newer configuration is accepted and the other is refused. So a node
-  that lags behind accepts the members that have replaced others meanwhile. If a peer shows nothing newer than what is
-  known here of another incarnation, it is the old one, or is still to be added, or is of another group.
-- A member refuses any peer that is not of this group and knows another incarnation of this node.
-- A peer of this group whose configuration is newer than the one here tells this node that it was removed, or that
-  another directory has replaced it.
+- Of two incarnations of a node, the one in the newer configuration wins, so a lagging node accepts replacements. A peer
+  that shows nothing newer than another known incarnation is obsolete, not yet added, or from another cluster.
+- A member rejects any peer from another cluster that knows a different incarnation of this node.
+- A peer with a newer configuration can inform this node that it was removed or replaced.
 
-A refused node learns of it too: its peers tell it which directory and which incarnation they know under its id, when
-they connect to it and when they refuse it. Then it is *superseded*: it logs that, and takes part in nothing until its
-operator replaces it.
+Peers report the directory and incarnation that they know for this node, both when connecting and when rejecting it. On
+a mismatch the node is *superseded*: it logs an error and stays inactive until the operator replaces it.
 
-A node that joins also learns from its peers whether the group was founded by a release that has accounts
-(``impl.storage.identity``), and writes it down before it takes any entry from them.
+Before accepting entries, a joining node also records from its peers whether a release with accounts bootstrapped the
+cluster (``impl.storage.identity``).
 """
 
 from __future__ import annotations
@@ -65,7 +57,7 @@ STOP_ONE = (
 )
 
 MAX_REMEMBERED_WARNINGS = 1000
-"""Each refused directory is logged once, up to this number of directories; each tries again twice a second."""
+"""Limit on rejected directories that are logged. Each is logged once, although it retries twice a second."""
 
 log = structlog.get_logger()
 
@@ -83,7 +75,7 @@ NO_GROUP = Configuration()
 
 
 def member_at(index: int, configuration: Configuration, node_id: NodeId) -> MemberAt:
-    """The incarnation of a node in the configuration of the entry ``index``."""
+    """Return a node's incarnation in the configuration at log index ``index``."""
     member = configuration.member(node_id)
     return MemberAt(index, member.incarnation if member is not None else 0)
 
@@ -91,13 +83,13 @@ def member_at(index: int, configuration: Configuration, node_id: NodeId) -> Memb
 class AdmissionStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
-    pins: int  # recorded directories, now
-    refused: dict[NodeId, int]  # streams that were refused, by the node id that the peer used
-    superseded: bool  # this node's own directory is not the one that others know
+    pins: int  # recorded directories (gauge)
+    refused: dict[NodeId, int]  # rejected streams, by claimed node id
+    superseded: bool  # peers know another directory for this node
 
 
 class Admission:
-    """Decides for one node about the streams that peers open."""
+    """Accepts or rejects incoming peer streams."""
 
     def __init__(
         self,
@@ -109,10 +101,10 @@ class Admission:
         has_accounts: bool = False,
         note_accounts: Callable[[], None] = lambda: None,
     ) -> None:
-        """``note_accounts`` writes down that the group was founded by a release that has accounts."""
+        """``note_accounts`` durably records that a release with accounts bootstrapped the cluster."""
         self.directory_id = directory_id
         self.has_accounts = has_accounts
-        """Whether the group was founded by a release that has accounts, as far as this node knows."""
+        """Whether a release with accounts is known to have bootstrapped the cluster."""
         self.superseded = False
         """Whether a peer knows another directory under this node's id and incarnation."""
         self.reported = UNKNOWN
@@ -122,19 +114,19 @@ class Admission:
         self._run_blocking = run_blocking
         self._note_accounts = note_accounts
         self._one_at_a_time = trio.Lock()
-        self._present: dict[NodeId, MemberAt] = {}  # by node: the newest that an admitted peer has shown
+        self._present: dict[NodeId, MemberAt] = {}  # newest incarnation shown by each accepted peer
         self._refused: Counter[NodeId] = Counter()
         self._warned: set[Pin] = set()
 
     def known(self) -> tuple[Pin, ...]:
-        """The recorded directories and this node's own, as it reports them to its peers."""
+        """Return the recorded directories and this node's own, for reporting to peers."""
         return (*self._pins.all, Pin(self._identity.node_id, self._identity.incarnation, self.directory_id))
 
     async def admit(self, hello: Hello, index: int = 0, configuration: Configuration = NO_GROUP) -> None:
-        """Accept a peer if its directory is the recorded one, or the first, and its incarnation is the present one.
+        """Accept a peer whose directory is new or matches the record, and whose incarnation is current.
 
-        ``configuration`` is the one in force here, from the entry ``index``. Raises ``NotAdmitted``, and
-        ``StorageFailed`` if the directory cannot be recorded, which ends the node.
+        ``configuration`` is the local active configuration, from log index ``index``. Raises ``NotAdmitted``, or the
+        fatal ``StorageFailed`` if the directory cannot be recorded.
         """
         shown = Pin(hello.source, hello.incarnation, hello.directory_id)
         here = member_at(index, configuration, shown.node_id)
@@ -165,7 +157,7 @@ class Admission:
         self._look_for_oneself(hello)
 
     def _compare(self, shows: MemberAt, shown: Pin, here: MemberAt) -> None:
-        """Refuse a peer if a configuration as new as the one that it ``shows`` is known to name another incarnation."""
+        """Reject a peer if a configuration at least as new as its own names another incarnation."""
         present = self._present.get(shown.node_id, UNKNOWN)
         known = here if here.incarnation and here.configuration_index >= present.configuration_index else present
         if known.incarnation not in (0, shown.incarnation) and shows.configuration_index <= known.configuration_index:
@@ -180,7 +172,7 @@ class Admission:
             log.info("met", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
 
     async def _write(self, shown: Pin, write: Callable[[], None]) -> None:
-        """Write down what a peer has shown. Raises ``NotAdmitted`` if there is no room for it."""
+        """Persist information about a peer. Raises ``NotAdmitted`` if the disk is full."""
         try:
             await self._run_blocking(write)
         except DiskFull as error:

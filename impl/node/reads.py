@@ -1,19 +1,12 @@
-"""Queries, answered by this node from its own state, whichever node leads.
+"""Answers queries from the local state, on leaders and followers alike.
 
-Theory of operation
--------------------
-The caller chooses how recent the state must be (``impl.node.service.Consistency``):
+A *linearizable* read obtains a read index (through the leader, on a follower) and waits until it is applied locally
+(dissertation 6.4). A *lease* read does the same, but a leader with a lease returns the index immediately. A *stale*
+read uses the current local state. A read that cannot be confirmed raises ``NotDone``; its outcome is never unknown.
 
-*linearizable*: the core gives a read index, a follower's core by asking the leader, and the query waits until this node
-has applied that index (dissertation 6.4). *lease*: the same, but a leader that holds a lease gives the index at once.
-*stale*: the query is answered from the present state of this node, and no other node is asked.
-
-*Commit polling.* A leader announces a commit with its next append or heartbeat, which takes 60 ms if nobody else
-writes. That is too slow for a follower with subscribers. Such a follower requests a read index whenever it has stored
-entries that it does not know to be committed, and the resulting heartbeats carry the leader's commit index. Under load
-the next append arrives first, and no request is sent.
-
-A read that the core cannot confirm is refused and certainly not done. Queries have no effect and are never unknown.
+*Commit polling.* An idle leader announces a commit only with its next heartbeat, after 60 ms, which is too slow for
+subscribers. A follower with subscribers therefore requests a read index after storing uncommitted entries; the
+resulting heartbeats carry the commit index. Under load the next append arrives first, and no request is sent.
 """
 
 from __future__ import annotations
@@ -46,9 +39,9 @@ StaleIndex: TypeAlias = Callable[[float], Awaitable[int]]
 class ReadsStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
-    waiting: int  # for a read index, now
-    confirmed: int  # given a read index, by a round or by a lease
-    refused: int  # certainly not done
+    waiting: int  # waiting for a read index (gauge)
+    confirmed: int  # by a heartbeat round or a lease
+    refused: int
     stale: int  # answered without a read index, from the state as it was
 
 
@@ -78,10 +71,7 @@ class Reads:
             raise NotDone("read-timeout", problem) from None
 
     async def read_index(self, deadline: float = math.inf, *, lease: bool = False) -> int:
-        """An index such that a state which has applied it is recent enough for a read that begins now.
-
-        Raises ``NotDone`` where that cannot be confirmed.
-        """
+        """Return the index that must be applied for a read that starts now. Raises ``NotDone`` if unconfirmed."""
         with self._slots.open(deadline) as slot:
             self._driver.read(slot.token, lease=lease)
             try:
@@ -113,7 +103,7 @@ class Reads:
         self._confirmed += self._slots.put(ready.token, ready.index)
 
     def refused(self, refused: Refused) -> bool:
-        """Take a refusal. Returns whether it was of a read."""
+        """Handle a rejection by the core. Return whether it belonged to a read."""
         mine = self._slots.put(refused.token, NotDone(refused.reason, f"the read was refused: {refused.reason}"))
         self._refused += mine
         return mine

@@ -1,23 +1,16 @@
-"""Requests from their arrival at this node to their outcome: carried out here, by the leader, or by the next leader.
+"""Routes requests to the leader and retries them across leader changes.
 
-Theory of operation
--------------------
-*To the leader.* A request that only the leader carries out, a write or a change of the group, has a ``RequestKind``. If
-this node leads, it carries the request out itself. Otherwise it sends the request over the peers' own link, and the
-leader's ``serve`` does the same there. Three outcomes cross the link as they are: done, certainly not done, unknown. A
-fourth, *overtaken*, says that the leader lost its leadership before it knew the outcome: the next leader has to be
-asked. A reply names the run of the process that asked, so that a process that was restarted meanwhile drops it.
+A leader-only request has a ``RequestKind``. The leader executes it directly; other nodes forward it over the peer link
+to the leader's ``serve``, where writes that arrive together share one task. The reply is done, not done, unknown, or
+*overtaken* (the leader stepped down before learning the outcome). It names the sender's run id, so a restarted process
+drops it.
 
-*Changes of leader.* A request that was overtaken by a change of leader, or by the loss of a link, is tried again until
-its time is up. That does no harm: every write carries a transaction id, so the state machine carries it out once
-however often it arrives, and a change of the group names the configuration that it changes.
+A request interrupted by a leader change or a lost link is retried until its deadline. This is safe: writes are
+deduplicated by transaction id, and a membership change names the configuration that it replaces.
 
-*Writes of other nodes* that arrive at the same time share one task of the leader, which waits for the outcomes of all.
-Each has an entry of the log. An application may put several client writes into one entry: they are a single request
-here, which counts as all the writes in it.
-
-*Outcomes.* A request that was refused, or never reached a log, is *not done*. One that may be in some log when its time
-is up, or when a later attempt is refused, is *unknown*. Queries have no effect and are never unknown.
+A request that was rejected or never reached a log is *not done*. One that may be in a log when it times out, or when a
+retry is rejected, is *unknown*. Queries are never unknown. Client writes that share an entry form one request, which
+counts as all of them.
 """
 
 from __future__ import annotations
@@ -38,8 +31,8 @@ from impl.runtime.event_loop import current_time
 from impl.transport.framing import BadFrame, Forward, ForwardReply, WireMessage
 
 MAX_OPEN_REQUESTS = 8192
-"""Requests in progress on one node. Each message of a batch counts, and 64 clients may send 100 at a time. A request
-holds a few hundred bytes, and a task if it came alone. Further ones are refused, not done."""
+"""Limit on concurrent requests per node, counting each message of a batch; enough for 64 clients with 100 each. A
+request holds a few hundred bytes and at most one task. Excess requests are rejected."""
 
 LEADER_WAIT_S = 1.5
 """The longest time that a request waits for a known leader: about two election timeouts with the default ticks."""
@@ -56,21 +49,20 @@ A = TypeVar("A")
 
 
 class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
-    """A kind of request that only the leader carries out, and how it and its answer cross the link between nodes."""
+    """A type of leader-only request, with its handler and its codecs for forwarding."""
 
     number: int
-    """On the link: the same in every release."""
+    """The wire identifier. Must not change between releases."""
     carry_out: Callable[[Q, float], Awaitable[A]]
-    """At the leader, by a deadline (trio's time). Raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``."""
+    """Execute on the leader by a deadline (trio's clock). Raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``."""
     encode: Callable[[Q], bytes]
     decode: Callable[[bytes], Q]
-    """Raises ``ValueError`` or ``msgspec.MsgspecError`` for bytes that are no request of this release."""
+    """Raises ``ValueError`` or ``msgspec.MsgspecError`` for an invalid request."""
     encode_answer: Callable[[A], bytes]
     decode_answer: Callable[[bytes], A]
     has_effect: bool = True
     carry_out_all: Callable[[Sequence[tuple[Q, float]]], Awaitable[list[A | Exception]]] | None = None
-    """``carry_out`` for requests that arrive together, for frequent kinds. Takes each request with its deadline, and
-    returns the answer or the exception for each."""
+    """Optional batch form of ``carry_out``: takes (request, deadline) pairs, returns a response or exception each."""
     count: Callable[[Q], int] | None = None
     """The number of client requests that one request stands for; None: always one."""
     hides_outcome: Callable[[A], bool] | None = None
@@ -78,31 +70,30 @@ class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
 
 
 class _Taken(NamedTuple):
-    """Another node's request."""
+    """A request forwarded by another node."""
 
     message: Forward
     kind: RequestKind[Any, Any]
     request: Any
     deadline: float
-    size: int  # as of ``RequestKind.count``
+    size: int  # see ``RequestKind.count``
 
 
 class _Trials(msgspec.Struct):
-    """The failed attempts of one request."""
+    """The retry state of one request."""
 
     deadline: float
     has_effect: bool
-    maybe_done: bool = False  # by an attempt that was overtaken
+    maybe_done: bool = False  # an interrupted attempt may have succeeded
 
     def end(self, error: Exception) -> NotDone | OutcomeUnknown | None:
-        """The outcome of the request after an attempt that has failed with ``NotDone``, ``OutcomeUnknown`` or
-        ``Overtaken``. None: try again."""
+        """Record a failed attempt. Return the final error, or None to retry."""
         if isinstance(error, NotDone):
             problem = error
         elif isinstance(error, OutcomeUnknown):
             if self.has_effect:
                 return error
-            problem = NotDone("read-timeout", error.detail)  # a query has no outcome to be unsure of
+            problem = NotDone("read-timeout", error.detail)  # queries have no effect
         else:
             self.maybe_done = self.maybe_done or self.has_effect
             problem = NotDone("lost-leadership", "the leader lost its leadership before it answered")
@@ -116,9 +107,9 @@ class _Trials(msgspec.Struct):
 class RequestsStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
-    open: int  # in progress now, of clients and of other nodes
-    failed: int  # of clients, that ended as not done or unknown
-    repeated: int  # attempts after the first, because of a change of leader
+    open: int  # in progress, local and forwarded (gauge)
+    failed: int  # client requests that ended as not done or unknown
+    repeated: int  # retries after leader changes
     forwarded: int  # attempts that were sent to a leader
 
 
@@ -142,8 +133,8 @@ class Requests:
         self._kinds = {kind.number: kind for kind in kinds}
         self._group = group
         self._slots: Slots[bytes] = Slots(tokens)
-        self._asked: dict[Token, NodeId] = {}  # the leaders to which open requests were sent
-        self._gathered: dict[int, list[_Taken]] = {}  # by kind: of other nodes, until a task serves them
+        self._asked: dict[Token, NodeId] = {}  # the leader that each open request was sent to
+        self._gathered: dict[int, list[_Taken]] = {}  # forwarded requests awaiting a task, by kind
         self._failed = self._repeated = self._forwarded = 0
         self.open = 0
         """The requests in progress. ``Writes.execute`` counts its own here."""
@@ -158,9 +149,8 @@ class Requests:
     def at_leader(
         self, kind: RequestKind[Q, A], request: Q, deadline: float, failed: Exception | None = None
     ) -> Coroutine[Any, Any, A]:
-        """Have the leader carry out a request, this node or another. Raises ``NotDone`` or ``OutcomeUnknown``.
-
-        ``failed`` is the exception of a first attempt that the caller has made."""
+        """Execute a request on the leader, with retries. Raises ``NotDone`` or ``OutcomeUnknown``. ``failed`` is the
+        error of a first attempt that the caller already made."""
         attempt = partial(self.ask, kind, request, deadline)
         count = kind.count(request) if kind.count else 1
         return self.until_done(
@@ -177,11 +167,10 @@ class Requests:
         failed: Exception | None = None,
         hides_outcome: Callable[[T], bool] | None = None,
     ) -> T:
-        """Make attempts until one succeeds, is refused for good, or the time is up.
+        """Retry ``attempt`` until it succeeds, fails permanently or times out.
 
-        An attempt raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``; ``has_effect`` says that one which was
-        overtaken may have been carried out. ``count``: how many requests of clients it stands for.
-        ``failed``: as in ``at_leader``.
+        An attempt may raise ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``; with ``has_effect``, an overtaken one may
+        have been applied. ``count`` is the number of client requests represented. For ``failed``, see ``at_leader``.
         """
         # A request that has failed once was admitted before. It may be in a log, and must not be refused as not done.
         if failed is None and self.open + count > self.most_open:
@@ -222,14 +211,14 @@ class Requests:
         return NotDone("overloaded", f"node {self._node_id} has {self.open} requests in progress")
 
     def overload(self, count: int) -> NotDone | None:
-        """The reason to refuse this number of requests now, before they are parsed; None to accept them."""
+        """Return the error with which to reject ``count`` requests before parsing them, or None to accept them."""
         if self.open + count <= self.most_open:
             return None
         self._failed += count
         return self._overloaded()
 
     async def leader(self, deadline: float) -> NodeId:
-        """The leader as this node knows it. Waits up to ``LEADER_WAIT_S`` if none is known. Raises ``NotDone``."""
+        """Return the leader's id, waiting up to ``LEADER_WAIT_S`` for one. Raises ``NotDone``."""
         if not self._driver.leader_known.is_set():
             with trio.move_on_at(min(deadline, current_time() + LEADER_WAIT_S)):
                 await self._driver.leader_known.wait()
@@ -240,7 +229,7 @@ class Requests:
     # --- to the leader -----------------------------------------------------------------------------------------------
 
     def ask(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> Awaitable[A]:
-        """One attempt. Raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``."""
+        """Make one attempt on the leader. Raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``."""
         if self._driver.core.leader_id == self._node_id:
             return kind.carry_out(request, deadline)
         return self._ask_leader(kind, request, deadline)
@@ -279,7 +268,7 @@ class Requests:
         return Forward(self._group, self._node_id, target, self._run_id, token, kind, body, timeout_ms)
 
     def finish(self, message: ForwardReply) -> None:
-        """Take the answer to a forwarded request; dropped if the request has ended."""
+        """Deliver the reply to a forwarded request, unless the request has ended."""
         if message.run_id != self._run_id:
             return
         outcome: bytes | Exception
@@ -295,21 +284,21 @@ class Requests:
         self._slots.put(message.request, outcome)
 
     def lost(self, peer: NodeId) -> None:
-        """Something that was sent to this peer may have been lost."""
+        """Fail the requests forwarded to a peer with ``Overtaken``, after possible message loss."""
         for token, asked in self._asked.items():
             if asked == peer:
                 self._slots.put(token, Overtaken())
 
     def overtake(self) -> None:
-        """Overtake all forwarded requests: there is another leader, or none."""
+        """Fail all forwarded requests with ``Overtaken``, after a leader change."""
         for slot in self._slots.values():
             slot.put(Overtaken())
 
     # --- of other nodes ----------------------------------------------------------------------------------------------
 
     def take(self, message: Forward) -> Sequence[_Taken] | None:
-        """Take another node's request if this node leads, or refuse it. Returns the requests that a new task has to
-        serve; None if the request is refused, or joins those that arrived just before it."""
+        """Accept a forwarded request if this node leads. Return a batch for a new ``serve`` task, or None if the
+        request was rejected or joined a pending batch."""
         try:
             if self._driver.core.role != "leader":
                 raise NotDone("not-leader", "the forwarded request found no leader")
@@ -333,7 +322,7 @@ class Requests:
         return gathered if len(gathered) == 1 else None
 
     async def serve(self, requests: Sequence[_Taken]) -> None:
-        """Carry out requests of one kind for other nodes, and answer them."""
+        """Execute forwarded requests of one kind and send the replies."""
         kind = requests[0].kind
         self._gathered.pop(kind.number, None)  # those that arrive from now on are served by the next task
         try:
@@ -378,7 +367,7 @@ class Requests:
 
 
 async def _outcome(carried_out: Awaitable[A]) -> A | Exception:
-    """The result of an attempt, or the exception that it raises."""
+    """Return an attempt's result, or its exception as a value."""
     try:
         return await carried_out
     except (NotDone, OutcomeUnknown, Overtaken) as error:

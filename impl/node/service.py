@@ -87,25 +87,25 @@ class MemberView(msgspec.Struct, frozen=True):
 
     node_id: NodeId
     incarnation: int
-    peer: str  # where other nodes reach it; empty: the address in each node's own configuration
-    url: str  # where clients reach it
+    peer: str  # peer address; empty if each node takes it from its configuration file
+    url: str  # client address
     role: str  # "voter", "learner", "joining" (votes once the change is done) or "leaving" (votes until then)
-    match_index: int  # of the last entry that it is known to hold, durable; 0: unknown
-    behind: int  # entries of the leader's log that it is not known to hold
+    match_index: int  # last entry known to be durable on the member; 0 if unknown
+    behind: int  # entries by which it lags behind the leader
 
 
 class ClusterView(msgspec.Struct, frozen=True):
     """The group at one instant."""
 
     cluster: str
-    configuration_index: int  # of the entry with the present configuration; 0: as founded. A change names it.
-    changing: bool  # a change of the group is under way: wait until it is done
+    configuration_index: int  # log index of the active configuration; 0 for the initial one
+    changing: bool  # a membership change is in progress
     leader_id: NodeId
     term: int
     commit_index: int
     last_index: int
     members: tuple[MemberView, ...]
-    configuration_term: int = 0  # of the same entry, which a change names, too; 0: committed long ago, so unknown
+    configuration_term: int = 0  # term of that entry; 0 if committed long ago and no longer known
 
 
 class BackupView(msgspec.Struct, frozen=True):
@@ -117,19 +117,19 @@ class BackupView(msgspec.Struct, frozen=True):
 
 
 class BackupReader(Protocol):
-    """A snapshot, piece by piece, exactly as it is on disk."""
+    """Reads a snapshot file in chunks, exactly as stored."""
 
     @property
     def view(self) -> BackupView: ...
 
     async def read(self, offset: int, limit_bytes: int) -> bytes:
-        """At most ``limit_bytes`` bytes from ``offset`` on. Raises ``NotDone`` if the snapshot is gone."""
+        """Return up to ``limit_bytes`` bytes at ``offset``. Raises ``NotDone`` if the snapshot is gone."""
         ...
 
 
 class ClusterService(Protocol):
     async def cluster(self, *, timeout_s: float) -> ClusterView:
-        """The members of the group, and how far each has replicated the log. Raises ``NotDone``."""
+        """Return the members and their replication progress. Raises ``NotDone``."""
         ...
 
     async def reconfigure(
@@ -142,9 +142,8 @@ class ClusterService(Protocol):
         timeout_s: float,
         force: bool = False,
     ) -> int:
-        """Change the group to these members and voters, if its configuration is still that of this entry. Index and
-        term come from the ``ClusterView`` on which the change is based. ``force`` skips the check that a quorum of
-        the new voters is reachable.
+        """Set the members and voters, provided that the configuration still has the expected index and term (from
+        ``ClusterView``). ``force`` skips the check that a quorum of the new voters is reachable.
 
         Returns the index of the new configuration once it is committed. Raises ``NotDone`` (``configuration-changed``,
         ``change-in-progress``, ``bad-change``, ``not-caught-up``, ``no-quorum`` ...) or ``OutcomeUnknown``.
@@ -159,5 +158,5 @@ class ClusterService(Protocol):
         ...
 
     def backup(self, *, fresh: bool, timeout_s: float) -> AbstractAsyncContextManager[BackupReader]:
-        """This node's newest snapshot, to be read; with ``fresh`` one that is taken now. Raises ``NotDone``."""
+        """Open this node's newest snapshot, or take a new one if ``fresh``. Raises ``NotDone``."""
         ...

@@ -1,17 +1,12 @@
-"""Snapshots on their way between members, piece by piece.
+"""Sends and receives snapshots in chunks.
 
-Theory of operation
--------------------
-*Sending.* The core asks for one piece at a time for each member and waits for the answer, so at most one read for each
-member waits here; a later request replaces an earlier one. A transfer that begins, or starts over because what arrived
-was damaged, begins with reading the whole snapshot: the file may have been damaged since it was last read. If the
-snapshot is gone, because a newer one has replaced it, the core is told that the piece did not arrive (``Unreachable``),
-and begins again with the newest.
+*Sending.* The core requests one chunk per member at a time; a later request replaces a pending one. Each transfer, or
+restart after corruption, first verifies the whole file. If the snapshot is gone, the core gets ``Unreachable`` and
+starts over with the newest.
 
-*Receiving.* Pieces are stored in the order in which they arrive, and the core is told how far the snapshot has got. A
-piece that does not fit the queue, or the disk, is dropped like a lost message: the leader sends it again. When all is
-there and verified, the core makes the snapshot the beginning of its log and has the state machine replaced
-(``applying``).
+*Receiving.* Chunks are stored in arrival order, and progress is reported to the core. If the queue or the disk is full,
+the chunk is dropped and the leader resends it. Once the snapshot is complete and verified, the core resets its log to
+it and has ``applier`` restore the state.
 """
 
 from __future__ import annotations
@@ -31,13 +26,13 @@ from impl.storage.errors import DiskFull, SnapshotMissing
 from impl.storage.snapshots import SnapshotStore
 
 MAX_RECEIVED_PIECES = 8
-"""Pieces that wait to be stored: the leader sends one at a time, and repeats one only after an election timeout."""
+"""Limit on queued chunks. The leader sends one at a time and resends only after an election timeout."""
 
 SENDING_S = 5.0
-"""How long a snapshot counts as being sent after a piece was last asked for: a lost piece is asked for again sooner."""
+"""A transfer counts as active for this long after its last chunk request. Lost chunks are retried sooner."""
 
 STUCK_S = 30.0
-"""The same after the transfer last got further: on the slowest usable link, a piece takes less."""
+"""A transfer counts as stalled after this long without progress. A chunk takes less on the slowest usable link."""
 
 log = structlog.get_logger()
 
@@ -52,20 +47,20 @@ class TransfersStatistics(msgspec.Struct, frozen=True):
 
 
 class _Transfer(msgspec.Struct):
-    """A snapshot on its way to a member."""
+    """The progress of an outgoing snapshot."""
 
-    reached: tuple[int, int]  # the snapshot's last index, and the greatest offset that was asked for
-    moved_s: float  # when that offset was asked for first
-    asked_s: float  # when any piece was asked for last
+    reached: tuple[int, int]  # snapshot index and highest requested offset
+    moved_s: float  # when that offset was first requested
+    asked_s: float  # time of the latest request
 
     @property
     def ends_s(self) -> float:
-        """The time until which it counts as being sent, if no further piece is asked for."""
+        """When the transfer stops counting as active, unless another chunk is requested."""
         return min(self.asked_s + SENDING_S, self.moved_s + STUCK_S)
 
 
 class Transfers:
-    """Both ends of the transfers of one node."""
+    """Handles a node's outgoing and incoming snapshot transfers."""
 
     def __init__(
         self,
@@ -75,15 +70,15 @@ class Transfers:
         send: Callable[[Message], object],
         missing: Callable[[Base, SnapshotMissing], None],
     ) -> None:
-        """``missing`` is told of a snapshot that cannot be read."""
+        """``missing`` is called when a snapshot cannot be read."""
         self._store = store
         self._driver = driver
         self._run_blocking = run_blocking
         self._send = send
         self._missing = missing
         self._wanted: dict[NodeId, SendChunk] = {}
-        self._transfers: dict[NodeId, _Transfer] = {}  # those that could be read
-        self._begun: dict[NodeId, tuple[Base, int]] = {}  # by member: the snapshot sent last, and how far, in bytes
+        self._transfers: dict[NodeId, _Transfer] = {}  # only those whose snapshot is readable
+        self._begun: dict[NodeId, tuple[Base, int]] = {}  # member -> last snapshot sent, byte offset
         self._send_wake = trio.Event()
         self._received: deque[StoreChunk] = deque()
         self._store_wake = trio.Event()
@@ -92,15 +87,15 @@ class Transfers:
     # --- sending -----------------------------------------------------------------------------------------------------
 
     def sends_until_s(self) -> float:
-        """The time until which any transfer counts as being sent, if no further piece is asked for (trio's time)."""
+        """Return when the last active transfer expires, unless more chunks are requested (trio's clock)."""
         return max((transfer.ends_s for transfer in self._transfers.values()), default=float("-inf"))
 
     def start_over(self) -> None:
-        """There is another snapshot to send: each transfer begins with reading all of it."""
+        """Make every transfer verify its file again, after the newest snapshot has changed."""
         self._begun.clear()
 
     def send_chunk(self, wanted: SendChunk) -> None:
-        """Read and send a piece, soon."""
+        """Queue a chunk to be read and sent."""
         self._wanted[wanted.target] = wanted
         now, reached = trio.current_time(), (wanted.base.index, wanted.offset)
         transfer = self._transfers.get(wanted.target)
@@ -112,7 +107,7 @@ class Transfers:
         self._send_wake.set()
 
     async def send_pieces(self) -> None:
-        """Send the pieces that are asked for, for ever. Raises ``StorageError``."""
+        """Background task: send requested chunks. Raises ``StorageError``."""
         while True:
             await self._send_wake.wait()
             self._send_wake = trio.Event()
@@ -134,7 +129,7 @@ class Transfers:
                 self._send(self._piece(wanted, data, total_bytes))
 
     def _begins(self, wanted: SendChunk) -> bool:
-        """Whether a transfer begins, or starts over; not if a first piece of several is only sent again."""
+        """Return whether a request starts or restarts a transfer, rather than resending the first of several chunks."""
         return wanted.offset == 0 and self._begun.get(wanted.target) != (wanted.base, 0)
 
     def _piece(self, wanted: SendChunk, data: bytes, total_bytes: int) -> InstallSnapshot:
@@ -154,13 +149,13 @@ class Transfers:
     # --- receiving ---------------------------------------------------------------------------------------------------
 
     def store_chunk(self, piece: StoreChunk) -> None:
-        """Store a piece, soon; dropped if too many wait."""
+        """Queue a received chunk, or drop it if the queue is full."""
         if len(self._received) < MAX_RECEIVED_PIECES:
             self._received.append(piece)
             self._store_wake.set()
 
     async def store_pieces(self) -> None:
-        """Store the pieces that arrive, for ever. Raises ``StorageError``."""
+        """Background task: store received chunks. Raises ``StorageError``."""
         while True:
             await self._store_wake.wait()
             self._store_wake = trio.Event()

@@ -1,27 +1,16 @@
-"""Snapshots of the state: taken while writes go on, kept while they are read, backed up.
+"""Takes snapshots, compacts the log, and serves snapshots for backups.
 
-Theory of operation
--------------------
-*Taking.* When enough has been applied since the last snapshot, the state of that moment is opened between two batches,
-which takes a millisecond, and another thread writes it out while entries go on being applied. The larger the snapshots,
-the more must have been applied, because each snapshot writes the whole state: otherwise the cost of a message would
-grow with the number of messages. Once the snapshot is durable the core may forget the log before it (``Compact``), with
-two exceptions. The last ``keep_entries`` stay, so that members that are a little behind are served from the log.
-Entries that such a member still lacks stay, too: otherwise a member that has just received a snapshot would need the
-next one before it has caught up, and so on.
+The state is captured between two batches, in about a millisecond, and another thread writes it while entries continue
+to be applied. Each snapshot holds the whole state, so larger ones are taken less often to keep the cost per message
+constant. Once it is durable the log is compacted, except for the last ``keep_entries`` and the entries that a slightly
+lagging member needs; otherwise that member could need one snapshot after another.
 
-No snapshot is taken while one is being sent to a member (``transfers``): only the newest can be sent. A transfer that
-gets no further, because the member has no room, say, does not count: otherwise the disk of that member would decide how
-long the log of the leader becomes.
+No snapshot is taken during a transfer, because only the newest can be sent. Stalled transfers do not count, so a
+member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing, another is
+taken immediately, since lagging members depend on it.
 
-*Losing.* If the newest snapshot turns out to be damaged or gone, when it is to be sent or backed up, a member
-that needs entries from before the log cannot be served. So another one is taken at once from the state of this node,
-whatever is due or under way.
-
-*Removing.* Older snapshots are removed once the log begins at the newest: until then they may still be needed. A
-snapshot that was taken while a newer one was received is older, and is removed with the next.
-
-A disk without room costs snapshots, never the node: a snapshot that does not fit is dropped, and tried again later.
+Older snapshots are removed once the log starts at the newest. One that was taken while a newer one was received is
+removed with the next. A snapshot that does not fit on the disk is dropped and retried later.
 """
 
 from __future__ import annotations
@@ -51,8 +40,7 @@ PAUSE_S = 10.0
 """Time before the next attempt after a snapshot could not be taken."""
 
 MAX_REWRITTEN = 4
-"""Bytes of a large snapshot that are written for each byte of entries, at most. ``SnapshotPolicy.bytes`` bounds the log
-all the same."""
+"""Maximum write amplification: snapshot bytes per byte of entries. ``SnapshotPolicy.bytes`` still bounds the log."""
 
 log = structlog.get_logger()
 
@@ -71,9 +59,9 @@ class SnapshotStatistics(msgspec.Struct, frozen=True):
     newest_index: int  # 0: there is none
     newest_bytes: int
     taken: int
-    failed: int  # attempts that were given up
-    lost: int  # times that the newest was damaged, or gone, when it was to be read
-    last_seconds: float  # that the last one took
+    failed: int  # abandoned attempts
+    lost: int  # times the newest was found damaged or missing
+    last_seconds: float  # duration of the last snapshot
     entries_since: int  # applied since the newest
 
 
@@ -103,7 +91,7 @@ class Snapshotting:
         self._due = trio.Event()
         self._taking = trio.Lock()
         self._is_lost = False  # the newest snapshot is lost, and not replaced yet
-        self._readers: Counter[int] = Counter()  # backups that are read now, by the index of the snapshot
+        self._readers: Counter[int] = Counter()  # active backup readers, by snapshot index
         self._reading = trio.Lock()  # held by one backup at a time, which leaves threads for other work
         self._taken = self._failed = self._lost = 0
         self._last_seconds = 0.0
@@ -127,7 +115,7 @@ class Snapshotting:
         )
 
     async def take_when_due(self) -> None:
-        """Take snapshots, for ever. Raises ``StorageError``."""
+        """Background task: take snapshots as the policy requires. Raises ``StorageError``."""
         while True:
             await self._due.wait()
             self._due = trio.Event()
@@ -141,7 +129,7 @@ class Snapshotting:
                 self._due.set()
 
     async def _sent_or_lost(self) -> None:
-        """Wait until the snapshot that is being sent has arrived, or is of no more use."""
+        """Wait until no transfer is active or the newest snapshot is lost."""
         while not self._is_lost:
             until_s = self._transfers.sends_until_s()
             if trio.current_time() >= until_s:
@@ -151,8 +139,7 @@ class Snapshotting:
                 self._due = trio.Event()
 
     async def take(self) -> Snapshot | None:
-        """Take a snapshot of the present state, and shorten the log. Returns it, or one that is as new; None if that
-        could not be done now."""
+        """Take a snapshot and compact the log. Return the newest snapshot, or None on failure."""
         async with self._taking:
             started = trio.current_time()
             state = await self._applying.between_batches(
@@ -178,7 +165,7 @@ class Snapshotting:
             return self.newest
 
     async def cover(self, index: int) -> Snapshot | None:
-        """A snapshot that is at least as new as this entry: the newest, or another one. None if there is none now."""
+        """Return a snapshot that includes ``index``, taking one if needed, or None if that is not possible now."""
         if trio.current_time() < self._transfers.sends_until_s():
             return None  # only the newest can be sent
         if self.newest is None or self.newest.base.index < index:
@@ -186,12 +173,12 @@ class Snapshotting:
         return self.newest if self.newest is not None and self.newest.base.index >= index else None
 
     def shorten_log(self, snapshot: Snapshot, index: int) -> None:
-        """Forget the log up to this entry, which the snapshot has, whatever else would stay."""
+        """Compact the log up to ``index``, which the snapshot must include, ignoring ``keep_entries``."""
         self._driver.post(Compact(snapshot.base, self._end_of_use(index)))
 
     def _end_of_use(self, end: int) -> int:
-        """The last entry up to ``end`` that no member needs if there is a snapshot with it. For a member that lags
-        behind, no more entries are kept than make a snapshot due."""
+        """Return the highest index up to ``end`` that can be compacted. Entries are kept for lagging members, but no
+        more than would trigger a snapshot."""
         core, policy = self._driver.core, self._policy
         end = max(end, 0)
         served = [progress.match for progress in core.progress.values() if progress.replicating]
@@ -202,12 +189,12 @@ class Snapshotting:
         )
 
     def _base_at(self, index: int) -> Base | None:
-        """The base of a snapshot at this index; None if one that is as new exists, or this node is in no group yet."""
+        """Return the base for a snapshot at ``index``; None if one as new exists or this node has not joined yet."""
         core = self._driver.core
         if index <= (self.newest.base.index if self.newest is not None else 0) or index < core.log.base.index:
             return None
         base = core.base_at(index)
-        return base if base.configuration.voters else None  # it is not part of a group yet
+        return base if base.configuration.voters else None
 
     def _write(self, base: Base, state: SnapshotSource) -> Snapshot:
         writer = self._store.create(base)
@@ -238,17 +225,17 @@ class Snapshotting:
             await self._run_blocking(self._store.retain, oldest)
 
     async def whole(self, *, fresh: bool) -> Snapshot | None:
-        """The newest snapshot, or a fresh one, after reading it through. None if that could not be done now."""
+        """Return the newest or a fresh snapshot after verifying it, or None on failure."""
         snapshot = None if fresh else self.newest
         if snapshot is None:
             snapshot = await self._take_for_others()
         if snapshot is not None and not await self._is_whole(snapshot):
-            snapshot = await self._take_for_others()  # the one that was there is lost
+            snapshot = await self._take_for_others()  # the previous one is damaged or missing
         return snapshot
 
     async def _take_for_others(self) -> Snapshot | None:
-        """Take a snapshot for a backup. If the state cannot be read that must end the node, not the backup alone: so
-        the node's own task takes another one at once, and meets the same error."""
+        """Take a snapshot for a backup. An unreadable state must stop the node, not just the backup, so on a database
+        error the background task is made to retry and hit it too."""
         try:
             return await self.take()
         except sqlite3.Error:
@@ -271,17 +258,17 @@ class Snapshotting:
 
     @contextmanager
     def held(self, snapshot: Snapshot) -> Iterator[None]:
-        """Keep a snapshot while it is read from outside."""
+        """Protect a snapshot from removal while it is read."""
         index = snapshot.base.index
         self._readers[index] += 1
         try:
             yield
         finally:
             self._readers[index] -= 1
-            self._readers += Counter()  # drops what has come to zero
+            self._readers += Counter()  # drops zero counts
 
     async def read(self, snapshot: Snapshot, offset: int, limit_bytes: int) -> bytes:
-        """A piece of a snapshot's file. Raises ``NotDone`` if the snapshot is gone."""
+        """Return a chunk of a snapshot file. Raises ``NotDone`` if the snapshot is gone."""
         try:
             async with self._reading:
                 data, _ = await self._run_blocking(self._store.read, snapshot.base, offset, limit_bytes)
@@ -291,7 +278,7 @@ class Snapshotting:
         return data
 
     def missing(self, base: Base, error: SnapshotMissing) -> None:
-        """A snapshot could not be read. If it is the newest, another one has to take its place."""
+        """Handle an unreadable snapshot: if it is the newest, schedule a replacement."""
         if self.newest is not None and self.newest.base == base:
             self.newest = None
             self._lost += 1

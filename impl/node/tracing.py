@@ -1,17 +1,11 @@
-"""The trace of a node: every step of its core, in a file, on request.
+"""Optionally records every step of the Raft core in a trace file.
 
-Theory of operation
--------------------
-Lines are gathered in memory and given to the operating system in one write before the driver lets any other task run.
-Until then no effect of a step leaves the process: messages are still in their queues, and batches have not reached the
-thread that writes them. So everything that others have seen of a node is in its trace, even if the process was killed:
-what it has written to a file is not lost with it. (It may be lost when the machine stops: the file is never synced.)
+Lines are buffered and written in one call before any effect of their steps leaves the process. The trace thus covers
+everything that peers have observed, even after a kill. It is never synced, so a power loss may truncate it.
 
-The trace must not harm the node. It is bounded: at ``limit_bytes`` it ends with a mark. A failed write, as on a full
-disk, ends it too: the mark then replaces the last lines if there is no room behind them. The node goes on.
-
-An existing file is continued: the records of each run of the process begin with a start record. A line that was cut
-short when an earlier process was killed stays as it is; a reader recognises it by its missing end.
+Tracing never stops the node. At ``limit_bytes`` or on a write error, the trace ends with a marker, which replaces the
+last lines if space is short. An existing file is appended to, with a start record per run. A line torn by an earlier
+kill is left in place; readers detect it by its missing end.
 """
 
 from __future__ import annotations
@@ -28,13 +22,13 @@ from impl.raft.messages import Base, Entry, HardState
 from impl.raft.step_record import TraceEncoder
 
 DEFAULT_LIMIT_BYTES = 1024 * 1024 * 1024
-"""Hours of a small cluster; a trace that is never stopped must not fill the disk."""
+"""Enough for hours on a small cluster, without letting a forgotten trace fill the disk."""
 
 log = structlog.get_logger()
 
 
 class Trace:
-    """The end of a trace file, to which one run of a process is added."""
+    """Appends one process run to a trace file."""
 
     def __init__(
         self,
@@ -44,7 +38,7 @@ class Trace:
         limit_bytes: int = DEFAULT_LIMIT_BYTES,
         write: Callable[[int, bytes], int] = os.write,
     ) -> None:
-        """Open the file, and make it if need be. If that fails the log says so, and nothing is recorded."""
+        """Open or create the file. On failure, log a warning and record nothing."""
         self._path = path
         self._encoder = TraceEncoder(node, life)
         self._limit_bytes = limit_bytes
@@ -81,7 +75,7 @@ class Trace:
             self._lines.append(self._encoder.step(core, event, effects))
 
     def flush(self) -> None:
-        """Write the gathered lines. Never raises."""
+        """Write the buffered lines. Never raises."""
         if not self._lines or not self.recording:
             return
         data = b"".join(self._lines)
@@ -108,8 +102,7 @@ class Trace:
             data = data[self._write(self._descriptor, data) :]
 
     def _end(self, why: str, size: int) -> None:
-        """Cut the file back to a size that it had between two lines, and put a mark there. If there is no room for that
-        either, the last lines make some."""
+        """Truncate the file to a line boundary and write the end marker, dropping the last write if space is short."""
         log.warning("the trace ends", file=str(self._path), why=why)
         for kept in (size, self._before):
             try:

@@ -1,16 +1,11 @@
-"""A thread for a part of the node whose blocking calls follow one another.
+"""Dedicated worker threads for sequential blocking calls.
 
-Theory of operation
--------------------
-``trio.to_thread.run_sync`` takes some 300 us of processor time for each call on the machine where this was measured; a
-permanent thread that answers through a pipe takes some 80 us. Each batch of the log makes such a call.
+``trio.to_thread.run_sync`` was measured at about 300 us of CPU time per call, a permanent thread with a pipe at about
+80 us; every log batch makes one call. Any task can start work without awaiting, which saves a scheduling round. A
+single task awaits the results.
 
-*Begun, then awaited.* Any task can begin work, without ``await``: the thread has it at once, whereas a task that was
-woken up to hand it over would first wait for its turn. One task awaits the results.
-
-*The end.* A call that is cancelled still waits for its work, but no longer than ``patience_s`` if that is given: a disk
-that hangs must not keep the node from ending. After that time the thread is abandoned. It may still be running, so
-nothing that it uses may be touched from then on.
+A cancelled call still waits for its work, but at most ``patience_s``, so that a hanging disk cannot block shutdown. The
+thread is then abandoned and may still run, so nothing that it uses may be touched.
 """
 
 from __future__ import annotations
@@ -32,10 +27,10 @@ T = TypeVar("T")
 
 
 class Worker(Protocol):
-    """Does one piece of work at a time."""
+    """Runs one blocking call at a time."""
 
     def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
-        """Begin this piece of work. The result of the last one must have been taken before."""
+        """Start a call. The previous result must have been collected."""
         ...
 
     async def result(self) -> Any:
@@ -44,7 +39,7 @@ class Worker(Protocol):
 
 
 class OwnThread:
-    """Runs blocking functions, one at a time; a ``Worker``, and a ``RunBlocking``. The thread starts with the first."""
+    """A ``Worker`` and ``RunBlocking`` backed by one thread, which starts on first use."""
 
     def __init__(self, name: str, patience_s: float = math.inf) -> None:
         self._name = name
@@ -54,7 +49,7 @@ class OwnThread:
         self._result: Any = None
         self._error: BaseException | None = None
         self._done, self._tell_done = -1, -1  # the ends of the pipe
-        self._is_done: Readable | None = None  # the first of them
+        self._is_done: Readable | None = None  # the read end
 
     async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
         self.begin(function, *arguments)
@@ -97,7 +92,7 @@ class OwnThread:
         while (work := self._work.get()) is not None:
             try:
                 self._result = work()
-            except BaseException as error:  # it belongs to the caller
+            except BaseException as error:  # re-raised in the caller
                 self._error = error
             os.write(self._tell_done, b".")
         os.close(self._done)
