@@ -25,7 +25,7 @@ from impl.runtime.config import PREFIX, NodeConfig
 from impl.transport.tcp import NetworkStatistics
 
 ROOT = Path(__file__).parents[2]
-DOCUMENTS = (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))
+DOCUMENTS = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md")))
 TEXTS = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in DOCUMENTS}
 
 OF_CLIENTS = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIABLE}
@@ -144,3 +144,29 @@ def test_targets_of_make_exist_and_the_installation_shows_its_progress() -> None
     assert named - set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE)) == set()
     (install,) = re.findall(r"pip install.*--editable.*", makefile)
     assert "--quiet" not in install
+
+
+def anchors_in(page: Path) -> set[str]:
+    headings = re.findall(r"^#+ (.*)", page.read_text(encoding="utf-8"), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
+
+
+@pytest.mark.parametrize("name", TEXTS)
+def test_links_lead_to_files_and_headings_that_exist(name: str) -> None:
+    broken = []
+    for path, anchor in re.findall(r"\]\(([\w./-]*)(?:#([\w-]+))?\)", TEXTS[name]):
+        target = (ROOT / name).parent / path if path else ROOT / name
+        if not target.exists() or (anchor and anchor not in anchors_in(target)):
+            broken.append(f"{path}#{anchor}")
+    assert broken == []
+
+
+@pytest.mark.parametrize("name", TEXTS)
+def test_source_paths_exist(name: str) -> None:
+    paths = re.findall(r"`((?:spec|impl|model_checks|linearizability|harness)/[\w./-]*)`", TEXTS[name])
+    assert [path for path in paths if not (ROOT / path).exists()] == []
+
+
+def test_the_index_lists_every_page() -> None:
+    listed = set(re.findall(r"\]\((\w+\.md)\)", TEXTS["docs/README.md"]))
+    assert listed == {page.name for page in (ROOT / "docs").glob("*.md")} - {"README.md"}

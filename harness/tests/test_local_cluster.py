@@ -1,4 +1,4 @@
-"""``telegraft cluster up`` with real processes: the README's lines, kills by hand, and mistakes of the operator."""
+"""``telegraft cluster up`` with real processes: the tutorial's commands, kills by hand, and mistakes of the operator."""
 
 from __future__ import annotations
 
@@ -158,10 +158,11 @@ def test_acknowledged_messages_survive_kill_9_of_the_leader_and_of_all(killed: K
         assert [item["seq"] for item in page["items"]] == list(killed.acknowledged.values()) == list(range(2, 22))
 
 
-def test_the_lines_of_the_readme_work(running: Cluster) -> None:
+def test_the_commands_of_the_tutorial_work(running: Cluster) -> None:
     if shutil.which("curl") is None:
-        pytest.skip("the README's lines need curl (Debian: apt install curl)")
-    block, _with_accounts = re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+        pytest.skip("the tutorial's commands need curl (Debian: apt install curl)")
+    tutorial = (ROOT / "docs" / "getting_started.md").read_text()
+    block, _with_accounts = re.findall(r"```sh\n(.*?)```", tutorial, re.DOTALL)
     lines = re.sub(r"localhost:810(\d)", lambda found: f"127.0.0.1:{running.first + int(found[1]) - 1}", block)
     assert lines.count("curl ") == 6
     command = ["bash", "-euc", lines.replace("curl ", "curl -sf ")]
