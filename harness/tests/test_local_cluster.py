@@ -1,4 +1,4 @@
-"""``telegraft cluster up`` with real processes: the tutorial's commands, kills by hand, and mistakes of the operator."""
+"""``telegraft cluster up`` with real processes: the tutorial's commands, manual kills, and operator mistakes."""
 
 from __future__ import annotations
 
