@@ -26,7 +26,7 @@ from impl.runtime.supervisor import Process, children_of
 from impl.storage.identity import IDENTITY_FILE
 
 SEGMENT_BYTES = 16 * 1024
-"""A segment holds the messages of a second or two. A disk that is full for longer has no room for the next one."""
+"""Holds a second or two of messages, so a disk that stays full for longer cannot allocate the next segment."""
 
 
 class Node(SupervisedNode):
@@ -55,7 +55,7 @@ class Node(SupervisedNode):
 
     @property
     def process(self) -> Process | None:
-        """The process of the last start."""
+        """The most recently started process."""
         return next(iter(self.processes), None)
 
     def state_machines(self) -> list[int]:
@@ -86,26 +86,26 @@ class Node(SupervisedNode):
 
 
 class Cluster(SupervisedCluster[Node]):
-    """Nodes of Telegraft."""
+    """A cluster of Telegraft nodes."""
 
     def __init__(self, nodes: dict[int, Node], links: Links | None = None, tls: ssl.SSLContext | None = None) -> None:
-        """``tls`` is that of clients, if the nodes speak it."""
+        """Pass the clients' TLS context as ``tls`` if the nodes serve HTTPS."""
         super().__init__(nodes, links)
         self.tls = tls
 
     def client_urls(self) -> dict[int, str]:
-        """The URLs for clients: those of the proxies in front of the nodes."""
+        """Return each node's client URL, which points at its proxy."""
         return {node: url(address, self.tls) for node, address in self.links.client_address.items()}
 
     def direct_url(self, node_id: int) -> str:
-        """The URL of a node itself, past its proxy."""
+        """Return a node's own URL, bypassing its proxy."""
         return url(self.nodes[node_id].http, self.tls)
 
 
 def prepare_node(
     home: Path, node_id: int, http: Address, peer: Address, config: dict[str, Any], bug: str, segment_bytes: int = 0
 ) -> Node:
-    """Write the config file of a node; ``config`` has the keys that do not follow from the other arguments."""
+    """Write a node's config file, with the extra keys in ``config``, and return the node."""
     config_path, data_dir = home / f"{node_id}.toml", home / f"{node_id}.data"
     own = {"node_id": node_id, "data_dir": str(data_dir.resolve()), "http": text(http), "peer": text(peer)}
     config_path.write_text(tomli_w.dumps(own | config))
@@ -122,7 +122,7 @@ def prepare_node(
 
 
 def node_command(config_path: Path, bug: str, segment_bytes: int = 0) -> list[str]:
-    """The command line of a node that ends with this process; ``segment_bytes`` 0: the default."""
+    """Return the command line of a node that exits with this process; ``segment_bytes=0`` selects the default."""
     command = [sys.executable, "-P", "-m", "harness.chat.node_main", "--config", str(config_path.resolve())]
     command += ["--disk", str(config_path.with_suffix(".disk").resolve())]
     command += ["--end-with-parent", "--parent-id", str(os.getpid())]
@@ -135,12 +135,11 @@ def text(address: Address) -> str:
 
 
 def url(address: Address, tls: ssl.SSLContext | None) -> str:
-    """The URL of a node at this address; ``tls`` is None for nodes that do not speak it."""
     return f"{'http' if tls is None else 'https'}://{text(address)}"
 
 
 def is_ready_line(line: bytes) -> bool:
-    """Whether a line of a node's output says that it serves."""
+    """Return whether a line of node output is the ``ready`` log event."""
     if not line.startswith(b"{"):
         return False
     try:

@@ -12,7 +12,7 @@ from harness.cluster.proxy import Address
 
 
 class DirectCluster(Cluster):
-    """Nodes that are reached where they listen."""
+    """A cluster whose clients connect directly to the nodes."""
 
     def client_urls(self) -> dict[int, str]:
         return {node_id: f"http://{text(node.http)}" for node_id, node in self.nodes.items()}
@@ -21,9 +21,9 @@ class DirectCluster(Cluster):
 def prepare_direct(
     directory: Path, *, nodes: int, name: str, spares: int = 0, bug: str = "", options: dict[str, Any] | None = None
 ) -> DirectCluster:
-    """Choose ports and write the config files below ``directory``/nodes; ``options`` are keys that all of them have.
+    """Choose ports and write the config files under ``directory``/nodes, without starting the nodes.
 
-    The first ``nodes`` found the group, the ``spares`` behind them are to join it. Nothing is started yet.
+    The first ``nodes`` bootstrap the cluster and the ``spares`` join later. ``options`` go into every config file.
     """
     home = directory / "nodes"
     home.mkdir(parents=True, exist_ok=True)

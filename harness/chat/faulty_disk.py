@@ -24,14 +24,14 @@ from harness.cluster.disk_control import IN_ORDER, DiskState
 from impl.storage.disk import RealDisk, RealFile
 
 LOOK_EVERY_S = 0.01
-"""The longest time that a fault takes to show: a tick of a node."""
+"""The maximum delay before a fault takes effect: one node tick."""
 
 HANG_MAX_S = 60.0
-"""Longer than any fault of a schedule; for nodes whose harness is gone."""
+"""Longer than any scheduled fault; unblocks a node whose harness has died."""
 
 
 class Faults:
-    """The node's end: the present faults of the disk. Safe to use from any thread."""
+    """Reads the current disk faults from the control file. Thread-safe."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class Faults:
         self._lock = threading.Lock()
 
     def state(self) -> DiskState:
-        """The state in the control file, at most ``LOOK_EVERY_S`` old. Raises if the file is unreadable: a bug here."""
+        """Return the control file's state, cached for ``LOOK_EVERY_S``. Raises if the file is unreadable."""
         with self._lock:
             now_s = self._clock_s()
             if now_s >= self._look_at_s:
@@ -69,7 +69,7 @@ class Faults:
             self._seen = seen
 
     def need_room(self, path: str) -> None:
-        """Raises OSError (ENOSPC) while the disk is full."""
+        """Raise ``OSError`` (ENOSPC) if the disk is full."""
         if self.state().full:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), path)
 
@@ -91,7 +91,7 @@ class FaultyFile(RealFile):
 
     @classmethod
     def instead_of(cls, file: RealFile, name: str, faults: Faults) -> Self:
-        """The same open file, from now on hit by faults; ``file`` is not to be used any more."""
+        """Take over the descriptor of ``file``, which must not be used afterward."""
         return cls(file._descriptor, name, faults)
 
     def write(self, offset: int, data: bytes) -> None:

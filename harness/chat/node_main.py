@@ -1,9 +1,7 @@
-"""A node as the harness starts it: the real program, on a disk that can be broken, with or without a planted bug.
+"""Runs the production node with disk fault injection and, optionally, an injected bug.
 
-``python -m harness.chat.node_main --disk CONTROL [--bug BUG] --config FILE ...``. Disk faults and bugs are planted
-from outside (``model_checks.mutants``): the implementation has no switch for either. Small segments of the
-log make a full disk show within seconds. Everything else, from the log's format to the HTTP server, is what runs in
-production.
+Both are patched in from outside; the node itself has no fault hooks. Small log segments make a full disk take effect
+within seconds.
 """
 
 from __future__ import annotations
@@ -32,8 +30,8 @@ with quick_imports():
 
 
 def on_faulty_disk(control: Path, clock_s: Callable[[], float] = time.monotonic) -> Bug:
-    """Give a node the disk that the control file describes. SQLite does not write through ``Disk``: while the disk is
-    full, the state machine commits nothing, and raises SQLite's error for a full disk."""
+    """Return a patch that gives the node a ``FaultyDisk``. SQLite bypasses ``Disk``, so the patch also makes the state
+    machine's commits fail with ``SQLITE_FULL`` while the disk is full."""
     faults = Faults(control, clock_s=clock_s)
 
     def without_room(save: Callable[..., None]) -> Callable[..., None]:
@@ -57,7 +55,7 @@ def on_faulty_disk(control: Path, clock_s: Callable[[], float] = time.monotonic)
 
 
 def with_segments(segment_bytes: int) -> Bug:
-    """Give a node's log segments of this size."""
+    """Return a patch that sets the log's segment size."""
 
     def sized(open_log: Any) -> Any:
         def wrong(wal_class: type[Wal], *arguments: Any, **options: Any) -> Any:
@@ -69,7 +67,7 @@ def with_segments(segment_bytes: int) -> Bug:
 
 
 def main(arguments: list[str]) -> int:
-    """Run a node to its end. Returns the exit status; wrong usage raises ``SystemExit(2)``."""
+    """Run a node and return its exit status. Usage errors raise ``SystemExit(2)``."""
     parser = argparse.ArgumentParser(prog="python -m harness.chat.node_main", description=__doc__)
     parser.add_argument("--disk", type=Path, required=True, help="the control file of its disk; it need not exist")
     parser.add_argument("--bug", choices=tuple(DEMONSTRATED), help="run it with this planted bug")

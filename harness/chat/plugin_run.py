@@ -37,30 +37,28 @@ from impl.http.limits import PAGE_MAX_ITEMS
 from impl.runtime.supervisor import TimeLimit
 
 REMEMBERED = 16_384
-"""Digests remembered of each node: those of 20 s at 800 commands per second, while a fault takes a node away for less
-than 4 s. They take some megabytes."""
+"""Digests kept per node (a few megabytes): 20 s at 800 commands per second, while an outage lasts under 4 s."""
 
 
 BETWEEN_KILLS_S = 3.0
-"""The average time between two kills of programs. A node ends when its program dies three times at one command."""
+"""Mean interval between state machine kills. A node exits if its state machine dies three times on one command."""
 
 BETWEEN_COMPARISONS_S = 2.0
-"""The time between two comparisons of the nodes: at 800 commands per second, less than half of the digests that a node
-keeps are new by then."""
+"""At 800 commands per second, less than half of a node's digest buffer is replaced in this interval."""
 
 DIGESTS_TIMEOUT_S = 2.0
-"""For one node to give its new digests: a healthy one takes some hundredths of a second."""
+"""Timeout for fetching one node's new digests; a healthy node takes tens of milliseconds."""
 
 
 class KeyValueCaller:
-    """The calls of one client, as ``harness.run.recorded_calls.Caller``."""
+    """A ``harness.run.recorded_calls.Caller`` for key-value operations."""
 
     def __init__(self, client: Client, through: dict[int, Client]) -> None:
         self._client = client
         self._through = through
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
-        """``timeout_s`` is not used here: the clients were made with it."""
+        """Run one operation. Ignores ``timeout_s``, which the clients already have."""
         client = self._client if node is None else self._through[node]
         try:
             reply = await _ask(client, f, request["key"], request.get("value"))
@@ -76,7 +74,7 @@ class KeyValueCaller:
 async def _ask(client: Client, f: str, key: str, value: Any) -> Any:
     if f == "get":
         found = await client.query({"get": key})
-        return "" if found is None else found  # as the model has it
+        return "" if found is None else found  # the model's value for a missing key
     if f == "put":
         return await client.command({"put": key, "value": value})
     old, new = value
@@ -84,7 +82,7 @@ async def _ask(client: Client, f: str, key: str, value: Any) -> Any:
 
 
 class KeyValueWorkload(KeyedWorkload):
-    """Clients of a store with the interface of ``docs/examples/kv.py``. The history is one of the model ``kv``."""
+    """A workload for the interface of ``docs/examples/kv.py``, checked against the ``kv`` model."""
 
     def __init__(
         self,
@@ -112,7 +110,7 @@ class Digests:
         self._known: dict[int, dict[int, tuple[str, str]]] = {node: {} for node in nodes}
 
     async def read(self, node: int, api: NodeApi) -> None:
-        """Add the digests that this node has not given yet. Raises ``OperatorError``."""
+        """Fetch and compare a node's new digests. Raises ``OperatorError``."""
         is_last = False
         while not is_last:
             after = next(reversed(self._known[node]), 0)
@@ -122,8 +120,8 @@ class Digests:
             is_last = page["next"] is None
 
     def add(self, node: int, digests: Mapping[int, tuple[str, str]]) -> None:
-        """Compare further digests of a node with those of the others. ``digests``: by entry, in ascending order, the
-        digest and the command."""
+        """Compare a node's new digests with those of the other nodes. ``digests`` maps ascending log indices to
+        ``(digest, command)``."""
         known = self._known[node]
         known.update(digests)
         self.note(
@@ -133,13 +131,13 @@ class Digests:
             del known[next(iter(known))]
 
     def note(self, found: Comparison) -> None:
-        """Keep the difference that was found, if none is known at an earlier entry."""
+        """Record a difference unless an earlier one is known."""
         if found.entry and (not self.first.entry or found.entry <= self.first.entry):
             self.first = found
 
 
 class CustomRun(ChatRun):
-    """One run."""
+    """A fault-injection run against a state machine plug-in."""
 
     params: CustomParams
     activity = "working"
@@ -160,7 +158,7 @@ class CustomRun(ChatRun):
             nursery.cancel_scope.cancel()
 
     async def _kill_programs(self, cluster: Cluster) -> None:
-        """Kill the programs of one random node after another, until cancelled."""
+        """Background task: repeatedly kill the state machine processes of a random node."""
         rng = substream(self.params.seed, "programs")
         while True:
             await trio.sleep(rng.uniform(0.5, 1.5) * BETWEEN_KILLS_S * self.time_scale)
@@ -172,7 +170,7 @@ class CustomRun(ChatRun):
                     self.fault_feed.note_unscheduled(f"kill -9 of the program of node {node_id}")
 
     async def _compare_nodes(self, cluster: Cluster) -> None:
-        """Compare what the nodes do, until cancelled. One that does not answer has its turn again the next time."""
+        """Background task: periodically compare the nodes' digests, skipping unresponsive nodes."""
         async with open_http(DIGESTS_TIMEOUT_S * self.time_scale) as http:
             while True:
                 await trio.sleep(BETWEEN_COMPARISONS_S * self.time_scale)

@@ -60,7 +60,7 @@ class Names:
         return f"#{name} ({_tail(chat_id)})" if name in self._shared else f"#{name}"
 
     def put_into(self, text: str) -> str:
-        """``text`` with ``chat <id>`` and ``user <id>`` under their names, where those are known."""
+        """Replace ``chat <id>`` and ``user <id>`` in ``text`` with their names, where known."""
 
         def named(match: re.Match[str]) -> str:
             if match[1] == "user":
@@ -130,13 +130,13 @@ class ChatRecording(RecordedRun):
 
 
 def request(op: Operation) -> Mapping[str, Any]:
-    """The request, as recorded; empty if it is no object."""
+    """Return the recorded request, or an empty mapping if it is not an object."""
     value = op.input[1]
     return value if isinstance(value, dict) else {}
 
 
 def reply(op: Operation) -> Mapping[str, Any]:
-    """The answer, as recorded; empty if there was none."""
+    """Return the recorded response, or an empty mapping if there was none."""
     return op.output if op.outcome is Outcome.OK and isinstance(op.output, dict) else {}
 
 
@@ -173,7 +173,7 @@ def describe_request(op: Operation, names: Names) -> str | None:
 
 
 def messages_of(op: Operation) -> list[Mapping[str, Any]]:
-    """The messages that a read returned, as recorded; empty for any other operation."""
+    """Return the messages in a read's response; empty for other operations."""
     return _items(reply(op)) if reply(op).get("type") == "messages" else []
 
 
@@ -241,7 +241,7 @@ def _transactions(core: Sequence[Operation]) -> dict[int, str]:
 
 
 def _message(item: Any, chat: int) -> _Message:
-    """A message as recorded: the same one is in many reads, and is made presentable once."""
+    """Return a message as a hashable tuple, so that it is formatted once however many reads returned it."""
     seq = item["seq"] if isinstance(item.get("seq"), int) else 0
     message_id, kind, author, txn_id, text = (
         str(item.get(key, "")) for key in ("message_id", "kind", "author", "txn_id", "text")
@@ -256,7 +256,7 @@ def _shown(message: _Message, names: Names) -> list[int | str]:
 
 
 def _runs(numbers: list[int]) -> list[list[int]]:
-    """``[4, 5, 6, 9]`` -> ``[[4, 3], [9, 1]]``."""
+    """Run-length encode consecutive numbers: ``[4, 5, 6, 9]`` -> ``[[4, 3], [9, 1]]``."""
     runs: list[list[int]] = []
     for value in numbers:
         if runs and value == runs[-1][0] + runs[-1][1]:

@@ -48,7 +48,7 @@ from impl.node.service import NodeStatus
 from impl.runtime.config import NodeConfig
 
 POLL_INTERVAL_S = 0.15
-"""A leader that leads for less may go unseen; polling faster costs the two-core machine more than it shows."""
+"""A shorter leadership may be missed, but faster polling costs too much CPU on two cores."""
 
 POLL_TIMEOUT_S = 0.5
 """A healthy node answers in milliseconds."""
@@ -57,13 +57,13 @@ POLL_TIMEOUT_S = 0.5
 TICK_MS: int = NodeConfig.model_fields["tick_ms"].default
 
 INVITE_S = 5.0
-"""The time to open the chat for people, on an undisturbed cluster."""
+"""Timeout for creating the guest chat on a healthy cluster."""
 
 LISTENERS = 3
-"""Clients that listen beside their other work: each costs the machine as much as several others."""
+"""The number of clients that also subscribe; each costs as much CPU as several plain clients."""
 
 CLOSED_ACCOUNTS = 3
-"""Accounts that are closed at the end: enough for different followers to be paused meanwhile."""
+"""Accounts closed at the end of a run: enough to pause different followers."""
 
 
 MIN_DELIVERED = 50
@@ -74,7 +74,7 @@ class Observer(Watch):
     """Polls each node's status, bypassing the proxies. A status has the role and the term of the same instant."""
 
     def __init__(self, cluster: Cluster, recorder: Recorder, time_scale: float = 1.0) -> None:
-        """``time_scale`` multiplies the interval of the polls and their timeout."""
+        """Scale the poll interval and timeout by ``time_scale``."""
         super().__init__(cluster.node_ids, recorder)
         self._time_scale = time_scale
         self._cluster = cluster
@@ -97,7 +97,7 @@ class Observer(Watch):
             await trio.sleep(POLL_INTERVAL_S * self._time_scale)
 
     def note(self, node: int, status: NodeStatus) -> None:
-        """Record one answer."""
+        """Record a node's status."""
         self.views[node] = NodeView(True, status.role, status.term, status.commit_index, status.applied_index)
         if status.role == "leader":
             self.leads(node, status.term)
@@ -113,7 +113,7 @@ def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[S
 
 
 class ChatRun(Run[Cluster]):
-    """One run."""
+    """A fault-injection run of the chat workload."""
 
     activity = "chatting"
 
@@ -143,10 +143,10 @@ class ChatRun(Run[Cluster]):
 
     @property
     def _has_out_of_process_node(self) -> bool:
-        """Whether the state machine of the last node has a process of its own, to be killed.
+        """Whether the last node runs its state machine in a child process that the run can kill.
 
-        Planted bugs change the nodes' own processes, so runs with one have none. Nor does the state of that node meet a
-        full disk.
+        Never true with an injected bug, which patches only the node's own process. Disk-full faults do not reach the
+        child's database.
         """
         return not self.params.bug and self.params.checked_by == "chat" and "kill" in self.params.faults
 
@@ -155,7 +155,7 @@ class ChatRun(Run[Cluster]):
 
     @property
     def node_options(self) -> dict[str, Any]:
-        """The keys that the config files of all nodes have in common."""
+        """The config keys shared by all nodes."""
         return {"tick_ms": round(TICK_MS * self.time_scale)}
 
     async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
@@ -194,8 +194,7 @@ class ChatRun(Run[Cluster]):
 
     @asynccontextmanager
     async def showing_nodes(self, cluster: Cluster) -> AsyncIterator[str]:
-        """People may look at the nodes and the faults meanwhile. Gives the URL for browsers; it is empty if the nodes
-        speak TLS, or if there are no links in front of them."""
+        """Serve the nodes and faults to browsers and yield the URL, which is empty with TLS or without proxies."""
         if self.params.secured or not cluster.links.client:
             yield ""
             return
@@ -213,8 +212,7 @@ class ChatRun(Run[Cluster]):
 
     @asynccontextmanager
     async def _open_to_people(self, workload: ChatWorkload, cluster: Cluster) -> AsyncIterator[None]:
-        """People may chat at the nodes of a demo meanwhile: open a chat for them, and show the ways there. Without it,
-        the run goes on all the same."""
+        """In a demo, create the guest chat and display how to join it. The run continues if that fails."""
         async with self.showing_nodes(cluster) as url:
             if url and self.params.is_demo and not self.params.bug:
                 with self.machine.move_on_after(INVITE_S), suppress(NotDone, OutcomeUnknown):
@@ -228,7 +226,7 @@ class ChatRun(Run[Cluster]):
         super()._announce(plan, description, started)
 
     async def after_workload(self) -> None:
-        """Further checks, once everything is healed and every chat is read to its end."""
+        """Hook for extra checks after all faults have healed and all chats have been read."""
 
     async def judged(self) -> Judgement:
         self.listeners.write(self.folder.path / "listeners.jsonl")
@@ -267,7 +265,7 @@ class ChatRun(Run[Cluster]):
 
     @asynccontextmanager
     async def _listening(self, workload: ChatWorkload, service: Service, urls: list[str]) -> AsyncIterator[None]:
-        """Some clients listen meanwhile; then the messages that they got are compared with the chats."""
+        """Run subscribers during the block, then compare what they received with the chat logs."""
 
         def client_of(person: Person) -> Client:
             return service.client_of(person.lane, person.user_id)
@@ -299,8 +297,8 @@ class ChatRun(Run[Cluster]):
         return caller_of
 
     async def _close_accounts(self, service: Service, cluster: Cluster, witness: int) -> None:
-        """Close some accounts, each while a follower is paused, if the others are a majority. ``witness`` is the id of
-        a user who looks for them."""
+        """Close some accounts, each while a follower is paused (if that leaves a quorum), and verify as user
+        ``witness`` that they are gone."""
         rng = substream(self.params.seed, "closing accounts")
         token = "" if self.accounts is None else self.accounts.tokens[witness]
         deletions = Deletions(service.caller_of(0), self.deletions, rng, token)
@@ -313,7 +311,7 @@ class ChatRun(Run[Cluster]):
                 await deletions.close_account(f"closed-{number}", service.client(0), paused)
 
     async def _look_at_markers(self, service: Service, cluster: Cluster) -> str:
-        """Ask each member for all read markers; returns in words why that failed, or an empty string."""
+        """Check all read markers on every member. Return an error message, or an empty string."""
         try:
             await self.markers.look_everywhere({node: service.through[node] for node in sorted(cluster.members)})
         except (NotDone, RequestInvalid, RequestRejected) as error:

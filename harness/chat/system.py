@@ -33,15 +33,15 @@ ATTEMPT_TIMEOUT_S = 1.0
 TIMEOUT_S = 2.0
 
 MESSAGE = "text"
-"""The kind of messages that users write; a chat's log also has its creation."""
+"""The kind of user-written messages; a chat's log also records its creation."""
 
 
 OPTIONS: dict[str, Any] = {"snapshot_entries": 300, "keep_entries": 50}
-"""Snapshots within seconds, and little log kept, so that a node which was away needs one. Not with most planted bugs:
-some need the log from its beginning."""
+"""Frequent snapshots and a short log, so that a lagging node needs a snapshot. Not used with most injected bugs,
+because some need the full log."""
 
 SOCKET_PATH_BYTES = 100
-"""The longest path of a socket that all systems take."""
+"""The longest Unix socket path that is portable."""
 
 
 @dataclass(frozen=True)
@@ -136,7 +136,7 @@ class Chat(System):
         return leading[max(leading)] if leading else None
 
     async def _statuses(self, sites: Mapping[int, Site]) -> list[NodeStatus]:
-        """Those of the nodes that answer."""
+        """Return the status of each node that responds."""
         async with open_http(STATUS_TIMEOUT_S) as http:
             asked = [await status_of(http, _url(site.bind)) for site in sites.values()]
         return [status for status in asked if status is not None]
@@ -182,13 +182,14 @@ class Chat(System):
         return next((int(message.text) for message in newest.items if message.kind == MESSAGE), None)
 
     async def _chat(self, client: Client, key: str) -> int:
-        """The chat of this key. Several clients may create it at once: with one transaction id it is created once."""
+        """Return the chat for a key, creating it if needed. A shared transaction id makes concurrent creation safe."""
         if key not in self._chats:
             self._chats[key] = (await client.create_chat(key, txn_id=f"chat-{key}")).chat_id
         return self._chats[key]
 
     async def _all(self, client: Client, chat: int) -> list[int]:
-        """The numbers of all messages. A log only grows, so its pages together are the log as the last one saw it."""
+        """Return the values of all messages. The log is append-only, so paging is equivalent to one read at the time of
+        the last page."""
         found: list[int] = []
         after = 0
         while True:

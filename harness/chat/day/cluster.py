@@ -1,4 +1,4 @@
-"""The cluster of the day: three nodes that found a group, two that join it later, and fresh ones that replace any."""
+"""The cluster of the scripted day: three initial members and two spares, any of which can be replaced."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ FOUNDERS = (1, 2, 3)
 SPARES = (4, 5)
 
 OPTIONS: dict[str, Any] = {"snapshot_entries": 2_000, "keep_entries": 200}
-"""Snapshots are taken often, and little of the log is kept: a joining node needs a snapshot."""
+"""Frequent snapshots and a short log, so that a joining node needs a snapshot."""
 
 
 class DayCluster(DirectCluster):
-    """Nodes that are no ``members`` are not started yet, or have been removed."""
+    """A cluster with changing membership. Nodes outside ``members`` have not joined yet or have been removed."""
 
     def __init__(self, nodes: dict[int, Node]) -> None:
         super().__init__(nodes)
@@ -31,12 +31,12 @@ class DayCluster(DirectCluster):
         await super().start(sorted(self.members) if node_ids is None else node_ids)
 
     def urls_up(self) -> list[str]:
-        """The URLs for clients of the members whose processes are up."""
+        """Return the client URLs of the running members."""
         urls = self.client_urls()
         return [urls[node] for node in sorted(self.members) if self.nodes[node].state == "up"]
 
     def renew(self, node: int) -> None:
-        """Make the node, which must be down, a fresh one: at its next start it joins, with a new directory."""
+        """Give a stopped node a new data directory, so that it joins as a new node at its next start."""
         self._incarnations[node] += 1
         process = self.nodes[node]
         process.data_dir = process.data_dir.with_name(f"{node}.data-{self._incarnations[node]}")
@@ -44,14 +44,13 @@ class DayCluster(DirectCluster):
         self.set_option(node, "data_dir", str(process.data_dir.resolve()))
 
     def set_option(self, node: int, key: str, value: Any) -> None:
-        """Change one key of a node's configuration file; the node reads it when it starts."""
+        """Set a key in a node's config file; it takes effect at the next start."""
         path = self.nodes[node].config_path
         path.write_text(tomli_w.dumps({**tomllib.loads(path.read_text()), key: value}))
 
 
 def prepare_day(directory: Path, name: str, options: dict[str, Any] | None = None) -> DayCluster:
-    """Choose ports and write the config files of founders and spares, all with these further keys. Nothing is started
-    yet."""
+    """Choose ports and write all config files, with the extra keys in ``options``, without starting the nodes."""
     options = OPTIONS | (options or {})
     return DayCluster(
         prepare_direct(directory, nodes=len(FOUNDERS), spares=len(SPARES), name=name, options=options).nodes

@@ -1,15 +1,10 @@
-"""Fills chats with large messages, so that there is a large state to transfer, and checks that none of them is lost.
+"""Fills chats with large messages to build a large state, and verifies that none is lost.
 
-Theory of operation
--------------------
-Some lanes, each a user with a chat of its own, send the largest messages that the API takes, one after the other, until
-the chats hold as many bytes as asked for. A send is repeated under its transaction id until it is answered, so in the
-end the ledger knows of each message which sequence number it was acknowledged with, and the hash of its text.
+Each lane is a user with its own chat who sends maximum-size messages, retrying each under its transaction id until it
+is acknowledged. The lane records every message's sequence number and hash.
 
-Users and chats are in the history, like those of the other clients. The messages stay out of it (a checker that had to
-hold hundreds of megabytes in memory would prove nothing more): ``audit`` reads the chats from the first message to the
-last and compares with the ledger, message by message. No message may be missing, changed, doubled, or there without
-having been sent.
+Users and chats are recorded in the history. The messages are not, because the checker would have to hold hundreds of
+megabytes. Instead, ``audit`` reads the chats back and detects missing, altered, duplicated and unsent messages.
 """
 
 from __future__ import annotations
@@ -28,21 +23,21 @@ from impl.client.errors import NotDone, OutcomeUnknown
 from impl.http.limits import TEXT_MAX_CHARACTERS
 
 LANES = 8
-"""Enough to share syncs, few enough to leave the clients of the workload their share of two cores."""
+"""Enough to batch syncs, but few enough to leave CPU for the workload on two cores."""
 
 CHARACTERS = "".join(map(chr, range(0x1F300, 0x1F600)))
-"""Pictures: four bytes each in UTF-8, so that a text of the longest kind is as large as one can be."""
+"""Emoji take four bytes each in UTF-8, which maximizes the message size."""
 
 PREFIX_CHARACTERS = 16
 
 READ_LIMIT = 50
-"""Messages per page of the audit: most of a megabyte."""
+"""Messages per audit page: almost a megabyte."""
 
 CALL_TIMEOUT_S = 30.0
 
 
 class FillingFailed(RuntimeError):
-    """The chats could not be filled, or not be read."""
+    """The chats could not be filled or read back."""
 
 
 @dataclass
@@ -52,7 +47,7 @@ class _Lane:
     user_id: int
     chat_id: int
     base: str
-    sent: int = 0  # messages answered; the next one has this number, be it for the first time or again
+    sent: int = 0  # messages acknowledged; also the number of the next message to send or retry
     acknowledged: dict[int, bytes] = field(default_factory=dict)  # seq -> hash of (transaction id, text)
 
     def text(self, number: int) -> str:
@@ -60,20 +55,20 @@ class _Lane:
 
 
 class Filling:
-    """Fills and audits. ``bytes`` and ``messages`` are those acknowledged."""
+    """Fills chats and audits them. ``bytes`` and ``messages`` count what was acknowledged."""
 
     def __init__(self, client: Client, caller: RecordedCaller, seed: int) -> None:
-        """``caller`` makes the users and the chats: these are part of the history, because others may see them."""
+        """Users and chats are created through ``caller`` and thus recorded, because other clients can see them."""
         self._client = client
         self._caller = caller
         self._seed = seed
         self._lanes: list[_Lane] = []
         self.bytes = 0
         self.messages = 0
-        self.audited = 0  # messages that the audit has found as they were acknowledged
+        self.audited = 0  # messages that passed the audit
 
     def through(self, client: Client) -> None:
-        """From now on, use this client."""
+        """Switch to another client."""
         self._client = client
 
     async def fill(self, target_bytes: int) -> None:
@@ -93,7 +88,7 @@ class Filling:
         return _Lane(number, self._client, int(user), int(chat), base)
 
     async def _make(self, f: str, request: Value, wanted: str) -> str:
-        """Make a user or a chat; returns its id. Raises ``FillingFailed``."""
+        """Create a user or chat and return its id. Raises ``FillingFailed``."""
         deadline = trio.current_time() + CALL_TIMEOUT_S
         while trio.current_time() < deadline:
             completion = await self._caller.call(f, request, timeout_s=CALL_TIMEOUT_S / 3)
@@ -117,7 +112,7 @@ class Filling:
             lane.sent += 1
 
     async def _insist(self, command: commands.ChatCommand) -> commands.Reply:
-        """Repeat a command, under the same transaction id, until it is answered. Raises ``FillingFailed``."""
+        """Retry a command under the same transaction id until it gets a response. Raises ``FillingFailed``."""
         deadline = trio.current_time() + CALL_TIMEOUT_S
         while True:
             try:
@@ -127,7 +122,7 @@ class Filling:
                     raise FillingFailed(f"no answer within {CALL_TIMEOUT_S:g} s: {error}") from error
 
     async def audit(self) -> list[str]:
-        """Read everything and compare; returns the errors in words, at most one sentence per chat."""
+        """Read all messages back and return the errors, at most one per chat."""
         return [wrong for lane in self._lanes if (wrong := await self._audit_lane(lane))]
 
     async def _audit_lane(self, lane: _Lane) -> str:
@@ -147,7 +142,7 @@ class Filling:
                     continue
                 expected = missing.pop(message.seq, None)
                 if expected is None and message.txn_id == f"fill-{lane.sent}":
-                    continue  # under way when the filling was interrupted: nobody was told, it may be there
+                    continue  # in flight when filling was canceled, so it may or may not have committed
                 if expected is None:
                     return f"chat {lane.chat_id} has a message {message.seq} that was never acknowledged"
                 if expected != fingerprint(message.txn_id, message.text):
@@ -159,5 +154,4 @@ class Filling:
 
 
 def fingerprint(txn_id: str, text: str) -> bytes:
-    """The hash by which the ledger knows a message."""
     return hashlib.sha256(f"{txn_id}\n{text}".encode()).digest()

@@ -1,11 +1,10 @@
-"""Carries out the script of the day, phase by phase, while clients chat, and records the outcome of each phase.
+"""Executes the scripted day phase by phase under client load, and records each phase's outcome.
 
-A run like every other (``harness.run.runner``): the same clients, the same recorder, the same judge. There are two
-differences: the script decides what happens to the cluster, and further chats are filled with data, which is audited at
-the end.
+It uses the clients, recorder and oracle of a normal run (``harness.run.runner``), but a script replaces the fault
+schedule, and extra chats are filled with data that is audited at the end.
 
-Each phase also reports its longest gap between successful writes, taken from the history. Under constant load from
-several clients, a gap far above the mean is a time in which no client could write.
+Each phase reports its longest gap between successful writes. Under constant load, a long gap means that the cluster was
+unavailable.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ from linearizability import Outcome
 from linearizability.formats import jsonl
 
 FILLING_PROCESS = 1_000_000
-"""The filling's process number, in units of clients: far beyond those that clients take after unknown outcomes."""
+"""Multiplied by the client count, a process number that clients never reach by renumbering after unknown outcomes."""
 
 
 NS_PER_S = 1_000_000_000
@@ -57,13 +56,13 @@ class PhaseOutcome(msgspec.Struct):
     begin_s: float
     duration_s: float
     passed: bool
-    why: str = ""  # if it did not pass
+    why: str = ""  # the reason for a failure
     longest_write_gap_s: float = 0.0
     facts: dict[str, Any] = {}
 
 
 class DayRun(ChatRun):
-    """One day."""
+    """A run of the scripted day."""
 
     params: DayParams
     filling: Filling
@@ -78,7 +77,7 @@ class DayRun(ChatRun):
         """The number of phases so far, by family."""
         return Counter(dict.fromkeys((phase.family for phase in PHASES if phase.family), 0))
 
-    # --- as a run ----------------------------------------------------------------------------------------------------
+    # --- Run hooks ---
 
     async def prepare_cluster(self) -> Cluster:
         return prepare_day(self.folder.path, self.params.name, self.node_options)
@@ -105,7 +104,7 @@ class DayRun(ChatRun):
                 self.problems.append(str(failure))
 
     def findings(self, judgement: Judgement) -> Findings:
-        """Everything that was found, with the gaps between writes: one that is too long is a lack of progress."""
+        """Add each phase's longest write gap to the findings; an excessive gap is a liveness failure."""
         found = super().findings(judgement)
         found.faults = dict(self.faults)
         writes = successful_writes(self.folder.history)
@@ -134,10 +133,10 @@ class DayRun(ChatRun):
             "day_passed": complete,
         }
 
-    # --- phases ------------------------------------------------------------------------------------------------------
+    # --- Phases ---
 
     async def _carry_out(self, phase: Phase, upkeep: Upkeep) -> bool:
-        """Carry out one phase; returns whether the day can continue."""
+        """Execute one phase and return whether it passed."""
         began, begin_s = trio.current_time(), self.recorder.now_ns() / 1e9
         value = {"kind": phase.name, "nodes": [], "description": phase.name}
         if phase.family:
@@ -164,7 +163,7 @@ class DayRun(ChatRun):
 
 
 def successful_writes(history: Path) -> list[float]:
-    """The times at which writes were answered, in seconds since the start of the run, ascending."""
+    """Return the sorted completion times of successful writes, in seconds since the start of the run."""
     return sorted(
         op.ret / NS_PER_S
         for op in jsonl.read(history).operations
@@ -174,6 +173,6 @@ def successful_writes(history: Path) -> list[float]:
 
 
 def longest_gap_s(writes: Sequence[float], begin_s: float, end_s: float) -> float:
-    """The longest stretch between ``begin_s`` and ``end_s`` without a write. ``writes`` are ascending."""
+    """Return the longest interval without a write between ``begin_s`` and ``end_s``. ``writes`` must be sorted."""
     inside = writes[bisect_left(writes, begin_s) : bisect_right(writes, end_s)]
     return max(after - before for before, after in pairwise([begin_s, *inside, end_s]))

@@ -1,8 +1,7 @@
-"""The script of a day: a list of phases, each with its actions and its time limit.
+"""The phases of the scripted day, with their actions and time limits.
 
-Every phase is carried out with the means that an operator has: the processes, the configuration files, and the
-``telegraft`` command. A phase is over when the cluster is whole again: every member up, following one leader, and not
-behind. One that is not over within its bound has failed, and with it the day.
+A phase ends when the cluster is healthy again: every member is up, follows one leader and has caught up. A phase that
+exceeds its time limit fails the run.
 """
 
 from __future__ import annotations
@@ -18,20 +17,20 @@ from harness.cluster.disk_control import DiskState
 Facts: TypeAlias = dict[str, Any]
 
 SLOW_MS = 100
-"""Added to each sync of a slow disk: ten times what a bad one takes."""
+"""Latency added to each sync: ten times that of a bad disk."""
 
 OPTION = "heartbeat_ticks"
 OPTION_VALUE = 5
 """The option that the second rolling restart changes, and its new value."""
 
 MAX_WRITE_GAP_S = 10.0
-"""The longest time without a successful write that is allowed, whatever the operator does: several elections on a
-machine that does nothing but run three to five nodes and take their snapshots."""
+"""The maximum time without a successful write in any phase: enough for several elections on a machine that only runs
+three to five nodes and their snapshots."""
 
 
 @dataclass(frozen=True)
 class Phase:
-    """``family`` is its fault family in the report; ``bound_s`` is its time limit at scale 1."""
+    """One step of the script, with its fault ``family`` for the report and its time limit ``bound_s`` at scale 1."""
 
     name: str
     family: str
@@ -110,7 +109,7 @@ async def fill(upkeep: Upkeep) -> Facts:
 
 
 async def transfer_snapshot(upkeep: Upkeep) -> Facts:
-    """A fresh node needs the whole state, and the log alone no longer has it."""
+    """Replace a follower. The log has been compacted, so the new node needs a snapshot."""
     return await upkeep.replace(await upkeep.follower())
 
 

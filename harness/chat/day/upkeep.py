@@ -1,8 +1,8 @@
-"""The operations on the cluster in a day: members come and go, are replaced and restarted, and their disks fail.
+"""Operator tasks of the scripted day: adding, removing, replacing and restarting members, and injecting disk faults.
 
-Everything is done with the means that an operator has: the processes, the configuration files, the HTTP API for
-operators. Nothing here has a time limit of its own: the caller sets a deadline, and ``last_words`` is the last error
-that the operator got."""
+The tasks use only what an operator has: processes, config files and the admin API. They have no timeouts; the caller
+sets a deadline and reads the most recent error from ``last_words``.
+"""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ Result = TypeVar("Result")
 POLL_S = 0.1
 
 LAG_ENTRIES = 200
-"""The most entries that a member of a whole cluster may be behind: clients never rest."""
+"""The maximum replication lag in a healthy cluster; it is rarely zero under constant load."""
 
 ROOM_BYTES = 40_000_000
-"""More than two segments of the log hold: writing this much on a full disk needs room that is not there."""
+"""More than two log segments, so that writing this much forces an allocation on the full disk."""
 
 FULL_MAX_S = 10.0
 """Shorter than the filling's timeout for one message."""
@@ -49,15 +49,15 @@ class Operator:
         """The error of the last command that failed."""
 
     async def group(self) -> dict[str, Any]:
-        """The group as its leader sees it."""
+        """Return the leader's view of the cluster."""
         return await self._persist(lambda group: group.look())
 
     async def add(self, url: str) -> None:
-        """Make the node at this address a voter, once it has caught up."""
+        """Add the node at ``url`` and promote it to voter once it has caught up."""
         await self._persist(lambda group: group.add(url, learner=False))
 
     async def remove(self, node: int) -> None:
-        """Take a node out of the group."""
+        """Remove a node from the cluster."""
 
         async def remove(group: Group) -> None:
             if member_of(await group.look(), node) is not None:  # an earlier attempt may have removed it
@@ -66,7 +66,7 @@ class Operator:
         await self._persist(remove)
 
     async def transfer(self, target: int) -> None:
-        """Hand leadership over until the target leads."""
+        """Transfer leadership, retrying until ``target`` is the leader."""
         while (await self.group())["leader_id"] != target:
             await self._persist(lambda group: group.transfer(target))
 
@@ -81,7 +81,7 @@ class Operator:
 
 
 class Upkeep:
-    """One cluster, its operator, and the data that fills its chats."""
+    """Performs maintenance tasks on one cluster."""
 
     def __init__(self, cluster: DayCluster, operator: Operator, filling: Filling, params: DayParams) -> None:
         self.filling = filling
@@ -91,7 +91,7 @@ class Upkeep:
 
     @property
     def last_words(self) -> str:
-        """The last error that the operator got."""
+        """The most recent operator error."""
         return self._operator.last_words
 
     async def fill(self) -> None:
@@ -102,7 +102,7 @@ class Upkeep:
         await trio.sleep(self._params.pause_s)
 
     async def group(self) -> dict[str, Any]:
-        """The group as its leader sees it, as soon as one can tell."""
+        """Return the leader's view of the cluster, waiting for a leader if needed."""
         return await self._operator.group()
 
     async def members(self) -> list[int]:
@@ -116,7 +116,7 @@ class Upkeep:
         return next(node for node in reversed(FOUNDERS) if node != leader)
 
     async def whole(self) -> None:
-        """Wait until the group has the intended voters, no change is in progress, and all members follow closely."""
+        """Wait until the cluster has the intended voters, no change is in progress, and no member lags."""
         while True:
             group = await self.group()
             voters = {member["node_id"] for member in group["members"] if member["role"] == "voter"}
@@ -126,7 +126,7 @@ class Upkeep:
             await trio.sleep(POLL_S)
 
     async def add(self, node: int) -> dict[str, Any]:
-        """Start a fresh node, add it as a learner, wait until it has caught up, and let it vote."""
+        """Start a new node, add it as a learner, and promote it once it has caught up."""
         process = self._cluster.nodes[node]
         process.joins = True
         await process.start()
@@ -136,7 +136,7 @@ class Upkeep:
         return {"snapshot_bytes": max(snapshots, default=0)}
 
     async def remove(self, node: int) -> None:
-        """Take a member out of the group, and end its process."""
+        """Remove a member and stop its process."""
         self._cluster.members.discard(node)
         await self._operator.remove(node)
         await self._cluster.nodes[node].stop()
@@ -145,7 +145,7 @@ class Upkeep:
         await self._operator.transfer(node)
 
     async def replace(self, node: int) -> dict[str, Any]:
-        """Lose a node and its disk, and put a fresh one with a new directory in its place."""
+        """Kill a node, discard its data, and add it again with an empty directory."""
         await self._cluster.nodes[node].kill()
         self._cluster.members.discard(node)
         await self._operator.remove(node)
@@ -155,13 +155,12 @@ class Upkeep:
         return facts
 
     async def restart(self, node: int) -> None:
-        """End a node in order, start it again, and wait until the cluster is whole."""
+        """Restart a node gracefully and wait until the cluster is healthy."""
         await self._cluster.nodes[node].stop()
         await self._cluster.nodes[node].start()
         await self.whole()
 
     def set_option(self, node: int, key: str, value: Any) -> None:
-        """Change an option of a node, from its next start on."""
         self._cluster.set_option(node, key, value)
 
     @contextlib.contextmanager
@@ -175,8 +174,7 @@ class Upkeep:
             control.release("day")
 
     async def meet_full_disk(self, node: int) -> None:
-        """Write until the node says that its disk is full, and then for a while longer. Messages that cannot be written
-        now are written later."""
+        """Write until the node reports a full disk, and a little longer. Failed messages are resent later."""
         log = self._cluster.nodes[node].log_path
         before = log.stat().st_size
         async with trio.open_nursery() as nursery:
@@ -188,7 +186,7 @@ class Upkeep:
 
 
 def says_full(log: Path, offset: int) -> bool:
-    """Whether a node has said in its log, from this byte on, that its disk is full."""
+    """Return whether the node's log reports a full disk after ``offset``."""
     with log.open("rb") as file:
         file.seek(offset)
         return b"disk full" in file.read()

@@ -1,16 +1,9 @@
-"""People who chat at the nodes of a run, beside its clients.
+"""Supports guests: people who chat on the nodes of a demo while the workload runs.
 
-Theory of operation
--------------------
-``open_chat`` makes a chat for people. The clients of the run are not in it.
-
-The history holds the calls of the clients alone. They ask for no chat and no account of a person, so what people write
-changes no answer in the history. The number of their accounts does: many answers show the length of the directory.
-Once the nodes have stopped, ``add_accounts`` therefore adds each such account to the history, as a call of unknown
-outcome that was made when the clients began. These are the accounts in the databases of the nodes that no client has
-asked for: a run without people is judged as strictly as ever.
-
-After a demo the nodes go on for people, and ``until_all_have_left`` says until when.
+The history records only the workload's calls, which never touch a guest's chat or account. However, many responses
+include the length of the user directory, which guest accounts change. After the nodes stop, ``add_accounts`` therefore
+adds each account that no workload client requested to the history, as a call with unknown outcome invoked at the start.
+A run without guests is checked as strictly as any other.
 """
 
 from __future__ import annotations
@@ -32,10 +25,10 @@ from impl.client.client import Client
 from impl.client.errors import NotDone
 
 HOST: Final = "telegraft"
-"""The user who makes the chat."""
+"""The user who creates the guest chat."""
 
 HOST_CREATION: Final = {"username": HOST, "txn_id": "host"}
-"""The request that creates the host. A client of the run makes it first, for the history."""
+"""The request that creates the host. A workload client sends it first, so that it is in the history."""
 
 CHAT: Final = "demo"
 
@@ -45,15 +38,15 @@ WELCOME: Final = (
 )
 
 MAX_ACCOUNTS: Final = RESERVED_INDICES
-"""The accounts of people that a history has room for: its first indices are left free for them."""
+"""The maximum number of guest accounts; the first indices of a history are reserved for them."""
 
 
 class TooManyAccounts(Exception):
-    """The history has no room for the accounts that people have created."""
+    """Guests created more accounts than the history has reserved indices."""
 
 
 async def open_chat(urls: Sequence[str]) -> int:
-    """The id of the chat for people. Called again, it returns the same chat. Raises as the client does."""
+    """Create the guest chat and return its id. Idempotent; client errors propagate."""
     async with Client(urls) as client:
         host = await _host(client)
         chat_id = (await host.create_chat(CHAT, txn_id="chat")).chat_id
@@ -62,14 +55,14 @@ async def open_chat(urls: Sequence[str]) -> int:
 
 
 async def until_all_have_left(urls: Sequence[str], at_least_s: float) -> None:
-    """Wait for this long, and then until the host is alone in its chats. Raises as the client does."""
+    """Wait ``at_least_s``, and then until the host is alone in its chats. Client errors propagate."""
     here: dict[int, tuple[int, ...]] = {}  # users by chat
 
     def meet(told: InChat) -> None:
         here[told.chat_id] = told.here
 
     async def follow() -> None:
-        with suppress(NotDone):  # no node runs any more
+        with suppress(NotDone):  # all nodes have stopped
             async with host.events(people=meet) as events:
                 async for _ in events:
                     pass
@@ -85,14 +78,14 @@ async def until_all_have_left(urls: Sequence[str], at_least_s: float) -> None:
 
 
 async def _host(client: Client) -> Client:
-    """A client for the host, who is created if need be."""
+    """Return a client for the host, creating the user if needed."""
     created = await client.create_user(**HOST_CREATION)
     return client.as_user(created.user_id)
 
 
 def add_accounts(history: Path, data_dirs: Iterable[Path], later: Collection[str] = ()) -> int:
-    """Add the accounts of people to a history that is complete, whose first ``MAX_ACCOUNTS`` indices are free. Returns
-    their number. ``later``: names of accounts that were made after the history. Raises ``TooManyAccounts``."""
+    """Prepend the guest accounts to a finished history and return their number. Ignores the names in ``later``, which
+    were created after the history ended. Raises ``TooManyAccounts``."""
     known = {name for data_dir in data_dirs for name in usernames_in(data_dir)} - set(later)
     if not known:
         return 0
@@ -113,7 +106,7 @@ def add_accounts(history: Path, data_dirs: Iterable[Path], later: Collection[str
 
 
 def usernames_in(data_dir: Path) -> set[str]:
-    """All names that were ever given to a user, from the database of a node that has stopped."""
+    """Return every username ever registered in a stopped node's database."""
     database = data_dir / "chat.db"
     if database.exists():
         with suppress(sqlite3.Error), closing(sqlite3.connect(database)) as connection:
@@ -123,13 +116,14 @@ def usernames_in(data_dir: Path) -> set[str]:
 
 
 def _creation(number: int, username: str, first: dict[str, Any]) -> dict[str, Any]:
-    """The call that created an account. It has no end: its outcome is unknown. No client has a negative number."""
+    """Return an invocation of ``create_user`` that never completes. Its negative process number cannot collide with a
+    client's."""
     call = {"username": username, "txn_id": f"person-{number}"}
     return {**first, "index": number, "process": -1 - number, "type": "invoke", "f": "create_user", "value": call}
 
 
 def _put_first(history: Path, records: Iterable[dict[str, Any]]) -> None:
-    """Put records before those of a history."""
+    """Prepend records to a history file."""
     unfinished = history.with_name(history.name + ".unfinished")
     with history.open("rb") as recorded, unfinished.open("wb") as whole:
         whole.writelines(msgspec.json.encode(record) + b"\n" for record in islice(records, MAX_ACCOUNTS))

@@ -1,4 +1,4 @@
-"""Runs the nodes of a demo once more after the verdict, without faults, for people to watch and to chat."""
+"""Restarts the nodes of a demo after the verdict, without faults, so that guests can keep chatting."""
 
 from __future__ import annotations
 
@@ -22,9 +22,8 @@ OPEN_S = 60.0
 
 
 async def look_on(nodes: Path, say: Callable[[str], None], open_s: float = OPEN_S) -> None:
-    """Start the nodes whose configurations and data a run has left in the folder ``nodes``, and pass lines to ``say``
-    that tell how to chat there. The nodes end after ``open_s``, once nobody is in the chat for people any more, or when
-    this call is cancelled."""
+    """Restart the nodes that a run left in the folder ``nodes``, and pass instructions for joining to ``say``. Stop
+    them once ``open_s`` has passed and the guest chat is empty, or on cancellation."""
     cluster = _directly(nodes)
     try:
         await cluster.start()
@@ -46,8 +45,8 @@ async def look_on(nodes: Path, say: Callable[[str], None], open_s: float = OPEN_
 
 
 def _directly(folder: Path) -> DirectCluster:
-    """The nodes of a run, which reach each other without the proxies that made the faults. For clients, each node takes
-    the place of its proxy, unless another program has taken that: pages that were opened during the run go on."""
+    """Return the run's nodes, reconfigured without proxies. Each takes over its proxy's client port if it is free, so
+    that open browser tabs keep working."""
     configs = {int(path.stem): tomllib.loads(path.read_text()) for path in folder.glob("[0-9]*.toml")}
     for config in configs.values():
         known = _address(config["peer_urls"][str(config["node_id"])].removeprefix("http://"))

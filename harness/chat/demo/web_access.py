@@ -20,18 +20,18 @@ from harness.cluster.proxy import CHUNK_BYTES, Link, PrefixedStream
 from harness.run.node_status import Watch
 
 REQUEST: Final = b"GET /page/faults.json HTTP/1.1\r\n"
-"""Begins the request of the page. No other request has this line: in JSON, a line break within a text is escaped."""
+"""The web UI's request line. It cannot occur in a request body, because JSON escapes line breaks."""
 
 ANSWER: Final = (
     b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\nCache-Control: no-store\r\n\r\n%b"
 )
 
 MAX_FAULTS: Final = 50
-"""The latest faults are told: as many as the page has lines for."""
+"""The number of recent faults that the web UI can display."""
 
 
 PAGE: Final = b"GET / "
-"""Begins the request for the page."""
+"""The start of a request for the web UI."""
 
 REDIRECTED: Final = (
     b"HTTP/1.1 307 Temporary Redirect\r\nLocation: %b/\r\nContent-Length: 0\r\nCache-Control: no-store\r\n"
@@ -39,20 +39,20 @@ REDIRECTED: Final = (
 )
 
 WAIT_S: Final = 0.1
-"""The pause between two looks for a node that is up."""
+"""Poll interval while waiting for a reachable node."""
 
 
 class FaultFeed:
-    """The latest faults, in the order of their beginnings."""
+    """The most recent faults, ordered by start time."""
 
     def __init__(self, clock_s: Callable[[], float] = time.time) -> None:
-        """``clock_s`` returns the seconds since 1970."""
+        """``clock_s`` must return Unix time."""
         self._clock_s = clock_s
         self._faults: dict[int, dict[str, Any]] = {}
-        self._beside = count(-1, -1)  # their ids: those of the schedule are not negative
+        self._beside = count(-1, -1)  # ids of unscheduled faults; scheduled ones are non-negative
 
     def note(self, index: int, what: str, *, started: bool) -> None:
-        """The fault of the schedule with this index begins, or has been healed."""
+        """Record that a scheduled fault has started or healed."""
         now_ms = round(self._clock_s() * 1000)
         if started:
             self._faults[index] = {"what": what, "began_ms": now_ms, "ended_ms": None}
@@ -62,14 +62,14 @@ class FaultFeed:
             self._faults[index]["ended_ms"] = now_ms
 
     def note_unscheduled(self, what: str, *, lasts: bool = False) -> None:
-        """Something beside the schedule has happened, or begins and ``lasts`` to the end."""
+        """Record an unscheduled fault, which is instantaneous unless it ``lasts`` until the end of the run."""
         index = next(self._beside)
         self.note(index, what, started=True)
         if not lasts:
             self.note(index, what, started=False)
 
     def answer_to(self, request: bytes) -> bytes | None:
-        """The HTTP answer to the page; None for all other requests."""
+        """Return the HTTP response to a request for ``faults.json``, or None for any other request."""
         if not (request.startswith(REQUEST) and request.endswith(b"\r\n\r\n")):
             return None
         told = msgspec.json.encode([{"id": index, **fault} for index, fault in self._faults.items()])
@@ -100,7 +100,7 @@ class RedirectServer(Link):
         return await trio.open_tcp_stream(*self._cluster.nodes[await self._reachable()].http)
 
     async def _reachable(self) -> int:
-        """A node that answers and that clients can reach, if possible the leader. Waits for one."""
+        """Wait for a responsive node that clients can reach and return it, preferring the leader."""
         while True:
             links = self._cluster.links.client
             found = [

@@ -1,1 +1,1 @@
-"""The work of clients under faults: one module per workload, and the calls they make."""
+"""Client workloads for fault-injection runs of the chat, and their side checks."""

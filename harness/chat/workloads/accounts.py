@@ -1,14 +1,8 @@
-"""The accounts of a run in which everybody has to log in.
+"""Accounts for runs that require authentication, where every user has a password and nodes trust only tokens.
 
-Theory of operation
--------------------
-In such a run every user has a password, and nodes believe tokens alone. ``Accounts`` knows the newest session of each
-user that has logged in. ``headers`` puts its token into each request that acts for the user, so that ``Client.as_user``
-does here what it does in a group that is open.
-
-``ask_for_sessions`` makes the first administrator, as ``telegraft auth require`` does, while nothing is broken yet.
-From then on, clients also try to act for users without a session, by the header that names a user
-(``harness.chat.workloads.sessions``).
+``Accounts.headers`` adds each user's newest token to requests, so ``Client.as_user`` works as it does without
+authentication. ``ask_for_sessions`` creates the first administrator, like ``telegraft auth require``, before any fault
+is injected.
 """
 
 from __future__ import annotations
@@ -28,10 +22,10 @@ PASSWORD: Final = "a password for a run"
 ADMINISTRATOR: Final = "administrator"
 
 IDLE_USERS: Final = ("idle-1", "idle-2", "idle-3")
-"""Users who log in and take no part in the chats of the run: they make the chats that are deleted."""
+"""Users outside the main workload, who own the chats that get deleted."""
 
 CALL_TIMEOUT_S: Final = 10.0
-"""For each call on an undisturbed cluster, where a machine that is busy takes a second to hash a password."""
+"""Per call on a healthy cluster; hashing a password can take a second on a busy machine."""
 
 POLL_S: Final = 0.1
 
@@ -41,7 +35,7 @@ class Accounts:
 
     def __init__(self) -> None:
         self.tokens: dict[int, str] = {}
-        """By user id, the token of the newest session."""
+        """The newest session token, by user id."""
         self.registered: set[int] = set()
         """The ids of all users that were created."""
         self.login_required = False
@@ -53,7 +47,7 @@ class Accounts:
         return sorted(self.registered - self.tokens.keys())
 
     def headers(self, user_id: int) -> Mapping[str, str]:
-        """The headers of a request that acts for this user: ``credentials`` of a ``Client``."""
+        """Return the authentication headers for a user. Pass this method as a ``Client``'s ``credentials``."""
         token = self.tokens.get(user_id)
         return user_header(user_id) if token is None else {"Authorization": f"Bearer {token}"}
 
@@ -61,9 +55,9 @@ class Accounts:
 async def ask_for_sessions(
     caller: RecordedCaller, client: Client, nodes: Mapping[int, Client], accounts: Accounts
 ) -> list[int]:
-    """Make an administrator, and wait until each node asks everybody to log in. Returns the ids of the ``IDLE_USERS``.
+    """Create an administrator, wait until every node requires a login, and return the ids of ``IDLE_USERS``.
 
-    ``caller`` creates the users, so that the history has them. Each of ``nodes`` is a client that knows one node alone.
+    Users are created through ``caller`` so that they are in the history. ``nodes`` has a client pinned to each node.
     Raises ``SetUpFailed``.
     """
     users = []
@@ -77,7 +71,7 @@ async def ask_for_sessions(
             accounts.tokens[users[-1]] = session.token
         await client.as_user(users[0]).set_administrator(users[0])
         for node in nodes.values():
-            while not (await node.status()).needs_sessions:  # noqa: ASYNC110 - a node cannot tell us when it is so
+            while not (await node.status()).needs_sessions:  # noqa: ASYNC110 - no event to wait on
                 await trio.sleep(POLL_S)
     except (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected) as error:
         raise SetUpFailed(f"the nodes could not be made to ask for sessions: {error}") from error

@@ -1,23 +1,18 @@
-"""The chat workload: clients that send, read, join and leave, and sometimes make requests that must be refused.
+"""The chat workload: clients send, read, join and leave, and sometimes make requests that must be rejected.
 
-Theory of operation
--------------------
-Each client is a user of its own and a member of two *home* chats that it never leaves; of the others it joins and
-leaves at random. It makes one operation after another, at a given rate, each drawn from ``MIX``:
+Each client is a user with two *home* chats that it never leaves; it joins and leaves the others at random. It runs
+operations from ``MIX`` sequentially, at a given rate:
 
-* reads mostly ask for the messages after the last one seen, sometimes for an older window, sometimes from the start: a
-  stale or a rewritten prefix has many chances to show;
-* *again* repeats an earlier send of the same client, same transaction and same text, as an operation of its own through
-  another node: it must get the first answer. Sends whose outcome stayed unknown are repeated too;
-* *manage* changes the role or the membership of another client in a chat that was created during the run, allowed or
-  not. The creator of a chat stays in it: half of the chats may be handed over, and in the others people are removed;
-* *reuse* takes a transaction id again for another text, *trespass* writes to a chat the client is not in, and other
-  draws name chats that do not exist and names that are taken: refusals are answers, and answers are checked.
+* Reads mostly fetch new messages, but also older ranges, to expose a stale or rewritten prefix.
+* *again* retries an earlier send, even one with unknown outcome, as a separate operation on a random node. It must get
+  the stored response.
+* *manage* changes another client's role or membership, with or without permission, in a chat created during the run.
+  Half of the chats allow ownership transfer and the others removal, so the creator always stays a member.
+* *reuse* sends a different text under a used transaction id, and *trespass* writes as a non-member. Other operations
+  use missing chats and taken names. Rejections are checked like any other response.
 
-Every text is unique, so that a message in a read can be traced to the one operation that wrote it.
-
-After the run and after all faults are healed, ``wait_for_progress`` needs a write and a read to succeed through each
-node, and ``read_everything`` reads each chat from its first message to its last. Both are operations like all others.
+Every text is unique, so a message can be traced to the operation that wrote it. After all faults heal,
+``wait_for_progress`` and ``read_everything`` run; their operations are recorded too.
 """
 
 from __future__ import annotations
@@ -49,7 +44,7 @@ from impl.runtime.supervisor import TimeLimit
 from spec.chat import ABOUT, DESCRIBE, MANAGE
 
 KINDS = tuple(BY_NAME)
-"""Every kind of operation that the workload makes; a run in which one never succeeded proves little."""
+"""All operation kinds in the workload; a run in which one never succeeded proves little."""
 
 MIX: tuple[tuple[str, int], ...] = (
     ("send", 36),
@@ -70,13 +65,13 @@ MIX: tuple[tuple[str, int], ...] = (
     ("create_user", 1),
     ("create_chat", 1),
 )
-"""The actions of clients with their weights in percent; each is the method of this name with ``_`` before it."""
+"""Client actions and their weights in percent. Action ``x`` is the method ``ChatWorkload._x``."""
 
 HOME_CHATS = 2
-"""The number of chats of which each client is a member throughout."""
+"""The number of chats that each client never leaves."""
 
 MAX_EXTRA_CHATS = 8
-"""Chats created on the way: few, because a contradiction needs several operations on the same chat."""
+"""Chats created during the run: few, because a violation needs several operations on the same chat."""
 
 RECENT_SENDS = 16
 """The number of latest sends from which *again* and *reuse* choose."""
@@ -85,29 +80,29 @@ READ_LIMIT = 20
 FROM_START_LIMIT = 50
 FINAL_READ_LIMIT = 200
 FINAL_READ_PAGES = 1000
-"""A bound for the final read of one chat: 200,000 messages, more than a run of an hour writes."""
+"""Limits the final read of a chat to 200,000 messages, more than a one-hour run writes."""
 
 
 SET_UP_TIMEOUT_S = 30.0
-"""The time to create users, chats and memberships, on an undisturbed cluster."""
+"""Timeout for creating users, chats and memberships on a healthy cluster."""
 
 
 REGISTERED_ONE_IN = 4
-"""Where everybody has to log in, only one in this many new users is created: to hash a password takes as long as 50
-messages, and a node takes only one new account a second from an address. Otherwise the client looks users up."""
+"""With authentication, only one in this many ``create_user`` actions runs; the rest become lookups. Hashing a password
+costs as much as 50 messages, and registration is rate limited to one per second per address."""
 
 NO_SUCH_CHAT = NO_SUCH_USER = "1"
 
 RECENT_USERS = 8
-"""The number of latest users that are looked up by name: a stale answer lacks those that were just created."""
+"""Lookups by name pick from this many of the newest users, which a stale response would lack."""
 
 LOOKED_UP = 5
-"""The number of known users in one look-up."""
+"""The number of known user ids per lookup."""
 
 
 @dataclass
 class Person:
-    """One client: its user, the chats where it expects to be a member, what it has seen there, and its latest sends."""
+    """The state of one client: its user, expected memberships, read positions and recent sends."""
 
     lane: int
     rng: random.Random
@@ -117,7 +112,7 @@ class Person:
     member_of: set[str] = field(default_factory=set)
     seen: dict[str, int] = field(default_factory=dict)
     recent: deque[tuple[Value, bool]] = field(default_factory=lambda: deque(maxlen=RECENT_SENDS))  # request, was ok
-    posted: tuple[str, int] | None = None  # its last message: chat and place
+    posted: tuple[str, int] | None = None  # chat and sequence number of its last message
     written: int = 0
 
     def next_txn(self) -> str:
@@ -125,7 +120,7 @@ class Person:
         return f"t{self.lane}-{self.written}"
 
     def request(self, f: str, **fields: Any) -> Value:
-        """A request with these fields; the client's id and a new transaction id are added if it has such fields."""
+        """Return a request with these fields, filling in ``actor`` and a new ``txn_id`` where ``f`` takes them."""
         keys = {field.key for field in REQUESTS[f].fields} - fields.keys()
         if "actor" in keys:
             fields["actor"] = self.user_id
@@ -135,8 +130,8 @@ class Person:
 
 
 class ChatWorkload:
-    """One run's clients; ``caller_of(lane)`` provides the calls of each. ``move_on_after`` applies the time limits
-    before and after the run."""
+    """Drives a run's clients, each through ``caller_of(lane)``. ``move_on_after`` enforces the timeouts of setup and
+    the final checks."""
 
     def __init__(
         self,
@@ -153,23 +148,23 @@ class ChatWorkload:
             for lane in range(params.clients)
         ]
         self.chats: list[str] = []
-        self._owner: dict[str, Person] = {}  # the creator of each chat: a member throughout
+        self._owner: dict[str, Person] = {}  # each chat's creator, who stays a member
         self._extra_chats = 0
-        self._usernames: list[str] = []  # that a client asked for, the latest last
+        self._usernames: list[str] = []  # requested so far, oldest first
         self._user_ids: list[str] = []
         self._stopping = False
 
     @property
     def owners(self) -> dict[str, Person]:
-        """For each chat a client that is a member throughout."""
+        """For each chat, a client that never leaves it."""
         return dict(self._owner)
 
-    # --- before ------------------------------------------------------------------------------------------------
+    # --- Setup ---
 
     async def set_up(self) -> None:
         """Create one user per client and the home chats, and let all clients join. Raises ``SetUpFailed``."""
         with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
-            if self._params.secured:  # a node hashes one password at a time, also for clients that have given up
+            if self._params.secured:  # a node hashes passwords serially, even for clients that timed out
                 for person in self.people:
                     await self._register(person)
             else:
@@ -209,7 +204,7 @@ class ChatWorkload:
             person.member_of.add(chat)
 
     async def _insist(self, person: Person, f: str, wanted: str, **fields: Any) -> Completion:
-        """Repeat an operation, under the same transaction id, until it gets the wanted answer."""
+        """Retry an operation under the same transaction id until it gets the ``wanted`` response type."""
         request = person.request(f, **fields)
         while True:
             completion = await self._call(person, f, **request)
@@ -219,10 +214,10 @@ class ChatWorkload:
                 raise SetUpFailed(f"{f} {request} was answered {completion.reply} instead of {wanted}")
             await trio.sleep(RETRY_PAUSE_S)
 
-    # --- during ------------------------------------------------------------------------------------------------
+    # --- Load ---
 
     async def run(self) -> None:
-        """Let every client work until ``stop``; each then finishes the operation under way."""
+        """Run all clients until ``stop`` is called and their current operations finish."""
         await self._all(self._live)
 
     def stop(self) -> None:
@@ -231,7 +226,7 @@ class ChatWorkload:
     async def _live(self, person: Person) -> None:
         mean_s = 1 / self._params.rate_per_client
         names, weights = zip(*MIX, strict=True)
-        name = names[-1 - person.lane % len(names)]  # the rarest kinds once while nothing is broken yet
+        name = names[-1 - person.lane % len(names)]  # try the rarest kinds once before any fault
         next_at = trio.current_time() + person.rng.uniform(0, mean_s)
         while not self._stopping:
             await trio.sleep_until(next_at)
@@ -257,7 +252,7 @@ class ChatWorkload:
             person.posted = chat, int(completion.reply["seq"])
 
     async def _remark(self, person: Person) -> None:
-        """Send a message about the client's last message, or about any other."""
+        """Send a message that refers to the client's last message, or to a random one."""
         is_first = person.posted is None
         if is_first:
             await self._post(person, person.homes[0])
@@ -270,8 +265,7 @@ class ChatWorkload:
         await self._call(person, "send_about", chat=chat, txn_id=txn_id, kind=kind, seq=seq, remark=remark)
 
     async def _manage(self, person: Person) -> None:
-        """Manage another member, or describe the chat: mostly where the client is a member, and often in a chat that it
-        created, where it is allowed to."""
+        """Manage another member or describe a chat, preferring chats where the client is a member or the creator."""
         extra = self.chats[self._params.chats :] or self.chats
         others = [other for other in self.people if other is not person]
         joined = [chat for chat in extra if chat in person.member_of]
@@ -332,7 +326,7 @@ class ChatWorkload:
         await self._call(person, "list_chats")
 
     async def _look_up(self, person: Person) -> None:
-        """Look up one of the latest users by its name, or some by their ids, with an id that no user has."""
+        """Look up a recent user by name, or several users by id, including an unknown id."""
         if person.rng.random() < 0.5:
             await self._call(person, "find_user", username=person.rng.choice(self._usernames[-RECENT_USERS:]))
         else:
@@ -352,7 +346,7 @@ class ChatWorkload:
         if not leavable:
             return
         chat = person.rng.choice(leavable)
-        # From the call on, the client may be out: it must not count as a member while the outcome is open.
+        # The client may leave at any time after the call, even if the outcome is unknown.
         person.member_of.discard(chat)
         await self._call(person, "leave", chat=chat)
 
@@ -413,16 +407,16 @@ class ChatWorkload:
             person.member_of.discard(fields["chat"])
         return completion
 
-    # --- after -------------------------------------------------------------------------------------------------
+    # --- Final checks ---
 
     async def wait_for_progress(self) -> str:
-        """Write and read through each node until both succeed; returns what did not, in words, or an empty string."""
+        """Retry a write and a read on each node until both succeed. Return an error message, or an empty string."""
         missing = [f"{what} through node {node}" for node in self._nodes() for what in ("write", "read")]
         person = self.people[0]
         with self._move_on_after(PROGRESS_TIMEOUT_S):
             for node in self._nodes():
                 for probe in (self._probe_write, self._probe_read):
-                    while not await probe(person, node):  # noqa: ASYNC110 - the cluster cannot tell us when
+                    while not await probe(person, node):  # noqa: ASYNC110 - no event to wait on
                         await trio.sleep(RETRY_PAUSE_S)
                     del missing[0]
         return f"no {missing[0]} succeeded within {PROGRESS_TIMEOUT_S:g} s after all faults healed" if missing else ""
@@ -441,8 +435,7 @@ class ChatWorkload:
         return completion.reply_type == "messages"
 
     async def read_everything(self) -> str:
-        """Read each chat to its end, its members and their names; returns what could not be read, in words, or an empty
-        string."""
+        """Read every chat's messages, members and member names. Return an error message, or an empty string."""
         failed: list[str] = []
 
         async def read_own(person: Person) -> None:
@@ -480,7 +473,7 @@ class ChatWorkload:
         return ""
 
     async def _finally(self, person: Person, f: str, **fields: Any) -> Completion:
-        """One final operation, with two more chances: the cluster is healed, but the machine may be busy."""
+        """Run a final operation with up to two retries: the cluster has healed, but the machine may be busy."""
         for _ in range(2):
             completion = await self._call(person, f, **fields)
             if completion.outcome == "ok":

@@ -1,15 +1,10 @@
-"""Calls of the service under test, through the product's own client.
+"""Executes history operations against the service through ``impl.client``, with its retries and leader discovery.
 
-Theory of operation
--------------------
-Requests of the history become commands, replies become JSON; in between works ``impl.client``, with its retries, its
-search for the leader and its reuse of the transaction id. Its three outcomes are those of the history: a reply is *ok*
-(a rejection too), not done is *fail*, unknown is *info*. A request that the server refuses for its form is *fail* too,
-with the server's words; the workload makes none.
+A response, including a rejection, is recorded as *ok*, ``NotDone`` as *fail* and ``OutcomeUnknown`` as *info*. A
+malformed request, which the workload never sends, is also *fail*.
 
-Every lane starts with another node. Even lanes follow the leader, odd ones stay with the node that last answered, which
-forwards to the leader: at any time some clients talk to followers. An operation that names a node goes through a client
-that knows no other.
+Each lane starts at a different node. Even lanes follow the leader; odd lanes stay with the node that last responded, so
+some clients always exercise forwarding. An operation that names a node uses a client pinned to it.
 """
 
 from __future__ import annotations
@@ -34,17 +29,17 @@ from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestR
 
 
 def command_of(f: str, request: Value) -> ChatCommand:
-    """The command for one operation of the history: the implementation's, with the fields of the specification's."""
+    """Convert a history operation to the implementation's command."""
     specified = history_records.command_of(f, request)
     command: ChatCommand = getattr(commands, type(specified).__name__)(*specified)
     return command
 
 
 ATTEMPT_TIMEOUT_S = 1.0
-"""For one request: an operation of 2.5 s then tries at least two nodes."""
+"""Per-request timeout, so that an operation of 2.5 s tries at least two nodes."""
 
 REFUSED = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
-"""Every exception with which the client reports a request that did not succeed."""
+"""All exceptions that the client raises for an unsuccessful request."""
 
 
 class Service:
@@ -60,7 +55,7 @@ class Service:
         tls: ssl.SSLContext | None = None,
         credentials: Credentials = user_header,
     ) -> None:
-        """``timeout_s`` is for calls that name none. ``tls`` and ``credentials`` are those of all clients."""
+        """``timeout_s`` is the default call timeout; ``tls`` and ``credentials`` apply to all clients."""
         self.tls = tls
 
         def client(nodes: dict[int, str], *, follow_leader: bool = True) -> Client:
@@ -87,11 +82,11 @@ class Service:
                 await client.aclose()
 
     def client(self, lane: int) -> Client:
-        """A client of one lane, without a user."""
+        """Return a lane's client, without a user."""
         return self._of_lane[lane]
 
     def client_of(self, lane: int, user_id: str) -> Client:
-        """A client of one lane, for a user."""
+        """Return a lane's client, acting as a user."""
         return self._of_lane[lane].as_user(int(user_id))
 
     def caller_of(self, lane: int) -> ServiceCaller:
@@ -99,24 +94,24 @@ class Service:
 
     @property
     def through(self) -> dict[int, Client]:
-        """By node, a client that knows no other."""
+        """A client pinned to each node."""
         return self._through
 
 
 class ServiceCaller:
-    """The calls of one lane."""
+    """Executes the operations of one lane."""
 
     def __init__(self, client: Client, through: dict[int, Client]) -> None:
         self._client = client
         self._through = through
 
     def through_any(self, rng: random.Random, token: str = "") -> tuple[int, Client]:
-        """One of the nodes, and a client that knows no other, in the session of the token."""
+        """Return a random node and a client pinned to it that uses ``token``."""
         node = rng.choice(sorted(self._through))
         return node, self._through[node].in_session(token)
 
     def through_one(self, node: int) -> tuple[int, Client]:
-        """This node, and a client that knows no other."""
+        """Return ``node`` and a client pinned to it."""
         return node, self._through[node]
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float, token: str = "") -> Completion:
@@ -127,7 +122,7 @@ class ServiceCaller:
         return await _completion(request, partial(client.call, command_of(f, request), timeout_s=timeout_s))
 
     async def register(self, request: Value, password: str, *, timeout_s: float) -> Completion:
-        """``call`` for ``create_user``, for a user with a password. Everybody may do that, without a session."""
+        """Run ``create_user`` with a password. Registration needs no session."""
 
         async def registered() -> Answer:
             try:
@@ -145,7 +140,7 @@ class ServiceCaller:
 
 
 async def _completion(request: Value, call: Callable[[], Awaitable[Answer]]) -> Completion:
-    """The completion of the operation that ``call`` carries out."""
+    """Run ``call`` and convert its outcome to a ``Completion``."""
     try:
         answer = await call()
     except NotDone as error:
@@ -159,13 +154,13 @@ async def _completion(request: Value, call: Callable[[], Awaitable[Answer]]) -> 
 
 
 def failed(outcome: EndType, request: Value, error: str, detail: str, attempts: int, node: int) -> Completion:
-    """The completion of an operation without a reply."""
+    """Return the completion of an operation that got no response."""
     value: dict[str, Any] = {"request": request, "error": error, "detail": detail, "attempts": attempts}
     return Completion(outcome, value | ({"node": node} if node else {}))
 
 
 def rotated(urls: dict[int, str], steps: int) -> dict[int, str]:
-    """The same nodes, beginning with another one."""
+    """Return ``urls`` rotated by ``steps``."""
     nodes = sorted(urls)
     first = steps % len(nodes)
     return {node: urls[node] for node in nodes[first:] + nodes[:first]}

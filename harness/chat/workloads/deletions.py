@@ -1,15 +1,11 @@
-"""Chats that are deleted, and accounts that are closed: after the acknowledgement no node may show a word of them.
+"""Deletes chats and closes accounts, and checks that no node returns them after the deletion is acknowledged.
 
-Theory of operation
--------------------
-The rule is about time alone: every *look* that begins after a deletion was acknowledged has to find nothing. So it
-needs no search. Each deletion is followed by some looks at nodes drawn by lot, and ``DeletionLog`` keeps the first that
-found something.
+The rule depends only on real-time order, so it needs no search: each deletion is followed by probes on random nodes,
+and ``DeletionLog`` keeps the first that found something.
 
-The history is the same with and without deletions. A deleted chat belongs to a user whom the workload has created and
-does not use any further, so no other answer tells of it. Accounts are closed when the history is complete: many of its
-answers tell the number of users, which then goes down. While an account is closed a node is paused. That node is asked
-first when it runs again, at a moment when it has not heard of the deletion.
+Deletions do not affect the history. Deleted chats belong to otherwise idle users, and accounts are closed only after
+the history ends, because many responses include the user count. A node is paused while an account is closed, and is
+probed first on resuming, before it learns of the deletion.
 """
 
 from __future__ import annotations
@@ -29,10 +25,10 @@ from impl.chat.secrets import digest_of
 from impl.client.client import Client
 
 LOOKS = 4
-"""Looks for something that was deleted."""
+"""Probes per deletion."""
 
 LOOK_S = 0.5
-"""The longest time for one look: a node that is down must not hold the client up."""
+"""Probe timeout, so that a node that is down does not stall the client."""
 
 
 class Pausable(Protocol):
@@ -46,7 +42,7 @@ class Pausable(Protocol):
 
 
 class Acknowledged(NamedTuple):
-    """A deletion that was acknowledged: what is gone, in words, and when and by which node that was said."""
+    """An acknowledged deletion: what was deleted, when, and on which node."""
 
     what: str
     at_s: float
@@ -58,27 +54,26 @@ class DeletionLog:
     """The deletions of a run."""
 
     idle_users: list[int] = field(default_factory=list)
-    """The ids of users that the workload has created and does not use: they make the chats to be deleted."""
+    """The ids of otherwise unused users, who own the chats to be deleted."""
     closed_names: set[str] = field(default_factory=set)
-    """The names of the accounts that were to be closed, and their digests, which the nodes keep."""
+    """The names of the accounts to be closed, and their digests, which the nodes retain."""
     looks: int = 0
     violation: str = ""
-    """The first look that found something, in words; empty if there is none."""
+    """Describes the first probe that found deleted data; empty if none did."""
 
 
 class Deletions:
-    """Deletes chats and accounts, and looks for them."""
+    """Deletes chats and accounts, then probes for them."""
 
     def __init__(self, caller: ServiceCaller, log: DeletionLog, rng: random.Random, token: str = "") -> None:
-        """``log`` is that of the run. ``token``: the session in which names are looked up, where everybody has to log
-        in."""
+        """``token`` authenticates user lookups if the cluster requires a login."""
         self._caller = caller
         self._log = log
         self._rng = rng
         self._token = token
 
     async def delete_chat(self, owner: int) -> None:
-        """Make a chat, delete it, and look for it. Raises one of ``REFUSED``."""
+        """Create a chat, delete it, and probe for it. Raises one of ``REFUSED``."""
         _, client = self._any(owner)
         chat = (await client.create_chat("a chat to be deleted")).chat_id
         await client.send(chat, "a text to be deleted")
@@ -101,8 +96,8 @@ class Deletions:
         await self._look_for(gone, (is_read, is_listed, is_told))
 
     async def close_account(self, username: str, anywhere: Client, paused: Pausable | None = None) -> None:
-        """Register a user, close its account, and look for it. ``anywhere`` is a client that knows all nodes. Raises
-        one of ``REFUSED``."""
+        """Register a user through the unpinned client ``anywhere``, close the account, and probe for it. Raises one of
+        ``REFUSED``."""
         self._log.closed_names |= {username, digest_of(username)}
         user = (await anywhere.create_user(username, password=PASSWORD)).user_id
         session = await anywhere.log_in(username, PASSWORD)
@@ -135,7 +130,7 @@ class Deletions:
     async def _look_for(
         self, gone: Acknowledged, ways: Sequence[Callable[[Client], Awaitable[bool]]], first: Sequence[int] = ()
     ) -> None:
-        """Look for it in each of these ways in turns, at the nodes in ``first`` and then at any."""
+        """Run the probes in ``ways`` in rotation, on the nodes in ``first`` and then on random nodes."""
         for turn in range(LOOKS):
             node, client = self._caller.through_any(self._rng)
             if turn < len(first) * len(ways):

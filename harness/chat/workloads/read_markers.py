@@ -1,13 +1,8 @@
-"""Clients that say how far they have read: no read marker whose move was acknowledged may ever go back.
+"""Moves read markers, and checks that an acknowledged marker never moves back.
 
-Theory of operation
--------------------
-``Readers`` stands between the workload and the service, and does not change the history. After some of the reads that
-it passes on, it moves the user's marker to the last message that was read, through any node.
-
-The rule needs no search. ``MarkerLog`` keeps the furthest place that was acknowledged for each user and chat. Every
-request made after that has to get a marker at this place, or further. Each move is such a request, because its answer
-says where the marker is; at the end each node is asked for the markers of each user.
+``MarkerLog`` keeps the highest acknowledged position per user and chat, and every later request must return at least
+that. The response to each move is checked, and at the end every node is asked for all markers. The history is not
+affected.
 """
 
 from __future__ import annotations
@@ -23,10 +18,10 @@ from harness.run.recorded_calls import Caller, Completion
 from impl.client.client import Client
 
 MOVED_ONE_IN = 4
-"""The marker moves after one in this many reads that showed messages."""
+"""The marker moves after one in this many non-empty reads."""
 
 MOVE_TIMEOUT_S = 0.5
-"""The operation of the history ends only after the move: one that takes long would say less about the order."""
+"""Short, because the move extends the recorded read, and a longer operation constrains the order less."""
 
 PAGE = 250
 
@@ -38,10 +33,10 @@ class MarkerLog:
     acknowledged: dict[tuple[int, int], int] = field(default_factory=dict)
     moves: int = 0
     violation: str = ""
-    """The first marker that went back, in words; empty if there is none."""
+    """Describes the first marker that moved back; empty if none did."""
 
     def note(self, user_id: int, chat_id: int, before: int, shown: int) -> None:
-        """Check a marker that an answer shows; ``before``: the place acknowledged when the request was made."""
+        """Check the marker in a response against ``before``, the position acknowledged before the request."""
         if shown < before and not self.violation:
             self.violation = (
                 f"the read marker of user {user_id} in chat {chat_id} went back: it is at message {shown}, after a "
@@ -51,14 +46,14 @@ class MarkerLog:
         self.acknowledged[key] = max(shown, self.acknowledged.get(key, 0))
 
     async def move(self, client: Client, user_id: int, chat_id: int, seq: int) -> None:
-        """Move a marker. Raises as the client does."""
+        """Move a marker and check the response. Client errors propagate."""
         before = self.acknowledged.get((user_id, chat_id), 0)
         moved = await client.as_user(user_id).mark_read(chat_id, seq)
         self.moves += 1
         self.note(user_id, chat_id, max(before, seq), moved.read)
 
     async def look(self, client: Client, user_id: int) -> None:
-        """Compare all markers of a user with the acknowledged places. Raises as the client does."""
+        """Check all markers of a user. Client errors propagate."""
         before = {chat: seq for (user, chat), seq in self.acknowledged.items() if user == user_id}
         after = 0
         while items := (await client.as_user(user_id).own_chats(after=after, limit=PAGE)).items:
@@ -67,17 +62,16 @@ class MarkerLog:
             after = items[-1].chat_id
 
     async def look_everywhere(self, clients: dict[int, Client]) -> None:
-        """Compare all markers at each node. Raises as the clients do."""
+        """Check all markers on every node. Client errors propagate."""
         for client in clients.values():
             for user_id in sorted({user for user, _ in self.acknowledged}):
                 await self.look(client, user_id)
 
 
 class Readers:
-    """The calls of one lane. See ``harness.run.recorded_calls.Caller``."""
+    """Wraps a ``Caller`` and, after some reads, moves the marker to the last message read through a random node."""
 
     def __init__(self, caller: Caller, service: ServiceCaller, log: MarkerLog, rng: random.Random) -> None:
-        """``log`` is that of the run."""
         self._caller = caller
         self._service = service
         self._log = log
@@ -92,5 +86,5 @@ class Readers:
                     last = int(completion.reply["items"][-1]["seq"])
                     await self._log.move(client, int(request["actor"]), int(request["chat"]), last)
             except REFUSED:
-                pass  # the client has left the chat meanwhile, or the node knows of no leader
+                pass  # the client has left the chat, or the node has no leader
         return completion

@@ -1,14 +1,8 @@
-"""Listeners whose sessions end while they listen: nothing that is posted later may reach them.
+"""Revokes sessions during a subscription, and checks that no later message is delivered.
 
-Theory of operation
--------------------
-A ``SessionListener`` logs in, and listens in its session. During some of its stays the session is ended through any
-node. A node that does not know this yet may still send messages that were posted before. So once the end is
-acknowledged, the listener asks for the id of the newest message, and goes on trying to listen in the ended session for
-a while: each message with a greater id is a violation.
-
-Positions are the same in all sessions. In the next one the listener continues from its position, and the comparison
-with the logs (``harness.chat.workloads.subscribers``) shows whether it has lost a message.
+A node that has not yet learned of the revocation may still deliver earlier messages. So after the acknowledgment, the
+subscriber fetches the newest message id and keeps using the revoked session for a while; any greater id is a violation.
+It then resumes from its position in a new session, and ``harness.chat.workloads.subscribers`` detects lost messages.
 """
 
 from __future__ import annotations
@@ -32,20 +26,20 @@ from impl.client.errors import OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.runtime.supervisor import TimeLimit
 
 ENDED_ONE_IN: Final = 2
-"""The session ends in one of this many stays. Each log-in costs its node as much as 50 messages."""
+"""The session is revoked in one of this many connections. A login costs as much as 50 messages."""
 
 END_TIMEOUT_S: Final = 1.0
-"""The time to end a session at one node, which may be down."""
+"""Timeout for revoking a session on one node, which may be down."""
 
 AFTER_END_S: Final = 1.5
-"""The time for which a listener goes on in an ended session: clients post some messages in it."""
+"""How long a revoked session stays in use: long enough for clients to post some messages."""
 
 
 class Sessions(Protocol):
-    """The sessions of one user. The methods raise as a client does."""
+    """Manages one user's sessions. Client errors propagate."""
 
     async def log_in(self) -> Client:
-        """A client in a new session."""
+        """Return a client in a new session."""
         ...
 
     async def end(self, session: Client) -> None:
@@ -53,15 +47,15 @@ class Sessions(Protocol):
         ...
 
     async def newest(self) -> int:
-        """The greatest id that any message has now."""
+        """Return the highest message id so far."""
         ...
 
 
 class SessionsAtNodes:
-    """The sessions of a user of the workload, at real nodes."""
+    """``Sessions`` on real nodes."""
 
     def __init__(self, client: Client, username: str, nodes: Sequence[Client], rng: random.Random) -> None:
-        """``client`` acts for the user without a session. Each of ``nodes`` is a client that knows one node."""
+        """``client`` acts as the user without a session; ``nodes`` has a client pinned to each node."""
         self._client = client
         self._username = username
         self._nodes = nodes
@@ -71,7 +65,7 @@ class SessionsAtNodes:
         return await self._client.log_in(self._username, PASSWORD, label="listener")
 
     async def end(self, session: Client) -> None:
-        """Log out at one of the nodes, or end the session from outside of it, as from another device."""
+        """Log out on a random node, or revoke the session as if from another device."""
         node = self._rng.choice(self._nodes)
         if self._rng.randrange(2):
             await node.in_session(session.token).log_out()
@@ -86,10 +80,10 @@ class SessionsAtNodes:
 
 @dataclass
 class SessionListener(Listener):
-    """A listener that listens in sessions."""
+    """A subscriber that logs in and sometimes has its session revoked."""
 
     sessions: Sessions = field(kw_only=True)
-    _session: Client | None = None  # None: the last one has ended, or may have
+    _session: Client | None = None  # None if the last session has ended or may have
 
     @property
     def reader(self) -> Client:
@@ -109,7 +103,7 @@ class SessionListener(Listener):
             await trio.sleep(POLL_PAUSE_S)
 
     async def _stay_beyond_the_end(self, way: str, seconds: float, move_on_after: TimeLimit) -> None:
-        """Listen, have the session ended meanwhile, and look for messages that were posted after its end."""
+        """Revoke the session while subscribed, and check for messages posted after the revocation."""
         before, newest = len(self.told), None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._listen_on, way)
@@ -117,7 +111,7 @@ class SessionListener(Listener):
             with move_on_after(END_TIMEOUT_S), suppress(*REFUSED):
                 await self.sessions.end(self.reader)
                 newest = await self.sessions.newest()
-            if newest is not None:  # otherwise it is not known whether the session has ended
+            if newest is not None:  # otherwise the outcome of the revocation is unknown
                 with move_on_after(AFTER_END_S):
                     await trio.sleep_forever()
             nursery.cancel_scope.cancel()
@@ -130,7 +124,7 @@ class SessionListener(Listener):
                 self.violation = f"{told} in a session that had ended before the message was posted"
 
     async def _listen_on(self, way: str) -> None:
-        """Listen until cancelled, also when a node refuses it."""
+        """Subscribe until canceled, retrying after errors and rejections."""
         while True:
             with suppress(*LOST, *REFUSED):
                 await self.listen(way)
@@ -140,7 +134,7 @@ class SessionListener(Listener):
 def listeners_of(
     people: Sequence[Person], service: Service, urls: Sequence[str], seed: int, *, in_sessions: bool
 ) -> list[Listener]:
-    """A listener for each of these clients of a run."""
+    """Return a subscriber for each of these clients."""
     found: list[Listener] = []
     connect = connecting(service.tls)
     for lane, person in enumerate(people):

@@ -1,20 +1,13 @@
-"""Clients that log in and work in sessions: no session may be used after its end was acknowledged.
+"""Runs the workload in sessions, and checks that no session is usable after its end was acknowledged.
 
-Theory of operation
--------------------
-``InSessions`` stands between the workload and the service, and does not change the history. Before its first request a
-user gets a password and logs in. Now and then it logs in again, ends the earlier session through any node, and then
-*uses the ended session*, at any nodes, for queries and to listen. It does the same with tokens for programs, which are
-sessions, too.
+Each user sets a password and logs in before its first request. Occasionally it logs in again, ends the old session, and
+then tries to query and subscribe with it on random nodes. It does the same with API tokens, and also deletes chats
+(``harness.chat.workloads.deletions``). None of this affects the history.
 
-Where everybody has to log in (``harness.chat.workloads.accounts``), users are registered with their passwords, and all
-that a client does is in its session. Once every node has confirmed that it requires a login, a client occasionally
-*names a user in the header* ``Telegraft-User`` alone, which no node may trust.
+Once every node requires a login (``harness.chat.workloads.accounts``), clients occasionally send only the
+``Telegraft-User`` header, which no node may trust.
 
-It also deletes chats on the way: see ``harness.chat.workloads.deletions``.
-
-The rule is about time alone: every use that begins after the end of a session was acknowledged has to be refused. So it
-needs no search. ``SessionLog`` keeps each end and each use, and ``violation`` names the first use that breaks the rule.
+The rule depends only on real-time order, so it needs no search: ``SessionLog`` records every end and use.
 """
 
 from __future__ import annotations
@@ -39,17 +32,17 @@ from impl.client.client import Client
 from impl.client.errors import RequestInvalid
 
 LOGGED_IN_ONE_IN = 120
-"""Before one in this many operations a client logs in again. Each log-in costs its node as much as 50 messages, and a
-node takes one a second from an address: that of the harness."""
+"""A client logs in again before one in this many operations. A login costs as much as 50 messages and is rate limited
+to one per second per address, which all clients share."""
 
 CHANGED_ONE_IN = 40
-"""Before one in this many operations a client uses a token for a program, and before as many it deletes a chat."""
+"""A client uses an API token before one in this many operations, and deletes a chat equally often."""
 
 PROBES = 4
 """The number of attempts to use a session that has ended."""
 
 PROBE_S = 0.5
-"""The longest time for an attempt to do what must be refused: a node that is down must not hold the client up."""
+"""Timeout for a request that must be rejected, so that a node that is down does not stall the client."""
 
 
 class Event(msgspec.Struct, frozen=True):
@@ -59,20 +52,20 @@ class Event(msgspec.Struct, frozen=True):
     session_id: int
     began_s: float
     answered_s: float
-    node: int  # that answered
+    node: int  # the node that responded
 
 
 @dataclass
 class SessionLog:
-    """The sessions of a run: the ends that were acknowledged, and the uses that succeeded."""
+    """Records acknowledged session ends and successful session uses."""
 
     events: list[Event] = field(default_factory=list)
     probes: int = 0  # uses after the end
-    believed: str = ""  # in words: the first request that was carried out although it had no token, where all need one
+    believed: str = ""  # describes the first request that was wrongly accepted without a token
     without_token: int = 0  # attempts to make such a request
 
     def violation(self) -> str:
-        """The first use of a session that had ended, or of none, in words; empty if there is none."""
+        """Describe the first request accepted with an ended session or without a token; empty if there is none."""
         if self.believed:
             return self.believed
         ends = {event.session_id: event for event in self.events if event.what == "ended"}
@@ -87,12 +80,12 @@ class SessionLog:
         return ""
 
     def write(self, path: Path) -> None:
-        """One JSON object a line."""
+        """Write the events as JSON Lines."""
         path.write_bytes(b"".join(msgspec.json.encode(event) + b"\n" for event in self.events))
 
 
 class InSessions:
-    """The calls of one lane. See ``harness.run.recorded_calls.Caller``."""
+    """A ``harness.run.recorded_calls.Caller`` that runs one lane's operations in sessions."""
 
     def __init__(
         self,
@@ -102,8 +95,7 @@ class InSessions:
         deleted: DeletionLog | None = None,
         accounts: Accounts | None = None,
     ) -> None:
-        """``log``, ``deleted`` and ``accounts`` are those of the run. Without ``deleted``, nothing is deleted; without
-        ``accounts``, nobody has to log in."""
+        """Without ``deleted``, nothing is deleted; without ``accounts``, the cluster requires no login."""
         self._deletions = None if deleted is None else Deletions(caller, deleted, rng)
         self._idle_users = [] if deleted is None else deleted.idle_users
         self._caller = caller
@@ -159,13 +151,13 @@ class InSessions:
         return completion
 
     async def _log_in(self, user_id: int) -> None:
-        """Log in for the first time. A user who was not registered with a password sets one before."""
+        """Log in for the first time, setting a password first if the user has none."""
         if self._accounts is None:
             _, through = self._caller.through_any(self._rng)
             try:
                 await through.as_user(user_id).set_password("", PASSWORD)
             except RequestInvalid as refused:
-                if refused.status != 401:  # an attempt before this one has set it
+                if refused.status != 401:  # 401: an earlier attempt already set it
                     raise
         await self._open_session()
 
@@ -183,7 +175,7 @@ class InSessions:
         await self._end(old)
 
     async def _use_program(self) -> None:
-        """Make a token for a program, use it at another node, and end it."""
+        """Create an API token, use it on a random node, and revoke it."""
         assert self._client is not None
         if self._accounts is not None and self._accounts.login_required:
             await self._act_without_token(self._accounts.without_session)
@@ -215,7 +207,7 @@ class InSessions:
                 pass
 
     async def _act_without_token(self, users: Sequence[int]) -> None:
-        """Ask and write for one of these users, who has no session, by naming it alone."""
+        """Try to read or write as one of these users with only the ``Telegraft-User`` header."""
         if not users:
             return
         user_id = self._rng.choice(users)
@@ -231,7 +223,7 @@ class InSessions:
                 self._log.believed = f"node {node} took a request without a token for one of user {user_id}"
 
     async def _use(self, client: Client) -> None:
-        """Make a query in a session, or begin to listen."""
+        """Run a query or start a subscription in the client's session."""
         if self._rng.randrange(2):
             await client.chats(consistency=self._rng.choice(("linearizable", "stale")))
         else:

@@ -1,17 +1,10 @@
-"""Clients that listen while others chat. The messages that they get are compared with the logs of the chats.
+"""Subscribes to chats during a run, and compares the delivered messages with the chat logs.
 
-Theory of operation
--------------------
-A ``Listener`` follows all chats of one user, from the beginning. Every few seconds it disconnects, and continues from
-its position at any node, each time in another way: by a stream of events, by polling, or on a WebSocket with few
-credits at a time. It keeps the messages in the order in which it gets them, and notes one for which it had no credit.
+A ``Listener`` follows all chats of one user from the beginning. Every few seconds it reconnects to any node and resumes
+from its position, rotating through server-sent events, polling and a WebSocket with few credits.
 
-When everything is healed and the listeners have caught up, ``fault`` compares this with the whole logs: no message is
-lost, doubled, out of order or altered, and none is shown that was posted while the user was no member. If a user left a
-chat while its listener was disconnected, the listener gets the departure, and nothing else that it missed there
-(``spec.chat.subscriptions``).
-
-In runs with sessions, listeners use them, too, and some end meanwhile (``harness.chat.workloads.revoked_subscribers``).
+After all faults heal, ``fault`` checks that no message was lost, duplicated, reordered, altered or delivered to a
+non-member. A user who left a chat while disconnected receives only the departure (``spec.chat.subscriptions``).
 """
 
 from __future__ import annotations
@@ -40,27 +33,27 @@ from spec.chat import Message as Specified
 from spec.chat import moved_by, without_text
 
 WAYS: Final = ("events", "sync", "socket")
-"""The ways to listen, named as their paths below /v1."""
+"""The subscription transports, named after their paths under /v1."""
 
 STAY_S: Final = (0.2, 4.0)
-"""The shortest and the longest time with one node and one way of listening."""
+"""The minimum and maximum duration of one connection."""
 
 POLL_PAUSE_S: Final = 0.1
 
 CREDITS: Final = 8
-"""The most credits that a listener gives at once: few, so that messages wait for the next ones."""
+"""The maximum credits granted at once: few, so that messages have to wait for more."""
 
 WITHOUT_CREDITS_S: Final = 0.2
-"""The longest time for which a listener gives no new credits."""
+"""The maximum time for which a subscriber withholds credits."""
 
 DELETED: Final = ("text", "reply", "edit")
 """Kinds of messages whose text may be gone when the log is read."""
 
 CATCH_UP_S: Final = 20.0
-"""The time for all listeners to catch up after everything is healed."""
+"""Timeout for all subscribers to catch up after the faults heal."""
 
 LOST: Final = (NotDone, SocketClosed, OSError, trio.BrokenResourceError)
-"""The ways in which a node stops serving a listener."""
+"""The exceptions that indicate a lost subscription."""
 
 Logs = Mapping[int, Sequence[Message]]
 """All messages of each chat."""
@@ -71,7 +64,7 @@ async def connect_to(url: str) -> trio.abc.Stream:
 
 
 def connecting(tls: ssl.SSLContext | None) -> Callable[[str], Awaitable[trio.abc.Stream]]:
-    """Opens connections to nodes; ``tls`` is None for those that do not speak it."""
+    """Return a function that connects to a node's URL, over TLS if ``tls`` is given."""
     if tls is None:
         return connect_to
 
@@ -85,7 +78,7 @@ def connecting(tls: ssl.SSLContext | None) -> Callable[[str], Awaitable[trio.abc
 
 @dataclass
 class Listener:
-    """The listener of one user, and the messages that it got."""
+    """One user's subscriber and the messages it received."""
 
     client: Client
     rng: random.Random
@@ -94,14 +87,14 @@ class Listener:
     connect: Callable[[str], Awaitable[trio.abc.Stream]] = connect_to
     """Opens a connection to the node at a URL."""
     first_way: int = 0
-    """The place in ``WAYS`` of the first one; the others follow in turns."""
+    """The index in ``WAYS`` of the first transport to use."""
     told: list[Event] = field(default_factory=list)
     told_by: Counter[str] = field(default_factory=Counter)
-    """The number of messages by way of listening."""
+    """The number of messages received, by transport."""
     violation: str = ""
-    """The first message that should not have come at this time, in words: one without a credit, for example."""
+    """Describes the first message that was delivered when it should not have been, such as without a credit."""
     sessions_ended: int = 0
-    """The number of sessions that ended while this listener used them."""
+    """The number of sessions that ended during a subscription."""
 
     @property
     def user_id(self) -> int:
@@ -110,7 +103,7 @@ class Listener:
 
     @property
     def reader(self) -> Client:
-        """The client with which it listens."""
+        """The client used to subscribe."""
         return self.client
 
     @property
@@ -118,7 +111,7 @@ class Listener:
         return self.told[-1].message.message_id if self.told else 0
 
     async def run(self, move_on_after: TimeLimit = trio.move_on_after) -> None:
-        """Listen until cancelled."""
+        """Subscribe until canceled, rotating through the transports."""
         for turn in count(self.first_way):
             way, before = WAYS[turn % len(WAYS)], len(self.told)
             try:
@@ -129,13 +122,12 @@ class Listener:
                 self.told_by[way] += len(self.told) - before
 
     async def stay(self, way: str, seconds: float, move_on_after: TimeLimit) -> None:
-        """Listen in one way for some time. Raises as ``listen`` does."""
+        """Run ``listen`` for at most ``seconds``."""
         with move_on_after(seconds):
             await self.listen(way)
 
     async def listen(self, way: str) -> None:
-        """Listen in one of ``WAYS``, until a node ends it. Raises ``NotDone``, ``SocketClosed``, and the errors of a
-        lost connection."""
+        """Receive messages over one of ``WAYS`` until the node disconnects. Raises one of ``LOST``."""
         await {"events": self._stream, "sync": self._poll, "socket": self._socket}[way]()
 
     async def _stream(self) -> None:
@@ -166,7 +158,7 @@ class Listener:
                     self._take(await socket.hear(), 0)
 
     def _take(self, news: bytes, credits_left: int) -> int:
-        """Keep the messages that a node has sent on a WebSocket. Returns their number."""
+        """Record the messages in a WebSocket frame and return their number."""
         events = missed_of(news).events
         if len(events) > credits_left and not self.violation:
             event = events[credits_left]
@@ -176,42 +168,41 @@ class Listener:
 
 
 class Listeners:
-    """All listeners of a run."""
+    """All subscribers of a run."""
 
     def __init__(self, listeners: Sequence[Listener], move_on_after: TimeLimit = trio.move_on_after) -> None:
         self._listeners = listeners
         self._move_on_after = move_on_after
         self.violation = ""
-        """The first violation, in words; empty if each listener got the right messages."""
+        """Describes the first delivery violation; empty if there is none."""
 
     @property
     def told(self) -> dict[str, int]:
-        """The number of messages that all listeners got, by way of listening."""
+        """The total number of messages received, by transport."""
         return {way: sum(listener.told_by[way] for listener in self._listeners) for way in WAYS}
 
     @property
     def sessions_ended(self) -> int:
-        """The number of sessions that ended while a listener used them."""
         return sum(listener.sessions_ended for listener in self._listeners)
 
     async def run(self) -> None:
-        """Listen until cancelled."""
+        """Run all subscribers until canceled."""
         async with trio.open_nursery() as nursery:
             for listener in self._listeners:
                 nursery.start_soon(listener.run, self._move_on_after)
 
     async def compare(self, members: Mapping[int, Client]) -> str:
-        """Read the logs of all chats, each through the client of a member, wait for the listeners to catch up, and look
-        for a fault. Returns in words which listener did not catch up in time, or an empty string."""
+        """Read each chat's log through a member, wait for the subscribers to catch up, and set ``violation``. Return an
+        error message on timeout, or an empty string."""
         logs = {}
         missing = "the logs of all chats were not read"
         with self._move_on_after(CATCH_UP_S):
             readers = dict(members)
-            for listener in self._listeners:  # a chat whose creation has an unknown outcome is known to them alone
+            for listener in self._listeners:  # finds chats whose creation had an unknown outcome
                 readers |= {chat.chat_id: listener.client for chat in (await listener.client.chats()).items}
             logs = {chat_id: await log_of(chat_id, client) for chat_id, client in readers.items()}
             for listener in self._listeners:
-                while missing := lacks(listener.told, listener.user_id, logs):  # noqa: ASYNC110 - nobody can tell us
+                while missing := lacks(listener.told, listener.user_id, logs):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(POLL_PAUSE_S)
         if logs:
             faults = [fault(listener.told, listener.user_id, logs) for listener in self._listeners]
@@ -219,7 +210,7 @@ class Listeners:
         return f"{missing} within {CATCH_UP_S:g} s after all faults healed" if missing else ""
 
     def write(self, path: Path) -> None:
-        """Write the messages that each listener got: one JSON object a line, with the user, the chat and a message."""
+        """Write the received messages as JSON Lines, each with its user and chat."""
         lines = [
             msgspec.json.encode(
                 {"user_id": str(listener.user_id), "chat_id": str(event.chat_id), "message": event.message}
@@ -231,7 +222,7 @@ class Listeners:
 
 
 async def log_of(chat_id: int, client: Client) -> list[Message]:
-    """All messages of a chat, read by a member."""
+    """Return all messages of a chat. ``client`` must be a member."""
     log: list[Message] = []
     while True:
         page = await client.read(chat_id, after=len(log), limit=PAGE_MAX_ITEMS)
@@ -241,7 +232,7 @@ async def log_of(chat_id: int, client: Client) -> list[Message]:
 
 
 class Stay(NamedTuple):
-    """A time in a chat: the sequence numbers of its first and its last message."""
+    """A membership interval, given by the sequence numbers of its first and last message."""
 
     first: int
     last: int
@@ -249,7 +240,7 @@ class Stay(NamedTuple):
 
 
 def stays_of(user_id: int, log: Sequence[Message]) -> list[Stay]:
-    """The times in which a user was a member of a chat."""
+    """Return a user's membership intervals in a chat."""
     stays: list[Stay] = []
     for message in log:
         if user_id in moved_by(Specified(*msgspec.structs.astuple(message))):
@@ -261,7 +252,7 @@ def stays_of(user_id: int, log: Sequence[Message]) -> list[Stay]:
 
 
 def lacks(told: Sequence[Event], user_id: int, logs: Logs) -> str:
-    """A message that a listener has not got yet, in words; empty if it has caught up."""
+    """Describe a message that the subscriber has not received yet; empty if it has caught up."""
     newest = {event.chat_id: event.message.seq for event in told}
     for chat_id, log in logs.items():
         last = max((stay.last for stay in stays_of(user_id, log)), default=0)
@@ -271,13 +262,12 @@ def lacks(told: Sequence[Event], user_id: int, logs: Logs) -> str:
 
 
 def words_of(user_id: int, event: Event) -> str:
-    """The beginning of every complaint: the listener, the message and its chat."""
+    """Return the common prefix of violation messages, which names the user, message and chat."""
     return f"user {user_id} was told of message {event.message.seq} of chat {event.chat_id}"
 
 
 def fault(told: Sequence[Event], user_id: int, logs: Logs) -> str:
-    """The first error in the messages that a listener got, in words; empty if there is none. The listener need not have
-    caught up."""
+    """Describe the first error in the received messages, which may be incomplete; empty if there is none."""
     stays = {chat_id: stays_of(user_id, log) for chat_id, log in logs.items()}
     newest: dict[int, int] = {}
     position = 0

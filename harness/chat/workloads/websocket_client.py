@@ -1,7 +1,7 @@
-"""A client's end of a WebSocket: each frame is a JSON text, in both directions (``docs/api.md``).
+"""A minimal WebSocket client that exchanges JSON text frames (``docs/api.md``).
 
-The client library listens by server-sent events, which need no credits. The harness checks that nodes respect credits,
-so it has a client of its own, which passes on everything that a node sends.
+The client library uses server-sent events, which have no credits. This client exposes every frame, so that the harness
+can check flow control.
 """
 
 from __future__ import annotations
@@ -30,20 +30,20 @@ READ_BYTES: Final = 64 * 1024
 
 
 class SocketClosed(Exception):
-    """The node has ended the WebSocket, or opened none. Its words are the reason."""
+    """The node closed the WebSocket or rejected the handshake; the message gives the reason."""
 
 
 class Socket:
-    """The client's end; the caller closes ``stream``."""
+    """A WebSocket client connection. The caller closes ``stream``."""
 
     def __init__(self, stream: trio.abc.Stream) -> None:
         self._stream = stream
         self._frames = WSConnection(ConnectionType.CLIENT)
         self._events: deque[Event] = deque()
-        self._text = ""  # of a frame that is not complete
+        self._text = ""  # the incomplete message so far
 
     async def open(self, user_id: int, path: str = "/v1/socket", *, token: str = "") -> None:
-        """Open the WebSocket, with a token in its session. Raises ``SocketClosed``."""
+        """Perform the handshake, authenticating with ``token`` if given. Raises ``SocketClosed``."""
         named = {"Authorization": f"Bearer {token}"} if token else user_header(user_id)
         headers = [(name.encode("ascii"), value.encode("ascii")) for name, value in named.items()]
         await self.send(Request(host="node", target=path, extra_headers=headers))
@@ -57,11 +57,11 @@ class Socket:
         await self.send(TextMessage(msgspec.json.encode(frame).decode("utf-8")))
 
     async def send(self, event: Event) -> None:
-        """Send any event of a WebSocket."""
+        """Send a raw WebSocket event."""
         await self._stream.send_all(self._frames.send(event))
 
     async def hear(self) -> bytes:
-        """The next JSON text. May be cancelled, and called again. Raises ``SocketClosed``."""
+        """Return the next JSON text. Safe to cancel. Raises ``SocketClosed``."""
         while True:
             event = await self.next()
             if isinstance(event, Ping):
@@ -75,7 +75,7 @@ class Socket:
                     return text.encode("utf-8")
 
     async def next(self) -> Event:
-        """The next event of any kind; ``CloseConnection`` at the end."""
+        """Return the next event of any kind, or ``CloseConnection`` at end of stream."""
         while not self._events:
             data = bytes(await self._stream.receive_some(READ_BYTES))
             if not data:
