@@ -1,16 +1,14 @@
-"""The actions on a simulated cluster. Its invariants are checked after each of them.
+"""The actions on a simulated cluster. The invariants are checked after each one.
 
-Theory of operation
--------------------
-*Disks.* A ``Persist`` batch is pending until ``flush`` makes it durable and reports it. In a crash pending batches are
-lost, except for a number of the oldest that the caller chooses: they reached the disk, but were not reported. The state
-machine comes back with any prefix of the entries that it had applied.
+*Disks.* A ``Persist`` batch is pending until ``flush`` makes it durable and reports it. A crash loses pending batches,
+except for a chosen number of the oldest, which reached the disk unreported. The state machine restarts with any prefix
+of its applied entries.
 
-*Snapshots.* The driver's part is simulated, too: pieces that the core asks for become messages on the links, pieces
-that arrive wait for ``store``, and an incomplete snapshot survives a crash up to its last sync.
+*Snapshots.* The driver is simulated too: requested chunks become messages, received chunks wait for ``store``, and a
+partial snapshot survives a crash up to its last sync.
 
-*Clocks.* Every tick moves a node's clock by ``TICK_MS``. ``elapse`` lets time pass for all nodes, with clocks that
-drift apart by at most ``DRIFT``; runs that use leases need it.
+*Clocks.* A tick advances a node's clock by ``TICK_MS``. ``elapse`` advances all clocks with a drift of at most
+``DRIFT``; runs with leases need it.
 """
 
 from __future__ import annotations
@@ -47,19 +45,19 @@ from impl.raft.messages import NOBODY, Base, InstallSnapshot, Message, NodeId
 from impl.raft.messages import Member as Named
 
 LINK_CAPACITY = 64
-"""Messages in flight on one directed link; the oldest is lost beyond it, as in a full socket of a dead connection."""
+"""The maximum messages in flight on a directed link; beyond it the oldest is dropped."""
 
 HISTORY_CAPACITY = 400
-"""Messages that can still be repeated long after they were delivered or lost."""
+"""The number of past messages kept for late duplicates."""
 
 RUNS_PER_INCARNATION = 1_000_000
-"""The distance between the run ids of two incarnations of a node: more than the restarts of any one."""
+"""The run id range of one incarnation; exceeds any number of restarts."""
 
 TICK_MS = 100
 """The time between two ticks, by the member's own clock."""
 
 DRIFT = 0.1
-"""The greatest error in the rate of a clock, as a fraction."""
+"""The maximum relative clock drift."""
 
 LEASE_SHARE = (1 - DRIFT) / (1 + DRIFT)
 """The rate of the slowest clock, as a fraction of the fastest clock's."""
@@ -67,7 +65,7 @@ LEASE_SHARE = (1 - DRIFT) / (1 + DRIFT)
 
 @dataclass(slots=True)
 class Actions(Judge):
-    """A cluster founded by ``size`` members numbered from 1; others may join."""
+    """A cluster with ``size`` initial members, numbered from 1. Others may join."""
 
     size: int
     core_class: type[Core] = Core
@@ -83,7 +81,7 @@ class Actions(Judge):
     snapshot_bytes: int = 64
     snapshot_chunk_bytes: int = 1024 * 1024
     lease_ms: int = 0
-    priorities: tuple[int, ...] = ()  # of the founding members; the others have the greatest
+    priorities: tuple[int, ...] = ()  # of the initial members; later ones get the highest
 
     cuts: set[tuple[NodeId, NodeId]] = field(default_factory=set)
     history: deque[Message] = field(default_factory=lambda: deque(maxlen=HISTORY_CAPACITY))
@@ -100,9 +98,9 @@ class Actions(Judge):
             self._add(i, 1, Base(configuration=self.founding))
 
     def _add(self, node_id: NodeId, incarnation: int, base: Base) -> Member:
-        """A node with a new data directory."""
+        """Add a node with an empty data directory."""
         priority = self.priorities[node_id - 1] if node_id <= len(self.priorities) else 2
-        run_id = 1 + (incarnation - 1) * RUNS_PER_INCARNATION  # drivers draw it: no two processes have the same
+        run_id = 1 + (incarnation - 1) * RUNS_PER_INCARNATION  # unique per process, like a driver's random id
         settings = self._settings(node_id, incarnation, run_id, priority)
         member = Member(node_id, self.core_class(settings, base=base))
         member.incarnation, member.priority, member.run_id = incarnation, priority, run_id
@@ -129,7 +127,7 @@ class Actions(Judge):
             snapshot_chunk_bytes=self.snapshot_chunk_bytes,
         )
 
-    # --- actions: one node -----------------------------------------------------------------------------------------
+    # --- Node actions ---
 
     def core(self, node_id: NodeId) -> Core:
         return self.members[node_id].core
@@ -142,8 +140,7 @@ class Actions(Judge):
             self._step(member, Tick(entropy, int(member.clock_ms)))
 
     def elapse(self, chance: random.Random, quarters: int = 4, paused: NodeId = NOBODY) -> None:
-        """Let quarters of a tick pass for all nodes, whose clocks drift within the bound. The process of ``paused``
-        misses its ticks, while its clock runs on."""
+        """Advance all clocks by ``quarters`` quarter ticks, with drift. Node ``paused`` misses its ticks."""
         self.journal.append(("elapse", quarters, paused))
         for _ in range(quarters):
             nodes = list(self.members.values())
@@ -156,7 +153,7 @@ class Actions(Judge):
                         self._step(member, Tick(chance.randrange(1 << 16), int(member.clock_ms)))
 
     def propose(self, node_id: NodeId, count: int = 1, size_bytes: int = 0) -> list[Token]:
-        """Propose ``count`` payloads that name their tokens and are filled up to ``size_bytes``."""
+        """Propose ``count`` payloads that contain their tokens, padded to ``size_bytes``."""
         tokens = [self._next_token + i for i in range(count)]
         self._next_token += count
         self.journal.append(("propose", node_id, tokens))
@@ -178,7 +175,7 @@ class Actions(Judge):
         self.journal.append(("unreachable", node_id, peer))
         self._step(self.members[node_id], Unreachable(peer))
 
-    # --- actions: the group ----------------------------------------------------------------------------------------
+    # --- Membership actions ---
 
     def _ask(self, node_id: NodeId) -> Token:
         token = self._next_token
@@ -196,8 +193,8 @@ class Actions(Judge):
         expected_term: int | None = None,
         renew: Sequence[NodeId] = (),
     ) -> Token:
-        """Ask a node for this configuration. Known members keep their incarnation; others, and those in ``renew``, are
-        named with the present one."""
+        """Request a configuration. Existing members keep their configured incarnation; new ones and those in ``renew``
+        get their current one."""
         token, core = self._ask(node_id), self.core(node_id)
         voters = sorted(voters)
         members = []
@@ -228,7 +225,7 @@ class Actions(Judge):
         return self.reconfigure(node_id, set(group.voters) - {who}, set(group.learners) - {who})
 
     def replace(self, node_id: NodeId, old: NodeId, new: NodeId) -> Token:
-        """A learner takes the place of a voter, in one change."""
+        """Replace a voter with a learner in a single change."""
         group = self.core(node_id).configuration
         return self.reconfigure(node_id, (set(group.voters) - {old}) | {new}, set(group.learners) - {new, old})
 
@@ -239,7 +236,7 @@ class Actions(Judge):
         return token
 
     def join(self, node_id: NodeId) -> None:
-        """Start a new node with an empty disk, which can be added to the group."""
+        """Start a new node with an empty disk, without adding it to the configuration."""
         self.journal.append(("join", node_id))
         for other in self.members:
             self.links[node_id, other] = []
@@ -248,7 +245,7 @@ class Actions(Judge):
         self._add(node_id, self._next_incarnation, Base())
 
     def wipe(self, node_id: NodeId) -> None:
-        """A node loses its disk, and restarts as a new incarnation."""
+        """Erase a node's disk and restart it as a new incarnation."""
         self.journal.append(("wipe", node_id))
         member = self.members[node_id]
         self.lost_disks[node_id, member.incarnation] = member.disk_entries
@@ -261,7 +258,7 @@ class Actions(Judge):
         self.reached["wipe"] += 1
 
     def lost_members(self) -> set[NodeId]:
-        """The nodes that some configuration still names with an incarnation whose disk is lost."""
+        """Return the nodes that some configuration still lists with a wiped incarnation."""
         groups = [self.configuration_at(len(self.committed)), *(m.core.configuration for m in self.members.values())]
         return {
             named.node_id
@@ -270,7 +267,7 @@ class Actions(Judge):
             if self.members[named.node_id].incarnation != named.incarnation
         }
 
-    # --- actions: snapshots ----------------------------------------------------------------------------------------
+    # --- Snapshot actions ---
 
     def compact(self, node_id: NodeId, index: int | None = None, keep: int = 0) -> None:
         """Make a snapshot at an applied index durable, and compact the log up to ``keep`` entries before it. Does
@@ -278,7 +275,7 @@ class Actions(Judge):
         member = self.members[node_id]
         index = member.applied if index is None else index
         if index <= max(member.snapshots, default=0):
-            return  # also while the state machine waits, behind a hung disk, for a snapshot that has replaced the log
+            return  # also if a hung disk delays restoring a snapshot that has replaced the log
         base = member.core.base_at(index)
         if not base.configuration.voters:
             return
@@ -291,7 +288,7 @@ class Actions(Judge):
         self.reached["compact"] += 1
 
     def store(self, node_id: NodeId, *, report: bool = True) -> None:
-        """The driver stores the oldest piece that has arrived, and reports it unless it is to crash before that."""
+        """Store the oldest received chunk. ``report=False`` simulates a crash before the core is notified."""
         member = self.members[node_id]
         if not member.to_store:
             return
@@ -347,10 +344,10 @@ class Actions(Judge):
             )
         )
 
-    # --- actions: disks --------------------------------------------------------------------------------------------
+    # --- Disk actions ---
 
     def flush(self, node_id: NodeId, batches: int | None = None) -> None:
-        """The oldest ``batches`` pending writes (all: None) become durable, and are reported."""
+        """Make the oldest ``batches`` pending writes (default: all) durable, and report them."""
         member = self.members[node_id]
         if member.full or member.hung:
             return
@@ -370,19 +367,19 @@ class Actions(Judge):
             self._step(member, Persisted(sequence - 1))
 
     def disk_space(self, node_id: NodeId, *, full: bool) -> None:
-        """The disk is full, and batches wait; or there is room again."""
+        """Mark a disk as full, which holds back its batches, or as free again."""
         self.journal.append(("disk_space", node_id, full))
         self.members[node_id].full = full
         if self.members[node_id].up:
             self._step(self.members[node_id], DiskSpace(full))
 
     def hang(self, node_id: NodeId, *, hung: bool = True) -> None:
-        """The disk stops reporting writes, without an error; or it reports them again."""
+        """Make a disk silently stop completing writes, or resume."""
         self.journal.append(("hang", node_id, hung))
         self.members[node_id].hung = hung
 
     def repair_disks(self) -> None:
-        """Make room on all disks, and let none of them hang."""
+        """Clear all disk-full and hang faults."""
         for member in self.members.values():
             if member.full:
                 self.disk_space(member.node_id, full=False)
@@ -390,7 +387,7 @@ class Actions(Judge):
                 self.hang(member.node_id, hung=False)
 
     def crash(self, node_id: NodeId, survive: int = 0, applied: int | None = None) -> None:
-        """Stop a node. ``survive`` pending batches reached the disk; the state machine comes back at ``applied``."""
+        """Crash a node. The oldest ``survive`` pending batches persist; the state machine restarts at ``applied``."""
         member = self.members[node_id]
         self.journal.append(("crash", node_id, survive, applied))
         for _ in range(min(survive, len(member.pending))):
@@ -399,7 +396,7 @@ class Actions(Judge):
         member.pending.clear()
         member.up = False
         member.applied = member.applied if applied is None else min(applied, member.applied)
-        member.proposals.clear()  # their clients get no answer
+        member.proposals.clear()  # their clients get no response
         member.reads.clear()
         member.lease_reads.clear()
         member.asked.clear()
@@ -412,7 +409,7 @@ class Actions(Judge):
         self.journal.append(("restart", node_id))
         member.run_id += 1
         base = member.disk_base
-        if member.applied < base.index:  # the driver rebuilds the state from the newest snapshot that the log fits to
+        if member.applied < base.index:  # like the driver, restore the newest snapshot that matches the log
             terms = {entry.index: entry.term for entry in member.disk_entries[base.index :]} | {base.index: base.term}
             fitting = [i for i, snapshot in member.snapshots.items() if terms.get(i) == snapshot.base.term]
             if not fitting:
@@ -440,7 +437,7 @@ class Actions(Judge):
         member.up = True
         self.reached["restart"] += 1
 
-    # --- actions: the network --------------------------------------------------------------------------------------
+    # --- Network actions ---
 
     def deliver(self, source: NodeId, target: NodeId, position: int = 0, *, keep: bool = False) -> Message:
         """Deliver one message of a link; ``keep`` leaves a copy of it in flight."""
@@ -463,7 +460,7 @@ class Actions(Judge):
         self.links[source, target].clear()
 
     def take(self, source: NodeId, target: NodeId, kind: type[Message] | None = None) -> Message:
-        """Take the newest message (of a kind) off a link, to be delivered by hand later: a delayed one."""
+        """Remove and return a link's newest message, optionally of one kind, for delayed delivery."""
         link = self.links[source, target]
         positions = [i for i, message in enumerate(link) if kind is None or isinstance(message, kind)]
         if not positions:
@@ -471,18 +468,18 @@ class Actions(Judge):
         return link.pop(positions[-1])
 
     def hand_over(self, message: Message) -> None:
-        """A message arrives, whether or not it is still in flight. At a node that is down it is lost."""
+        """Deliver a message whether or not it is in flight. It is lost if the target is down."""
         member = self.members[message.target]
         if member.up:
             self._step(member, Receive(message))
 
     def repeat(self, message: Message) -> None:
-        """A copy of an old message arrives, out of any order."""
+        """Deliver a duplicate of an old message."""
         self.journal.append(("repeat", message))
         self.hand_over(message)
 
     def cut(self, source: NodeId, target: NodeId) -> None:
-        """Lose all messages sent from source to target from now on. Those already in flight only wait."""
+        """Drop all future messages from ``source`` to ``target``. Messages in flight are only delayed."""
         self.journal.append(("cut", source, target))
         self.cuts.add((source, target))
 
@@ -501,7 +498,7 @@ class Actions(Judge):
         self.journal.append(("heal",))
         self.cuts.clear()
 
-    # --- one step --------------------------------------------------------------------------------------------------
+    # --- Stepping ---
 
     def _step(self, member: Member, event: Event) -> None:
         if not member.up:
@@ -552,10 +549,10 @@ class Actions(Judge):
         if len(link) > LINK_CAPACITY:
             del link[0]
 
-    # --- description -----------------------------------------------------------------------------------------------
+    # --- Diagnostics ---
 
     def describe(self) -> str:
-        """One line of state per member."""
+        """Return one line of state per member."""
         lines = []
         for node_id, member in self.members.items():
             core = member.core

@@ -1,38 +1,27 @@
-"""A disk in memory that guarantees what ``disk.Disk`` guarantees, and breaks everything else.
+"""An in-memory disk that provides the guarantees of ``disk.Disk`` and nothing more.
 
-Theory of operation
--------------------
-Every file has two contents. The *current* one is what reads show, like the system's cache. The *durable* one is what
-outlives a power loss. Writes and truncations change the current content at once and queue up as *pending*; ``sync``
-applies them to the durable one. Directories work the same way: making, renaming and removing names is pending until
-``sync_directory``. Syncing a file does not make its name durable.
+Every file has a *current* content, which reads see, and a *durable* content, which survives power loss. Writes and
+truncations are *pending* until ``sync``, and directory changes until ``sync_directory``. Syncing a file does not make
+its name durable.
 
-``crash(random)`` is a power loss. It returns a new disk that holds the durable state, and pending operations that were
-carried out by chance: for each file any subset of its pending operations, each write cut into pieces that survive one
-by one (down to single bytes or up to whole 4 KiB pages), so a later write may be there and an earlier one not; holes
-are filled with zeros or with rubbish; for each directory any subset of its pending operations. The old disk is left as
-it was, so one state can be crashed many times. ``kill`` is the end of the process only: handles and locks go, the
-current content stays, durable or not.
+``crash`` simulates power loss. It returns a new disk with the durable state plus a random subset of the pending
+operations, so one state can be crashed many times. Writes tear into pieces, from single bytes to 4 KiB pages, that
+survive independently; holes contain zeros or garbage. ``kill`` only ends the process.
 
-Faults are armed in advance and counted in operations from that moment, the first being 1:
+Faults are armed in advance:
 
-- ``fail_nth_write(n)``, ``fail_nth_sync(n)``: that write or sync raises EIO. A failed write leaves a part behind. A
-  failed sync makes some pending pieces durable, loses the others for good, and calls all of them clean, as Linux does:
-  reads still show them, and later syncs succeed without them. Truncations and changed names are not lost but delayed:
-  they are in the file system's journal, and the next sync that succeeds makes them durable.
-- ``capacity_bytes``: growth beyond it raises ENOSPC after what fits has been written or allocated. With
-  ``copies_on_write`` a write over old bytes takes room like any other, and only removing the file gives it back; the
-  worst that btrfs does with a file that was written as a whole.
-- ``flip_bit(path, offset, bit)``: both contents change.
-- ``power_off_after(n)``: n operations are carried out; the next one and every call after it raise ``PowerLost``. The
-  caller's own actions between the operations (acknowledging an entry, for example) have happened by then.
+- ``fail_nth_write``, ``fail_nth_sync``: raise EIO. A failed write is partial. As on Linux, a failed sync persists some
+  pending data, loses the rest and marks it all clean: reads still see it and later syncs succeed without it.
+  Truncations and name changes are journaled, so they are only delayed until the next successful sync.
+- ``capacity_bytes``: growth beyond it raises ENOSPC after writing or allocating what fits. With ``copies_on_write``
+  (the worst case of btrfs), overwrites also consume space until the file is removed.
+- ``flip_bit``: corrupts both contents.
+- ``power_off_after(n)``: after n more operations, every call raises ``PowerLost``.
 
-An *operation* is a call that changes something (reads do not count). ``operations`` counts them and ``observe``, if
-set, is called just before each with its number, name and path: a simulation may pause or slow down a node there, or
-end it by raising.
+An *operation* is a mutating call. ``operations`` counts them, and the ``observe`` callback receives each one's number,
+name and path beforehand, so that a simulation can pause a node there or end it by raising.
 
-Deterministic: chance comes from ``seed`` (what a failed write or sync leaves behind) and from the random number
-generator given to ``crash``.
+All randomness comes from ``seed`` (failed writes and syncs) and from the generator passed to ``crash``.
 """
 
 from __future__ import annotations
@@ -53,7 +42,7 @@ TEAR_BYTES = (1, 8, 512, 4096)
 #: No write is cut into more pieces than this, which bounds the time of a crash.
 MAX_PIECES = 256
 
-#: The share of pending operations that are carried out before a power loss.
+#: The share of pending operations that survive a power loss.
 SURVIVAL_RATES = (0.0, 0.1, 0.5, 0.9, 1.0)
 
 
@@ -82,14 +71,14 @@ class _File:
     current: bytearray = field(default_factory=bytearray)
     durable: bytearray = field(default_factory=bytearray)
     pending: list[_Write | _Truncate | _Allocate] = field(default_factory=list)
-    copied_bytes: int = 0  # of old content, written over and still taking room
+    copied_bytes: int = 0  # overwritten content that still takes space
 
 
 @dataclass
 class _Directory:
     current: dict[str, _Node] = field(default_factory=dict)
     durable: dict[str, _Node] = field(default_factory=dict)
-    pending: list[dict[str, _Node | None]] = field(default_factory=list)  # changes of names; None: removed
+    pending: list[dict[str, _Node | None]] = field(default_factory=list)  # name changes; None means removed
 
 
 _Node = _File | _Directory
@@ -119,7 +108,7 @@ def _apply_to_names(names: dict[str, _Node], change: dict[str, _Node | None]) ->
 
 
 def _pieces(write: _Write, random: Random) -> Iterator[_Write]:
-    """The write cut at multiples of a tear size, in file offsets."""
+    """Split a write at file offsets that are multiples of a random tear size."""
     step = max(random.choice(TEAR_BYTES), -(-len(write.data) // MAX_PIECES))
     start = 0
     while start < len(write.data):
@@ -129,7 +118,7 @@ def _pieces(write: _Write, random: Random) -> Iterator[_Write]:
 
 
 def _surviving_content(file: _File, random: Random) -> bytearray:
-    """The durable content after a power loss: any subset of the pending operations was carried out."""
+    """Return the durable content with a random subset of the pending operations applied."""
     rate = random.choice(SURVIVAL_RATES)
     fill: Callable[[int], bytes] = random.choice((bytes, random.randbytes))
     content = bytearray(file.durable)
@@ -140,7 +129,7 @@ def _surviving_content(file: _File, random: Random) -> bytearray:
                     _apply_to_content(content, piece, fill)
         elif random.random() < rate:
             _apply_to_content(content, operation, fill)
-    # The new size may get through without the data.
+    # The new size may persist without the data.
     if len(content) < len(file.current) and random.random() < rate / 2:
         content.extend(fill(len(file.current) - len(content)))
     return content
@@ -160,18 +149,18 @@ def _after_power_loss(node: _Node, random: Random) -> _Node:
 
 
 class SimulatedDisk:
-    """Implements ``disk.Disk``. Relative and absolute paths mean the same: all begin at the one root."""
+    """Implements ``disk.Disk`` in memory. Relative paths start at the root."""
 
     def __init__(self, seed: int = 0, *, capacity_bytes: int | None = None, copies_on_write: bool = False) -> None:
-        self.capacity_bytes = capacity_bytes  # of all file contents together; may be changed at any time
+        self.capacity_bytes = capacity_bytes  # total for all files; may be changed at any time
         self.copies_on_write = copies_on_write
         self.operations = 0
-        self.failures = 0  # errors raised because of an armed fault or of a full disk
+        self.failures = 0  # errors raised by armed faults or a full disk
         self.observe: Callable[[int, str, Path], None] | None = None
         self._random = Random(seed)
         self._root = _Directory()
         self._locks: dict[str, SimulatedLock] = {}
-        self._process = 0  # counts kills: handles of an earlier process are dead
+        self._process = 0  # incremented by kill() to invalidate handles
         self._powered = True
         self._writes_to_failure = 0  # 0: no failure is armed
         self._syncs_to_failure = 0
@@ -185,7 +174,7 @@ class SimulatedDisk:
     # Faults
 
     def crash(self, random: Random) -> SimulatedDisk:
-        """The disk after a power loss, with no fault armed. This one is left as it was."""
+        """Return a copy of this disk after a power loss, with no fault armed."""
         disk = SimulatedDisk(
             random.getrandbits(64), capacity_bytes=self.capacity_bytes, copies_on_write=self.copies_on_write
         )
@@ -195,24 +184,24 @@ class SimulatedDisk:
         return disk
 
     def kill(self) -> None:
-        """End the process that uses the disk, with the power on: its handles and locks go, all content stays."""
+        """Simulate a process exit: invalidate handles and release locks, but keep all content."""
         self._process += 1
         self._locks.clear()
 
     def fail_nth_write(self, n: int) -> None:
-        """From now on, the nth write to a file (from 1) raises EIO; the ones after it work."""
+        """Make only the nth write from now (starting at 1) raise EIO."""
         self._writes_to_failure = n
 
     def fail_nth_sync(self, n: int) -> None:
-        """From now on, the nth sync of a file or directory (from 1) raises EIO; the ones after it work."""
+        """Make only the nth file or directory sync from now (starting at 1) raise EIO."""
         self._syncs_to_failure = n
 
     def power_off_after(self, n: int) -> None:
-        """From now on, carry out n operations (0 or more), and raise ``PowerLost`` at the next and ever after."""
+        """Allow ``n`` more operations, then raise ``PowerLost`` from the next one and all later calls."""
         self._operations_to_power_off = n
 
     def flip_bit(self, path: Path, offset: int, bit: int) -> None:
-        """Flip one bit (0 to 7) of a byte. ``IndexError`` beyond the end of the file."""
+        """Flip one bit (0 to 7) of a byte. Raises ``IndexError`` past the end of the file."""
         file = self._file(path)
         file.current[offset] ^= 1 << bit
         if offset < len(file.durable):
@@ -270,7 +259,7 @@ class SimulatedDisk:
         self._change_names(self._directory(old.parent), {old.name: None, new.name: node})
 
     def _move(self, old: Path, new: Path, node: _Node) -> None:
-        """Move to another directory. Durable at once: a file system's journal never leaves half a move behind."""
+        """Move to another directory, atomically and durably, as a journaling file system does."""
         source, target = self._directory(old.parent), self._directory(new.parent)
         if new.name in target.current:
             raise _error(errno.EEXIST, new)
@@ -310,14 +299,14 @@ class SimulatedDisk:
         lock = self._locks[key] = SimulatedLock(self, key)
         return lock
 
-    # For the handles
+    # Used by file handles
 
     def _check_power(self) -> None:
         if not self._powered:
             raise PowerLost
 
     def _begin(self, operation: str, path: Path) -> None:
-        """Before each operation: lose the power, or count the operation and call ``observe``."""
+        """Start an operation: raise ``PowerLost`` if due, otherwise count it and call ``observe``."""
         if self._operations_to_power_off is not None:
             if self._operations_to_power_off == 0:
                 self._powered = False
@@ -337,7 +326,7 @@ class SimulatedDisk:
                 data = data[: self._random.randrange(len(data) + 1)]
         if self.capacity_bytes is not None:
             free_bytes = max(self.capacity_bytes - self.used_bytes, 0)
-            in_place = len(file.current) - offset  # less than 0 where a hole is left
+            in_place = len(file.current) - offset  # negative if the write leaves a hole
             room = max(free_bytes + (min(in_place, 0) if self.copies_on_write else in_place), 0)
             if len(data) > room:
                 error = errno.ENOSPC
@@ -424,7 +413,7 @@ class SimulatedDisk:
 
 
 class SimulatedFile:
-    """An open file of a ``SimulatedDisk``; dead once the process that opened it has been killed."""
+    """An open file of a ``SimulatedDisk``; invalid after ``kill``."""
 
     def __init__(self, disk: SimulatedDisk, path: Path, file: _File) -> None:
         self._disk = disk
@@ -469,7 +458,7 @@ class SimulatedLock:
 
 
 def _error(number: int, path: Path) -> OSError:
-    return OSError(number, os.strerror(number), str(path))  # becomes FileNotFoundError and the like by itself
+    return OSError(number, os.strerror(number), str(path))  # OSError picks the subclass, such as FileNotFoundError
 
 
 def _parts(path: Path) -> tuple[str, ...]:

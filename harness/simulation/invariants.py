@@ -1,9 +1,7 @@
 """The invariants of a simulated cluster, checked after every step of a ``World``.
 
-Theory of operation
--------------------
 All checks are exact and incremental: each step is compared with what earlier steps established, so that a long run
-costs no more per step than a short one. The judge counts quorums with its own code, not with the core's. The
+costs no more per step than a short one. The checker counts quorums with its own code, not with the core's. The
 invariants of single members (``impl.raft.invariants``) are checked, too.
 
     election_safety            at most one leader in a term (paper 5.2)
@@ -23,15 +21,15 @@ invariants of single members (``impl.raft.invariants``) are checked, too.
     match_is_true              a follower's disk holds the entries up to its match index
     linearizable_reads         a read is released at no less than the commit index when it was asked (dissertation 6.4)
     confirmed_reads            before that, a majority has heard the leader in a round begun after it was asked (6.4)
-    leases_are_true            lease reads are linearizable, too, as long as clocks keep to the stated bound
+    leases_are_true            lease reads are linearizable, too, as long as clocks stay within the drift bound
     configuration_in_force     every member uses the latest configuration in its log, also after a truncation (6)
     joint_consensus            voters change only through a joint configuration of the old and the new ones (6)
     change_is_of_this_group    a change starts from the configuration that its operator had seen
     one_change_at_a_time       and only once the change before and an entry of the leader's own term are committed
-    snapshot_holds_the_prefix  a log begins behind committed entries, with their last term, configuration and state
-    honest_outcomes            one answer for each request; refused and lost proposals never commit
-    losses_are_true            no member is said to have lost entries that its disk holds
-    quiescence                 when all messages arrive, the members fall silent
+    snapshot_holds_the_prefix  a log begins after committed entries, with their last term, configuration and state
+    honest_outcomes            one response for each request; refused and lost proposals never commit
+    losses_are_true            no member is reported to have lost entries that its disk holds
+    quiescence                 when all messages arrive, the members stop sending
     caught_up_before_it_votes  a new voter has nearly all of the log (4.2.1)
     handed_over_whole          the target of a transfer has all of the leader's log, durable (3.10)
     told_to_stand              and stands for election at once, without a pre-vote (3.10)
@@ -41,10 +39,10 @@ invariants of single members (``impl.raft.invariants``) are checked, too.
                                request forgotten
 
 *History.* ``disk_entries`` and ``written_entries`` of a member begin at index 1, even after a compaction: the entries
-up to a base are the committed prefix, which the judge knows. A core that starts gets only what a real disk holds.
+up to a base are the committed prefix, which the checker knows. A core that starts gets only what a real disk holds.
 
-*Incarnations.* A member that loses its disk comes back as another incarnation. For the group the earlier one is down
-for ever. ``lost_disks`` keeps the entries that it had made durable, since the group may still count its
+*Incarnations.* A member that loses its disk comes back as another incarnation. To the cluster, the old one is down
+forever. ``lost_disks`` keeps the entries that it had made durable, since the cluster may still count its
 acknowledgements.
 """
 
@@ -96,7 +94,7 @@ def majority_of(voters: Collection[NodeId], agreeing: Collection[NodeId]) -> boo
 
 
 def decides(configuration: Configuration, agreeing: Iterable[NodeId]) -> bool:
-    """Section 6: a majority of the voters, and of the outgoing ones, too, while there are any."""
+    """Return whether ``agreeing`` is a quorum: a majority of the voters and of any outgoing voters (section 6)."""
     agreed = set(agreeing)
     if configuration.outgoing and not majority_of(configuration.outgoing, agreed):
         return False
@@ -105,32 +103,32 @@ def decides(configuration: Configuration, agreeing: Iterable[NodeId]) -> bool:
 
 @dataclass(slots=True)
 class Judge:
-    """The facts that earlier steps have established, and the checks of one step against them."""
+    """Checks each step against the facts that earlier steps established."""
 
     members: dict[NodeId, Member] = field(init=False)
     links: dict[tuple[NodeId, NodeId], list[Message]] = field(init=False)
     founding: Configuration = field(init=False, default_factory=Configuration)
-    reached: Counter[str] = field(init=False, default_factory=Counter)  # events seen: a test that saw none is void
+    reached: Counter[str] = field(init=False, default_factory=Counter)  # coverage: event counts
     clock: int = field(init=False, default=0)  # steps
     votes: dict[tuple[int, NodeId], NodeId] = field(init=False, default_factory=dict)  # by term and voter, durable
-    ballots: dict[tuple[int, NodeId, int], NodeId] = field(init=False, default_factory=dict)  # and by incarnation, ever
-    rounds: dict[tuple[NodeId, int, int], int] = field(init=False, default_factory=dict)  # (leader, term, round): begun
+    ballots: dict[tuple[int, NodeId, int], NodeId] = field(init=False, default_factory=dict)  # also by incarnation
+    rounds: dict[tuple[NodeId, int, int], int] = field(init=False, default_factory=dict)  # (leader, term, round): step
     # By leader and term: the newest round that each member, by incarnation, has heard of.
     hearing: dict[tuple[NodeId, int], dict[tuple[NodeId, int], int]] = field(init=False, default_factory=dict)
     leaders: dict[int, NodeId] = field(init=False, default_factory=dict)  # by term, ever
-    known: dict[tuple[int, int], tuple[int, bytes]] = field(init=False, default_factory=dict)  # (index, term): before
+    known: dict[tuple[int, int], tuple[int, bytes]] = field(init=False, default_factory=dict)  # by (index, term)
     committed: list[Entry] = field(init=False, default_factory=list)
     commit_terms: list[int] = field(init=False, default_factory=list)  # of the member that was first to commit it
     states: list[bytes] = field(init=False, default_factory=lambda: [b"\0" * STATE_BYTES])  # after each committed entry
     configurations: list[tuple[int, Configuration]] = field(init=False, default_factory=list)  # committed
     deciding: Configuration = field(init=False, default_factory=Configuration)  # by which the last entry was committed
     lost_disks: dict[tuple[NodeId, int], list[Entry]] = field(init=False, default_factory=dict)  # by incarnation
-    acknowledged: dict[Token, int] = field(init=False, default_factory=dict)  # applied where it was accepted: index
-    never: set[Token] = field(init=False, default_factory=set)  # proposals that a client was told never happen
+    acknowledged: dict[Token, int] = field(init=False, default_factory=dict)  # log index, once applied
+    never: set[Token] = field(init=False, default_factory=set)  # proposals reported as refused or lost
     refused: dict[Token, str] = field(init=False, default_factory=dict)
     released: dict[Token, int] = field(init=False, default_factory=dict)  # reads: the index of their release
     completed: dict[Token, int] = field(init=False, default_factory=dict)  # changes and transfers
-    _before: Configuration = field(init=False, default_factory=Configuration)  # of the member that steps, before it
+    _before: Configuration = field(init=False, default_factory=Configuration)  # the stepping member's, before the step
 
     def configuration_at(self, index: int) -> Configuration:
         """The configuration in force after the committed entry ``index``."""
@@ -139,7 +137,7 @@ class Judge:
     def describe(self) -> str:
         raise NotImplementedError
 
-    # --- writes ----------------------------------------------------------------------------------------------------
+    # --- Writes ---
 
     def _check_persist(self, member: Member, effects: Effects) -> None:
         core, batch = member.core, effects.persist
@@ -181,7 +179,7 @@ class Judge:
             )
 
     def _begin_history(self, history: list[Entry], base: Base) -> list[Entry]:
-        """Let a log begin after ``base``: the entries before are the committed prefix. Returns the dropped entries."""
+        """Replace the entries up to ``base`` with the committed prefix, and return the dropped entries."""
         dropped: list[Entry] = []
         if base.index and history[base.index - 1 : base.index] != self.committed[base.index - 1 : base.index]:
             dropped = history[base.index :]
@@ -191,15 +189,15 @@ class Judge:
         return dropped
 
     def _lose(self, entries: Iterable[Entry]) -> None:
-        """A member drops entries: the committed ones among them must still be on enough other disks."""
+        """Check that committed entries that a member drops remain on enough other disks."""
         for old in entries:
             if old.index <= len(self.committed) and self.committed[old.index - 1] == old:
                 self.reached["committed entry replaced at a minority"] += 1
                 self._check_durable(old)
 
     def _check_base(self, member: Member, base: Base, *, of_log: bool = False) -> None:
-        """A base stands for committed entries and has the right configuration. Only in the log of a node that has just
-        joined may the configuration be empty."""
+        """Check that a base covers only committed entries and has the right configuration. Only the log of a newly
+        joined node may have an empty one."""
         if base.index > len(self.committed):
             raise Violation("snapshot_holds_the_prefix", f"node {member.node_id}: {base} is not committed")
         if base.index and base.term != self.committed[base.index - 1].term:
@@ -209,7 +207,7 @@ class Judge:
             raise Violation("snapshot_holds_the_prefix", f"{base}: not {self.configuration_at(base.index)}")
 
     def _check_configuration(self, member: Member, effects: Effects) -> None:
-        """The configuration in force at a member, and the entries by which a leader changes it."""
+        """Check a member's active configuration and, for a leader, its configuration changes."""
         core = member.core
         if effects.persist is None:
             return
@@ -251,7 +249,7 @@ class Judge:
                 )
 
     def _check_caught_up(self, leader: Member, old: Configuration, new: Configuration) -> None:
-        """A new voter has all of its leader's log but one batch, on the disk of the incarnation that votes (4.2.1)."""
+        """Check that each new voter's disk lags the leader's log by at most one batch (4.2.1)."""
         needed = len(leader.written_entries) - 1 - leader.core.settings.max_entries_per_append
         for named in new.members:
             if named.node_id in old.voters or named.node_id not in new.voters:
@@ -263,7 +261,7 @@ class Judge:
             if needed > 0 and disk[needed - 1 : needed] != leader.written_entries[needed - 1 : needed]:
                 raise Violation("caught_up_before_it_votes", f"node {named.node_id} has {len(disk)} of {needed}")
 
-    # --- leaders ---------------------------------------------------------------------------------------------------
+    # --- Leaders ---
 
     def _check_role(self, member: Member, before: View) -> None:
         core = member.core
@@ -321,12 +319,12 @@ class Judge:
             message.term,
             message.source,
         ):
-            began = self.rounds.get((message.source, message.term, message.round), 0)  # 0: a piece came first
+            began = self.rounds.get((message.source, message.term, message.round), 0)  # 0: a chunk came first
             hearing = self.hearing.setdefault((message.source, message.term), {})
             name = (member.node_id, member.incarnation)
             hearing[name] = max(began, hearing.get(name, 0))
 
-    # --- messages --------------------------------------------------------------------------------------------------
+    # --- Messages ---
 
     def _check_sends(self, member: Member, effects: Effects) -> None:
         """Check each message against the current content of the disk."""
@@ -334,7 +332,7 @@ class Judge:
         for message in effects.send:
             term_said = message.term
             if isinstance(message, ReadIndex | ReadIndexResponse):
-                continue  # their term decides nothing
+                continue  # their term is irrelevant
             votes_for = length_said = 0
             if isinstance(message, RequestVote):
                 term_said -= message.pre_vote
@@ -350,7 +348,7 @@ class Judge:
                 raise Violation("durable_before_said", f"{message} while the disk has {disk}")
             if votes_for and disk.term == term_said and disk.voted_for != votes_for:
                 raise Violation("durable_before_said", f"{message} while the disk has {disk}")
-            # A request that waited for the disk may come out after the log was replaced: then it is an old message.
+            # A request delayed by the disk may be sent after the log was replaced; it is then merely stale.
             outdated = isinstance(message, RequestVote) and (length_said, message.last_log_term) != (
                 member.core.log.last_index,
                 member.core.log.last_term,
@@ -365,8 +363,7 @@ class Judge:
                     raise Violation("durable_before_said", f"{message} while the disk has {disk}")
 
     def _check_handed_over(self, member: Member, message: TimeoutNow) -> None:
-        """The target of a transfer has all of the leader's log on its disk (3.10). A leader that has been removed asks
-        another without that condition."""
+        """Check that a transfer's target has the leader's entire log on disk (3.10). A removed leader is exempt."""
         target = self.members[message.target]
         disk = target.disk_entries
         for named in member.core.configuration.members:
@@ -388,7 +385,7 @@ class Judge:
                 if said != there and length <= len(log):
                     raise Violation("acknowledged_matches", f"{message}: term {there} here, {said} at the leader")
 
-    # --- commits ---------------------------------------------------------------------------------------------------
+    # --- Commits ---
 
     def _check_commit(self, member: Member, before: View) -> None:
         core = member.core
@@ -431,8 +428,8 @@ class Judge:
                     )
 
     def _holders(self, entry: Entry, group: Configuration) -> list[NodeId]:
-        """The members whose disks hold an entry, in the incarnations that the configuration names, and have no pending
-        write that would cut it."""
+        """Return the members whose configured incarnation has ``entry`` on disk, with no pending write that would
+        truncate it."""
         holders = []
         for named in group.members:
             member = self.members[named.node_id]
@@ -446,13 +443,13 @@ class Judge:
         return holders
 
     def _check_durable(self, entry: Entry) -> None:
-        """A committed entry stays on enough disks that no candidate without it can win."""
+        """Check that a committed entry is on enough disks that no candidate without it can win."""
         groups = (self.configuration_at(len(self.committed)), self.deciding)
         if not any(decides(group, self._holders(entry, group)) for group in groups):
             holders = self._holders(entry, groups[0])
             raise Violation("committed_is_durable", f"{entry} is committed, but on the disks of {holders} only")
 
-    # --- answers to clients ----------------------------------------------------------------------------------------
+    # --- Client responses ---
 
     def _check_outcomes(self, member: Member, event: Event, effects: Effects) -> None:
         answered: list[Token] = []
@@ -533,14 +530,14 @@ class Judge:
                 raise Violation("losses_are_true", f"node {leader.node_id} says that node {peer} has lost entries")
 
     def _check_guard(self, member: Member, before: View, asked: Reconfigure) -> None:
-        """A change that was meant for another configuration is refused."""
+        """Check that a change based on a different configuration is refused."""
         same_index = asked.expected_index == before.configuration_index
         same_term = asked.expected_term in (ANY_COMMITTED, before.configuration_term)
         if not (same_index and same_term) and asked.token in member.asked:
             at = f"{before.configuration_index} of term {before.configuration_term}"
             raise Violation("change_is_of_this_group", f"{asked} is taken at {at}")
 
-    # --- applied entries -------------------------------------------------------------------------------------------
+    # --- Applied entries ---
 
     def _check_apply(self, member: Member, effects: Effects) -> None:
         for entry in effects.apply:
@@ -550,7 +547,7 @@ class Judge:
             if len(member.disk_entries) < entry.index or member.disk_entries[entry.index - 1] != entry:
                 raise Violation("durable_before_applied", f"node {member.node_id} applies {entry}")
             for token, term in member.proposals.pop(entry.index, ()):
-                if term != entry.term:  # another leader's entry stands where this one was accepted: certainly lost
+                if term != entry.term:  # overwritten by another leader's entry, so certainly lost
                     self.reached["proposal lost"] += 1
                     self.never.add(token)
                 elif token_of(entry) != token:
@@ -575,7 +572,7 @@ class Judge:
         member.state = state_of(base, snapshot.content) or b""
         self._check_state(member)
         for index in [index for index in member.proposals if index <= base.index]:
-            del member.proposals[index]  # the snapshot has their outcome: their clients ask again
+            del member.proposals[index]  # the outcome is inside the snapshot; clients retry
         self.reached["restore"] += 1
 
     def _apply_to_state(self, member: Member, effects: Effects) -> None:
@@ -588,7 +585,7 @@ class Judge:
         if member.state != self.states[member.applied]:
             raise Violation("state_machine_safety", f"node {member.node_id} has another state after {member.applied}")
 
-    # --- disks -----------------------------------------------------------------------------------------------------
+    # --- Disks ---
 
     def _make_durable(self, member: Member) -> int:
         batch = member.pending.popleft()

@@ -1,18 +1,13 @@
-"""Nodes in one process, in virtual time: real ``ChatNode`` objects over links in memory and simulated disks.
+"""Runs real ``ChatNode`` objects in one process, in virtual time, over ``memory_network`` and simulated disks.
 
-Theory of operation
--------------------
-The node itself is the production code; everything below it is simulated. Time is trio's mock clock, so a test of an
-election takes milliseconds; disk work runs in place, because threads know nothing of virtual time.
+Time is trio's mock clock, so an election takes milliseconds. Disk work runs inline, because threads do not follow
+virtual time.
 
-The links between the nodes are described in ``memory_network``.
+``stop`` shuts a node down gracefully. ``crash`` simulates power loss: the disk keeps what was synced and a random part
+of the rest, and the database may lose the tail of its journal. Both cancel the node's requests.
 
-*The end of a node.* ``stop`` is an orderly end: log and database are closed, which syncs them. ``crash`` is a power
-cut: the disk keeps what was synced and a random part of the rest, and the database may lose a random part of the end of
-its journal. Both are copied before anything is closed. Requests in progress at the node end with it.
-
-*Determinism.* Chance comes from the seed. ``virtually`` runs a scene with trio's scheduler seeded as well, and then a
-seed gives the same messages at the same times, byte by byte.
+All randomness comes from the seed. Under ``virtually``, which also seeds trio's scheduler, a seed reproduces the same
+messages at the same times.
 """
 
 from __future__ import annotations
@@ -40,20 +35,20 @@ from impl.storage.identity import Identity
 from impl.storage.initialization import format_directory
 
 SETTINGS: dict[str, Any] = {"check_invariants": True, "tick_ms": 20, "heartbeat_ticks": 3, "election_ticks": 15}
-"""Defaults, which a test may override: the times of a real node, in half as many ticks."""
+"""Default node settings: the production timeouts with half as many ticks."""
 
 SEGMENT_BYTES = 64 * 1024
 """The size of the first segment; small, because simulated disks copy what is written."""
 
 TEARABLE_JOURNAL_BYTES = 4_000_000
-"""SQLite copies its journal into the database when it holds 1000 pages of 4 KiB. A shorter journal was never copied, so
-a power cut may remove any part of its end."""
+"""SQLite checkpoints its journal at 1000 pages of 4 KiB. A shorter journal was never checkpointed, so a power loss may
+truncate it anywhere."""
 
 T = TypeVar("T")
 
 
 class InPlace:
-    """Runs blocking work in the calling task, in the middle of a delay in virtual time: a disk as slow as wanted."""
+    """Runs blocking work in the calling task, halfway through a virtual delay that simulates disk latency."""
 
     def __init__(self, delay_s: float = 0.0) -> None:
         self.delay_s = delay_s
@@ -67,8 +62,7 @@ class InPlace:
 
 
 class MemoryCluster(MemoryNetwork):
-    """``count`` founding members and the nodes that join them, their links and their disks. ``settings`` go into every
-    node's configuration."""
+    """A cluster with ``count`` initial members, which others may join. ``settings`` go into every node's config."""
 
     def __init__(
         self,
@@ -86,14 +80,14 @@ class MemoryCluster(MemoryNetwork):
         self.disks = {node_id: SimulatedDisk(node_id) for node_id in range(1, MAX_NODES + 1)}
         self.disk_speeds = {node_id: InPlace() for node_id in range(1, MAX_NODES + 1)}
         self.joiners_dial = False
-        """Whether nodes that join have the founders' addresses in their configurations."""
+        """Whether joining nodes are configured with the initial members' addresses."""
         self.has_accounts = True
-        """Whether the group counts as founded by a release that has accounts."""
+        """Whether the cluster appears bootstrapped by a release that has accounts."""
         self._directory_ids = Random(f"{seed} directories")
         self.observe_stamp: Callable[[int], None] | None = None
-        """Called with the node's id when it stamps a write, between its arrival and its proposal."""
+        """Called with the node's id when it timestamps a write, before proposing it."""
         self.clocks_ahead_ms: dict[int, int] = {}
-        """The errors of the nodes' clocks; 0 for a node that is not listed."""
+        """Clock offset by node; the default is 0."""
         self._scopes: dict[int, trio.CancelScope] = {}
         self._ended: dict[int, trio.Event] = {}
         self._requests: dict[int, set[trio.CancelScope]] = {}
@@ -113,7 +107,7 @@ class MemoryCluster(MemoryNetwork):
         )
 
     def format(self, node_id: int) -> None:
-        """Format the disk of a founding member, or of a node that is to be added."""
+        """Format the disk of an initial member or a joining node."""
         founding_base = Base(configuration=founding(tuple(range(1, self.count + 1))))
         joins = node_id > self.count
         incarnation = self.random.getrandbits(62) + 2 if joins else 1
@@ -129,13 +123,13 @@ class MemoryCluster(MemoryNetwork):
         )
 
     def wipe(self, node_id: int) -> None:
-        """A node that is down loses its disk."""
+        """Erase the disk of a stopped node."""
         self.disks[node_id] = SimulatedDisk(self.random.getrandbits(32))
         for file in self.folder.glob(f"node-{node_id}.db*"):
             file.unlink()
 
     def member(self, node_id: int) -> Member:
-        """A running node, as a change of the group names it."""
+        """Return a running node's entry for a configuration change."""
         status = self.nodes[node_id].status()
         return Member(node_id, status.incarnation, "127.0.0.1:2", status.url)
 
@@ -152,7 +146,7 @@ class MemoryCluster(MemoryNetwork):
             clock_ms=clock_ms,
             database=self._database(node_id),
             run_blocking=self.disk_speeds[node_id],
-            run_id=self.random.getrandbits(RUN_ID_BITS),  # it travels with forwarded commands
+            run_id=self.random.getrandbits(RUN_ID_BITS),  # sent with forwarded commands
             monotonic_ms=lambda: int(trio.current_time() * 1000),
         )
         scope = trio.CancelScope()
@@ -173,7 +167,7 @@ class MemoryCluster(MemoryNetwork):
         return node
 
     async def stop(self, node_id: int) -> None:
-        """Shut a node down in order: pending writes are synced, the files are closed."""
+        """Shut a node down gracefully, syncing and closing its files."""
         self.nodes.pop(node_id)
         for request in self._requests.pop(node_id):
             request.cancel()
@@ -184,7 +178,7 @@ class MemoryCluster(MemoryNetwork):
             other.raft.on_loss(node_id)
 
     async def crash(self, node_id: int) -> None:
-        """Cut the power of a node: its memory is gone, and what was not synced is in doubt."""
+        """Simulate power loss on a node; unsynced data may be lost."""
         disk = self.disks[node_id].crash(self.random)
         database, journal = self._database(node_id), self._database(node_id).with_suffix(".db-wal")
         pages = database.read_bytes()
@@ -203,11 +197,11 @@ class MemoryCluster(MemoryNetwork):
         return self.folder / f"node-{node_id}.db"
 
     async def request(self, node_id: int, command: Command, timeout_s: float) -> Reply:
-        """One command through one node, as a client sees it: when the node ends, the outcome is unknown."""
+        """Execute a command on a node. Raises ``OutcomeUnknown`` if the node stops meanwhile."""
         return await self.while_up(node_id, lambda: self.nodes[node_id].execute(command, timeout_s=timeout_s))
 
     async def while_up(self, node_id: int, work: Callable[[], Awaitable[T]]) -> T:
-        """Run a request to a node; if the node ends meanwhile, the outcome is unknown."""
+        """Run ``work`` as a request to a node. Raises ``OutcomeUnknown`` if the node stops meanwhile."""
         scope = trio.CancelScope()
         requests = self._requests[node_id]
         requests.add(scope)
@@ -228,8 +222,8 @@ class MemoryCluster(MemoryNetwork):
         through: ChatNode | None = None,
         timeout_s: float = 5.0,
     ) -> int:
-        """Change the group through any node, starting from the members that its leader lists, as an operator does.
-        Nodes are added as learners. Returns the index of the new configuration."""
+        """Change the membership through any node, as an operator would, and return the new configuration's index. Nodes
+        are added as learners."""
         node = through or await self.leader()
         view = await node.cluster(timeout_s=timeout_s)
         members = {one.node_id: Member(one.node_id, one.incarnation, one.peer, one.url) for one in view.members}
@@ -244,7 +238,7 @@ class MemoryCluster(MemoryNetwork):
         )
 
     async def join(self, node_id: int, *, votes: bool = True) -> ChatNode:
-        """Format and start a node, add it to the group, and make it a voter once it has caught up."""
+        """Format and start a node and add it to the cluster; with ``votes``, promote it once it has caught up."""
         self.format(node_id)
         node = await self.start(node_id)
         await self.change(add=[node_id])
@@ -279,7 +273,7 @@ class MemoryCluster(MemoryNetwork):
                 await trio.sleep(0.02)
 
     def digests(self) -> dict[int, str]:
-        """The digest of each node's state machine, in 64 hex digits."""
+        """Return each node's state machine digest, as 64 hex digits."""
         return {node_id: node.raft.machine.digest() for node_id, node in sorted(self.nodes.items())}
 
     @asynccontextmanager
@@ -296,12 +290,12 @@ class MemoryCluster(MemoryNetwork):
 
 
 async def ask(node: ChatNode, command: Command, timeout_s: float = 3.0) -> Reply:
-    """One command through one node."""
+    """Execute a command on a node."""
     return await node.execute(command, timeout_s=timeout_s)
 
 
 def virtually(scene: Callable[[trio.testing.MockClock], Awaitable[T]], seed: int = 0) -> T:
-    """Run a scene in virtual time, with trio's choice among runnable tasks drawn from the seed."""
+    """Run ``scene`` in virtual time, with trio's scheduler seeded by ``seed``."""
     clock = trio.testing.MockClock(autojump_threshold=0)
     was_deterministic = scheduler._ALLOW_DETERMINISTIC_SCHEDULING
     scheduler._ALLOW_DETERMINISTIC_SCHEDULING = True  # type: ignore[misc]

@@ -1,17 +1,12 @@
-"""The network between the nodes of a ``MemoryCluster``: links in memory, in virtual time.
+"""The in-memory network of a ``MemoryCluster``, in virtual time.
 
-Theory of operation
--------------------
-Each pair of nodes has a link in each direction, with a queue and a task of its own: frames on one link arrive in the
-order in which they were sent, as on a stream, each after a delay of its own; between links there is no order. A node
-that stops receiving blocks only the links that lead to it. A link may be cut (``cuts``), slowed down, or made to
-deliver a frame twice.
+Each direction between two nodes is a link with its own queue and task. Frames on a link arrive in order, each with a
+random delay; there is no order between links, and a stalled receiver blocks only its own. A link can be cut, slowed, or
+made to duplicate frames.
 
-*Peers.* The same code as on a real network (``impl.transport.links``) decides which nodes have a link: a node answers a
-sender that is not its peer only while the sender keeps a stream to it. A stream begins with a ``Hello``, as a real one
-does; frames are delivered only after the receiver has admitted the sender. A ``Hello`` that was lost or refused is sent
-again after ``RECONNECT_S``. When the sender stops being a peer of the receiver, the receiver sends its own ``Hello`` on
-the stream, as on a real network.
+The production code (``impl.transport.links``) decides which nodes have links. As on a real network, a stream starts
+with a ``Hello``, and frames are delivered only once the receiver has admitted the sender. A lost or rejected ``Hello``
+is retried after ``RECONNECT_S``. A receiver sends its own ``Hello`` back when the sender stops being its peer.
 """
 
 from __future__ import annotations
@@ -35,12 +30,12 @@ RECONNECT_S = 0.5
 HELLO_LATENCY_S = 0.0005
 
 ADDRESS: Address = ("127.0.0.1", 2)
-"""The address of every node: links are found by node id here."""
+"""A placeholder address for all nodes; links are looked up by node id."""
 
 
 @dataclass(frozen=True, slots=True)
 class LinkConditions:
-    """The behaviour of the links."""
+    """The latency and fault rates of all links."""
 
     latency_s: tuple[float, float] = (0.0002, 0.001)
     duplicated: float = 0.0
@@ -53,7 +48,7 @@ QUICK_LINKS = LinkConditions()
 
 
 class Link:
-    """The link from one node to another: first in, first out."""
+    """A FIFO link from one node to another."""
 
     def __init__(self, network: MemoryNetwork, source: int, target: int, random: Random) -> None:
         self.extra_s = 0.0  # on top of the latency of all links
@@ -63,11 +58,11 @@ class Link:
         self._put, self._frames = trio.open_memory_channel[tuple[float, ChatNode, ChatNode, Hello | bytes]](math.inf)
         self._delivery = trio.CancelScope()
         self._loss_pending = False
-        self._dialled: tuple[ChatNode, ChatNode] | None = None  # a stream is up, or its Hello is under way
-        self._admitted: tuple[ChatNode, ChatNode] | None = None  # and the source was let in
+        self._dialled: tuple[ChatNode, ChatNode] | None = None  # connected, or its Hello is in flight
+        self._admitted: tuple[ChatNode, ChatNode] | None = None  # set once the target has admitted the source
 
     def dial(self) -> None:
-        """Open a stream, if the source keeps a link and both ends run."""
+        """Open a stream if the source has a link to the target and both are running."""
         source, target = self._ends
         sender, receiver = self._network.nodes.get(source), self._network.nodes.get(target)
         if sender is None or receiver is None or not self._network.knows(source, target):
@@ -78,7 +73,7 @@ class Link:
             self._put.send_nowait((trio.current_time() + HELLO_LATENCY_S, sender, receiver, hello))
 
     def hang_up(self) -> None:
-        """End the stream, as the source keeps no link any more or one end is down. The receiver notices."""
+        """Close the stream and notify the receiver."""
         self._dialled = None
         if self._admitted is not None:
             self._admitted = None
@@ -94,7 +89,7 @@ class Link:
             self._put.send_nowait((due, sender, receiver, frame))
 
     def give_up(self) -> None:
-        """The receiver is gone: do not wait for it to take the frame under way."""
+        """Cancel the delivery in progress, because the receiver has stopped."""
         self._delivery.cancel()
 
     async def run(self) -> None:
@@ -133,13 +128,13 @@ class Link:
                 links.turned_up(self._ends[0], ADDRESS)
 
     def source_left(self) -> None:
-        """Tell the source on its stream, if that is up, that it is no peer of the target any more."""
+        """Notify the source, if connected, that it is no longer a peer of the target."""
         if self._admitted is not None:
             self._network.nursery.start_soon(self._say_who_left, *self._admitted)
 
     async def _say_who_left(self, sender: ChatNode, receiver: ChatNode) -> None:
         await trio.sleep(HELLO_LATENCY_S)
-        while (self._ends[1], self._ends[0]) in self._network.cuts:  # noqa: ASYNC110 - as the real one, which tries again
+        while (self._ends[1], self._ends[0]) in self._network.cuts:  # noqa: ASYNC110 - retries, like the real link
             await trio.sleep(RECONNECT_S)
         if self._admitted == (sender, receiver):
             with suppress(NotAdmitted):
@@ -233,16 +228,16 @@ class MemoryNetwork:
         self._ports: dict[int, Port] = {}
 
     def knows(self, source: int, target: int) -> bool:
-        """Whether a node has a link to another: see ``impl.transport.links``."""
+        """Return whether ``source`` has a link to ``target`` (see ``impl.transport.links``)."""
         port = self._ports.get(source)
         return port is not None and port.links.to(target) is not None
 
     def port(self, node_id: int) -> Port:
-        """The port of the running node, or of the last one that ran under this id."""
+        """Return the port of the node's current or most recent process."""
         return self._ports[node_id]
 
     def new_port(self, node_id: int) -> Port:
-        """The port of a node that starts."""
+        """Create the port for a starting node."""
         self._ports[node_id] = Port(self, node_id)
         return self._ports[node_id]
 
@@ -253,7 +248,7 @@ class MemoryNetwork:
                 link.dial()
 
     def disconnect(self, node_id: int) -> None:
-        """End the streams from and to a node that ends, and the deliveries to it."""
+        """Close a stopping node's streams and cancel deliveries to it."""
         for ends, link in self.links.items():
             if ends[1] == node_id:
                 link.give_up()
@@ -264,5 +259,5 @@ class MemoryNetwork:
         self.part({node_id})
 
     def part(self, group: set[int]) -> None:
-        """Cut the links between this group and all others, in both directions."""
+        """Partition ``group`` from all other nodes, in both directions."""
         self.cuts |= {ends for ends in self.links if (ends[0] in group) != (ends[1] in group)}

@@ -1,8 +1,7 @@
-"""Looking for a run in which something happens: a planted bug shows, a rare event occurs.
+"""Searches seeds for a run that shows an event, such as an injected bug taking effect.
 
-What happens in the run of a seed depends on everything that takes a turn in it, so any change of the product may move
-an event to the run of another seed. A test therefore names the seed in whose run the event is known to occur. That one
-is tried first, and usually the only one.
+Any product change can alter the run of a seed. A test therefore names a known good seed, which is tried first, and
+falls back to others.
 """
 
 from __future__ import annotations
@@ -13,17 +12,17 @@ from typing import TypeVar
 T = TypeVar("T")
 
 MOST_SEEDS = 12
-"""Seeds that are tried before the event counts as missing."""
+"""The number of seeds to try before failing."""
 
 
 def seeds_from(known: int, count: int = MOST_SEEDS) -> Iterator[int]:
-    """The known seed, and then others."""
+    """Yield ``count`` seeds, starting with ``known``."""
     yield known
     yield from [seed for seed in range(count) if seed != known][: count - 1]
 
 
 def first_found(seeds: Iterable[int], look: Callable[[int], T | None]) -> T:
-    """The first result of ``look`` that is not None. Raises ``AssertionError`` if there is none."""
+    """Return the first result of ``look`` that is not None. Raises ``AssertionError`` if there is none."""
     tried = []
     for seed in seeds:
         if (found := look(seed)) is not None:

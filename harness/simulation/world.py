@@ -1,14 +1,10 @@
-"""A whole cluster in memory, in which the caller decides every step.
+"""A simulated cluster of Raft cores in which the caller chooses every step.
 
-Theory of operation
--------------------
-A ``World`` holds a few cores, the messages in flight on every directed link, and a disk for every node. Nothing happens
-by itself: a trace, a seeded campaign or Hypothesis chooses the next action (``actions``): a tick, the delivery, loss or
-repetition of one message, the completion of one write, a crash, a restart, a proposal, a read, a cut link, a change of
-the group. The larger steps here combine them: elect a node, let everything settle, heal and demand progress.
+A ``World`` holds the cores, their disks and the messages in flight. A trace, a seeded campaign or Hypothesis picks each
+action (``actions``); this module adds compound steps such as electing a leader or healing and requiring progress.
 
-The invariants of the cluster (``judge``) are checked after every step. A breach raises ``Violation``, which names the
-invariant. ``journal`` holds every action, for the replay.
+The ``invariants`` are checked after every step, and a failure raises ``Violation``. ``journal`` records every action
+for replay.
 """
 
 from __future__ import annotations
@@ -35,16 +31,15 @@ __all__ = [
 ]
 
 STORM_LIMIT = 20_000
-"""Deliveries after which a cluster left alone should long be silent. The number needed grows with the entries that a
-member lacks; in any test it is at most a few hundred."""
+"""The delivery count at which ``settle`` reports a message storm. Tests need at most a few hundred."""
 
 
 @dataclass(slots=True)
 class World(Actions):
-    """A cluster founded by ``size`` nodes numbered from 1; others may join."""
+    """A cluster with ``size`` initial members, numbered from 1. Others may join."""
 
     def settle(self, among: Sequence[NodeId] | None = None) -> None:
-        """Let all writes complete and all messages arrive (among some members) until nothing more happens."""
+        """Complete all writes and deliver all messages, optionally only ``among`` some nodes, until quiescent."""
         nodes = list(self.members) if among is None else among
         deliveries = 0
         busy = True
@@ -71,13 +66,13 @@ class World(Actions):
                     link.clear()
 
     def leader(self) -> NodeId | None:
-        """The member that leads the greatest term, if any leads."""
+        """Return the leader with the highest term, or None."""
         leading = [m for m in self.members.values() if m.up and m.core.role == "leader"]
         return max(leading, key=lambda m: m.core.term).node_id if leading else None
 
     def elect(self, node_id: NodeId, among: Sequence[NodeId] | None = None) -> None:
-        """Let a node stand for election, and win it: the other nodes get no more ticks once they miss a leader, and
-        leaders get none at all."""
+        """Make a node win an election. Other nodes are ticked only until they lose contact with the leader, and leaders
+        not at all."""
         nodes = list(self.members) if among is None else among
         for _ in range(6 * self.election_ticks):
             for other in nodes:
@@ -96,7 +91,8 @@ class World(Actions):
         raise Violation("liveness_leader", f"node {node_id} stood for election in vain: {self.describe()}")
 
     def win(self, node_id: NodeId, voters: Sequence[NodeId]) -> None:
-        """Elect a node by the votes of some members. Its messages as the leader are lost; its own disk keeps up."""
+        """Elect a node with the votes of ``voters``. Its writes are flushed, but its first messages as leader are
+        dropped."""
         core = self.core(node_id)
         for _ in range(6 * self.election_ticks):
             self.tick(node_id)
@@ -119,7 +115,7 @@ class World(Actions):
         raise Violation("liveness_leader", f"node {node_id} stood for election in vain: {self.describe()}")
 
     def tick_all(self, times: int = 1, chance: random.Random | None = None) -> None:
-        """Ticks for all members that are up, everything delivered after each."""
+        """Tick all running members, and settle after each round."""
         for _ in range(times):
             for node_id, member in self.members.items():
                 if member.up:
@@ -127,13 +123,13 @@ class World(Actions):
             self.settle()
 
     def named(self, leader: NodeId) -> list[Member]:
-        """The members of the leader's group that still run in the incarnation that the group names."""
+        """Return the members of the leader's configuration that still have their configured incarnation."""
         group = self.core(leader).configuration
         lives = [(self.members[named.node_id], named.incarnation) for named in group.members]
         return [member for member, incarnation in lives if member.incarnation == incarnation]
 
     def converge(self, chance: random.Random, leader_ticks: int, progress_ticks: int) -> int:
-        """Heal everything and demand progress. Returns the ticks that it took to have a leader."""
+        """Heal all faults and check liveness. Return the number of ticks it took to get a leader."""
         self.heal()
         self.repair_disks()
         for member in self.members.values():
@@ -147,7 +143,7 @@ class World(Actions):
                 self.tick_all(1, chance)
                 continue
             raise Violation("liveness_leader", f"no leader {leader_ticks} ticks after healing: {self.describe()}")
-        self.tick_all(progress_ticks, chance)  # requests from before may have filled the leader's limits
+        self.tick_all(progress_ticks, chance)  # earlier requests may have exhausted the leader's limits
         leader = self._settled_leader(chance, leader_ticks)
         (token,) = self.propose(leader)
         (reading,) = self.read(leader)
@@ -170,7 +166,8 @@ class World(Actions):
         return ticks
 
     def _settled_leader(self, chance: random.Random, patience_ticks: int) -> NodeId:
-        """Wait until no change of the group is open; then check that removed members do not unseat the leader."""
+        """Wait until no configuration change is pending, check that removed members do not depose the leader, and
+        return it."""
         for _ in range(patience_ticks):
             leader = self.leader()
             if leader is not None:
@@ -190,10 +187,10 @@ class World(Actions):
         return leader
 
     def demand_steady_leader(self, chance: random.Random, settle_ticks: int, steady_ticks: int) -> None:
-        """Demand, under the present cuts, that after ``settle_ticks`` one leader stays and commits all proposals.
+        """Check that, under the current cuts, one leader remains after ``settle_ticks`` and commits all proposals.
 
-        This holds wherever some majority is fully connected, whatever the other links do. Pre-vote and check-quorum
-        together ensure it (the outage of November 2020 had neither).
+        This holds whenever some majority is fully connected. It needs both pre-vote and check-quorum (the outage of
+        November 2020 had neither).
         """
         self.tick_all(settle_ticks, chance)
         before: tuple[NodeId, int] | None = None
