@@ -1,4 +1,4 @@
-"""The chats of one user, kept up to date from whichever node answers."""
+"""Keeps a user's chats up to date from any available node."""
 
 from __future__ import annotations
 
@@ -19,48 +19,48 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 PAGE = 100
-"""Messages, chats or users that are read at once."""
+"""The page size for reading messages, chats and users."""
 
 BESIDE = 2
-"""Messages that are shown on each side of one that was searched for."""
+"""Messages of context shown on each side of a search result."""
 
 AROUND = 30
-"""Messages that are read around one that was searched for: edits and reactions among them are not shown."""
+"""Messages fetched around a search result; more than are shown, because edits and reactions get no row."""
 
 NEWEST = 2**62
-"""Greater than the number of any message."""
+"""Greater than any sequence number."""
 
 PAUSE_S = 0.5
-"""The pause between two calls that no node has answered. Most of these calls have already taken long."""
+"""The delay before retrying a call; short, because most failed calls have already waited."""
 
 CLOSED = "(closed account)"
-"""Shown instead of the name of a user that no look-up finds."""
+"""Shown in place of the name of a user who no longer exists."""
 
 NAMES_A_USER = ("direct", "invite", "uninvite", "remove", "owner", "moderator", "member")
 """Kinds of messages about a user, whose id is the text of the message."""
 
 
 def named_in(message: Message) -> int:
-    """The id of the user that a message is about; 0: none."""
+    """Return the id of the user that a message is about, or 0."""
     return int(message.text) if message.kind in NAMES_A_USER else 0
 
 
 class Chat:
-    """A chat, as far as it was read."""
+    """The locally loaded part of a chat."""
 
     def __init__(self, chat: OwnChat) -> None:
         self.id = chat.chat_id
         self.name = chat.name
         self.unread = chat.unread
-        self.as_of = chat.as_of  # the last message that is known to be there
+        self.as_of = chat.as_of  # the highest known sequence number
         self.log = ChatLog()
         self.place = Place()
 
 
 class Chats:
-    """All chats of a user. While no node answers, everything waits: nothing is lost, and nothing ends.
+    """All chats of a user. While no node responds, calls are retried indefinitely.
 
-    ``changed`` is called whenever the screen has to change, and ``say`` with notices for the user.
+    ``changed`` is called when the screen needs a redraw, and ``say`` with notices for the user.
     """
 
     def __init__(self, client: Client, username: str, changed: Callable[[], None], say: Callable[[str], None]) -> None:
@@ -69,15 +69,15 @@ class Chats:
         self.me = client.user_id
         self.names = {self.me: username}
         self.are_known = trio.Event()
-        self.link: Link | None = None  # for new messages; None: no node has sent any yet
+        self.link: Link | None = None  # the subscription's state; None until first connected
         self.people: dict[int, InChat] = {}  # present and typing users, by chat
         self._client = client
         self._changed = changed
         self._say = say
         self._all: dict[int, Chat] = {}
-        self._to_read = trio.Event()  # the open chat has something that is not shown yet
+        self._to_read = trio.Event()  # set when the open chat needs a refresh
         self._wants_earlier = False
-        self._has_lost = False  # the user may have lost a chat: the list has to be read again
+        self._has_lost = False  # the user may have lost a chat, so reload the list
 
     def __iter__(self) -> Iterator[Chat]:
         return iter(self._all.values())
@@ -85,10 +85,10 @@ class Chats:
     def __len__(self) -> int:
         return len(self._all)
 
-    # --- what one looks at -------------------------------------------------------------------------------------
+    # --- Navigation ---
 
     def show(self, chat_id: int) -> None:
-        """Open one of the chats, at its end."""
+        """Open a chat, scrolled to its end."""
         chat = self._all.get(chat_id)
         if chat is not None:
             self.open, chat.unread, chat.place = chat, 0, Place()
@@ -96,7 +96,7 @@ class Chats:
             self._changed()
 
     def show_number(self, number: int) -> None:
-        """Open a chat by its place in the list, from 1 on."""
+        """Open a chat by its 1-based position in the list."""
         if 0 < number <= len(self._all):
             self.show(list(self._all)[number - 1])
 
@@ -114,7 +114,7 @@ class Chats:
         return self._all.get(chat_id)
 
     async def read_around(self, chat_id: int, seq: int) -> list[Shown]:
-        """A message, however old it is, and those that are shown directly before and after it."""
+        """Fetch a message of any age, and return it with its neighbors."""
         page = await self.answer(self._client.read, chat_id, around=seq, limit=AROUND)
         await self._learn_names(page.items)
         log = ChatLog()
@@ -123,10 +123,10 @@ class Chats:
         at = next((place for place, one in enumerate(shown) if one.message.seq == seq), 0)
         return shown[max(at - BESIDE, 0) : at + BESIDE + 1]
 
-    # --- what arrives ------------------------------------------------------------------------------------------
+    # --- Updates ---
 
     async def run(self, chat_id: int | None) -> None:
-        """Join a chat if one is named, and follow all chats until cancelled."""
+        """Join ``chat_id`` if given, and follow all chats until canceled."""
         if chat_id is not None:
             await self.answer(self._client.join, chat_id)
         async with (
@@ -149,7 +149,7 @@ class Chats:
         self._changed()
 
     async def answer(self, call: Callable[P, Awaitable[T]], *args: P.args, **named: P.kwargs) -> T:
-        """Repeat a call until a node answers, and return the result. The call may be carried out more than once."""
+        """Retry a call until a node responds, and return the result. The call may execute more than once."""
         while True:
             try:
                 return await call(*args, **named)
@@ -157,7 +157,7 @@ class Chats:
                 await trio.sleep(PAUSE_S)
 
     async def update(self) -> None:
-        """Read the list of chats again: the user has joined or left one."""
+        """Reload the list of chats."""
         found: dict[int, Chat] = {}
         after = 0
         while True:
@@ -165,7 +165,7 @@ class Chats:
             await self._learn({item.user_id for item in page})
             for item in page:
                 chat = self._all.get(item.chat_id) or Chat(item)
-                chat.name = item.name or self.names.get(item.user_id, "")  # a chat of two people has no name
+                chat.name = item.name or self.names.get(item.user_id, "")  # a direct chat has no name
                 found[item.chat_id] = chat
             if len(page) < PAGE:
                 break
@@ -190,7 +190,7 @@ class Chats:
         if chat_id not in self._all or who_left == self.me:
             await self.update()
         chat = self._all.get(chat_id)
-        if chat is None or message.seq <= chat.as_of:  # in the list already
+        if chat is None or message.seq <= chat.as_of:  # already counted in the list
             return
         chat.as_of = message.seq
         await self._learn_names([message])
@@ -202,14 +202,14 @@ class Chats:
             chat.unread += 1
 
     def _meet(self, told: InChat) -> None:
-        """Somebody has come, gone, or begun to type."""
+        """Handle a presence or typing update."""
         self.people[told.chat_id] = told
         self._has_lost = self._has_lost or not told.here
         if self._has_lost or (self.open is not None and self.open.id == told.chat_id):
             self._to_read.set()  # names may be missing
 
     async def _follow_open(self) -> None:
-        """Read the missing messages of the open chat, and report how far the user has read it."""
+        """Background task: load the open chat's missing messages and move the read marker."""
         while True:
             await self._to_read.wait()
             self._to_read = trio.Event()

@@ -1,10 +1,8 @@
-"""Carries out the lines that the user enters, and prepares the view of the chats.
+"""Executes the lines that the user enters, and builds the view.
 
-Theory of operation
--------------------
-One task takes the entered lines in order: lines after ``/new`` go to the new chat. Another task then sends the
-messages, and everything else that becomes an entry of the chat's log, each under its transaction id until a node has
-acknowledged it. So typing never waits, and nothing is lost or duplicated while no node answers.
+One task processes lines in order, so lines after ``/new`` go to the new chat. Another sends the resulting messages,
+retrying each under its transaction id until it is acknowledged. Typing thus never blocks, and an outage neither loses
+nor duplicates messages.
 """
 
 from __future__ import annotations
@@ -29,17 +27,16 @@ from impl.ui.terminal.scroll_position import Place
 
 STATUS_EVERY_S = 2.0
 STATUS_TIMEOUT_S = 3.0
-"""The longest wait for the status, in which a second node can be asked after a silent one. Other calls go on for
-longer."""
+"""Shorter than other timeouts, but long enough to try a second node after an unresponsive one."""
 
 NO_ANSWER = "no node answers, trying again"
 
 TYPING_EVERY_S = 3.0
 LEAVING_S = 2.0
-"""The longest time for which the end waits until the last messages are sent."""
+"""How long to wait for unsent messages on exit."""
 
 NAMES_SHOWN = 3
-"""The number of present users whose names are shown. If there are more, only their number is."""
+"""The maximum number of present users listed by name; more are shown as a count."""
 
 NOTICES_KEPT = 30
 NO_CHAT = "Open a chat first: /new NAME, or /join ID."
@@ -68,7 +65,7 @@ EVENTS = {
     "name": "named this chat {}",
     "topic": "said that this is about {}",
 }
-"""Descriptions, by kind of message; the braces stand for its text, or for the user that it names."""
+"""Templates by message kind; the placeholder is the message's text or the user it names."""
 
 OF_TEXT = ("name", "topic")
 """Kinds whose text is shown unchanged."""
@@ -84,11 +81,11 @@ class Waiting(NamedTuple):
     chat_id: int
     text: str
     send: Callable[[str], Awaitable[object]]
-    """Sends it under a transaction id. May be repeated until the outcome is known."""
+    """Sends the entry under the given transaction id. Safe to retry."""
 
 
 class Talk:
-    """One user in all its chats. ``changed`` is called whenever the screen has to change."""
+    """The controller of the terminal UI. ``changed`` is called when the screen needs a redraw."""
 
     def __init__(self, client: Client, username: str, changed: Callable[[], None]) -> None:
         self.line = Line()
@@ -98,29 +95,29 @@ class Talk:
         self._username = username
         self._changed = changed
         self._state = "connecting"
-        self._place = Place()  # among the notices, while no chat is open
+        self._place = Place()  # scroll position while no chat is open
         self._notices: deque[Row] = deque(maxlen=NOTICES_KEPT)
-        self._entered: deque[str] = deque()  # lines that were not taken yet
+        self._entered: deque[str] = deque()  # lines not yet processed
         self._has_entered = trio.Event()
         self._has_typed = trio.Event()
         self._waiting: deque[Waiting] = deque()
-        self._sought = "", ID_MAX  # what was searched for, and the id of the last message that was found
+        self._sought = "", ID_MAX  # the last search terms and the id of the last result
         self._has_waiting = trio.Event()
 
     async def run(self, chat_id: int | None) -> None:
-        """Follow the chats until the end, and send what was said before it."""
+        """Run until the user quits, then wait briefly for unsent messages."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.chats.run, chat_id)
             for task in (self._greet, self._watch, self._take_lines, self._send_waiting, self._say_typing):
                 nursery.start_soon(task)
             await self.has_ended.wait()
             with trio.move_on_after(LEAVING_S):
-                while self.unsent():  # noqa: ASYNC110 - it takes some milliseconds, or the whole time
+                while self.unsent():  # noqa: ASYNC110 - a brief, bounded wait
                     await trio.sleep(0.02)
             nursery.cancel_scope.cancel()
 
     def unsent(self) -> list[str]:
-        """What the user has said, and no node has acknowledged."""
+        """Return the entered lines that no node has acknowledged."""
         return [*(one.text for one in self._waiting), *self._entered]
 
     async def _greet(self) -> None:
@@ -129,7 +126,7 @@ class Talk:
             self.say("You are in no chat yet: /new NAME begins one, /join ID joins one, /help tells the rest.")
 
     async def _watch(self) -> None:
-        """Keep the state of the cluster up to date: who leads, or that no node answers."""
+        """Background task: poll the cluster status for the title bar."""
         while True:
             state = NO_ANSWER
             with trio.move_on_after(STATUS_TIMEOUT_S), suppress(NotDone, OutcomeUnknown, RequestInvalid):
@@ -140,10 +137,10 @@ class Talk:
                 self._changed()
             await trio.sleep(STATUS_EVERY_S)
 
-    # --- what one says -----------------------------------------------------------------------------------------
+    # --- Input ---
 
     def enter(self, text: str) -> None:
-        """A line was sent: a message, or a command."""
+        """Queue an entered message or command."""
         self.place.scrolled = 0
         if text and not self.has_ended.is_set():
             self._entered.append(text)
@@ -151,7 +148,7 @@ class Talk:
             self._changed()
 
     def types(self) -> None:
-        """The line has changed. Other users are told if it is going to be a message."""
+        """Note a change of the input line; unless it is a command, others see a typing indicator."""
         self._has_typed.set()
 
     async def _say_typing(self) -> None:
@@ -179,7 +176,7 @@ class Talk:
             name, _, rest = text[1:].partition(" ")
             await self._command(name, rest.strip())
             return
-        await self.chats.are_known.wait()  # somebody may type before there is an answer
+        await self.chats.are_known.wait()  # the user may type before the chats are loaded
         if self.chats.open is None:
             self.say(NO_CHAT)
         else:
@@ -199,7 +196,7 @@ class Talk:
                     await self.chats.answer(one.send, txn_id)
                 except (RequestRejected, RequestInvalid) as refusal:
                     self.say(f"{one.text[:60]!r} was refused: {refusal}")
-                    await self.chats.update()  # the chat may be gone, or the user may be out of it
+                    await self.chats.update()  # the chat may be deleted, or the user removed
                 self._waiting.popleft()
                 self._changed()
             self._has_waiting = trio.Event()
@@ -238,7 +235,7 @@ class Talk:
             self.say(line)
 
     async def _quit(self, _rest: str) -> None:
-        while len(self._entered) > 1:  # lines behind this one
+        while len(self._entered) > 1:  # discard later lines
             self._entered.pop()
         self.has_ended.set()
 
@@ -316,7 +313,7 @@ class Talk:
         (found,) = page.items
         self._sought = words, found.message.message_id
         chat = self.chats.get(found.chat_id)
-        if chat is None:  # the list is older than the answer
+        if chat is None:  # the chat list is stale
             return
         self.say(f"In {chat.name}, {found.message.sent_at.astimezone():%d %B %Y}:")
         for one in await self.chats.read_around(found.chat_id, found.message.seq):
@@ -325,7 +322,7 @@ class Talk:
             self.say(f"{mark} {row.at:%H:%M} {row.name and row.name + ': '}{row.text}")
 
     def _last(self, *, mine: bool) -> tuple[Chat | None, Shown | None]:
-        """The last message of this user, or of the others, in the open chat."""
+        """Return the open chat and its last message by this user (``mine``) or by others."""
         shown = () if self.chats.open is None else reversed(self.chats.open.log.shown())
         texts = (one for one in shown if one.message.kind in TEXTS and not one.is_deleted)
         last = next((one for one in texts if (one.message.author == self.chats.me) is mine), None)
@@ -333,16 +330,16 @@ class Talk:
             self.say("There is no such message here.")
         return self.chats.open, last
 
-    # --- what is shown -----------------------------------------------------------------------------------------
+    # --- Display ---
 
     def say(self, text: str) -> None:
-        """Tell the user something that nobody else sees."""
+        """Show a local notice to the user."""
         self._notices.append(Row(now(), "", text))
         self._changed()
 
     @property
     def place(self) -> Place:
-        """How far the user has read back."""
+        """The current scroll position."""
         return self._place if self.chats.open is None else self.chats.open.place
 
     def view(self) -> View:
@@ -369,7 +366,7 @@ class Talk:
         return f"{NO_ANSWER} {since}" if self._state == NO_ANSWER else f"{self._state}, reconnecting {since}"
 
     def _others(self, chat: Chat) -> str:
-        """The other users who are present or typing, in a few words."""
+        """Summarize which other users are present or typing."""
         told = self.chats.people.get(chat.id)
         if told is None:
             return ""

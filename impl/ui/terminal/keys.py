@@ -1,4 +1,4 @@
-"""Keys out of the bytes that a terminal sends."""
+"""Decodes terminal input into keys."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ SEQUENCES = {
     "[6~": "page-down",
     "[Z": "back-tab",
 }
-"""The keys, by the characters after the escape character."""
+"""Key names by escape sequence, without the leading ESC."""
 
 PASTE_BEGINS, PASTE_ENDS = "\x1b[200~", "\x1b[201~"
 
@@ -49,14 +49,14 @@ _SEQUENCE = re.compile(r"\x1b(\[[0-9;]*[A-Za-z~]|O[A-Za-z]|[^\[O])")
 
 
 class Keys:
-    """Takes bytes as they come, in pieces of any size."""
+    """An incremental decoder of terminal input."""
 
     def __init__(self) -> None:
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
         self._begun = ""
 
     def feed(self, data: bytes) -> list[str]:
-        """Names of keys, and texts that were typed or pasted. A text has a space before it, which is not part of it."""
+        """Return the key names and the typed or pasted text in ``data``. Text is marked by a leading space."""
         text = self._begun + self._decoder.decode(data)
         keys: list[str] = []
         self._begun = ""

@@ -1,20 +1,20 @@
-"""The line that is being written."""
+"""A single-line editor with history."""
 
 from __future__ import annotations
 
 KEPT = 50
-"""Lines that can be called back."""
+"""The number of lines in the history."""
 
 
 class Line:
     def __init__(self) -> None:
         self.text = ""
-        self.at = 0  # before which character the cursor stands
+        self.at = 0  # cursor position
         self._sent: list[str] = []
-        self._called = 0  # lines back from the newest one; 0: the one being written
+        self._called = 0  # history position; 0 is the line being edited
 
     def key(self, key: str) -> str | None:
-        """Change the line by a key of ``keys``; returns it when it is sent."""
+        """Apply a key from ``Keys.feed``. Return the line on Enter, otherwise None."""
         if key.startswith(" "):
             self.insert(key[1:])
         elif key == "enter":

@@ -1,4 +1,4 @@
-"""Logs a user in who sits at a terminal, or creates the account."""
+"""Interactive login and registration for the terminal client."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from impl.client.errors import RequestInvalid, RequestRejected
 from impl.http.limits import PASSWORD_MIN_CHARACTERS
 
 LABEL = "telegraft chat"
-"""The name of these sessions in the user's list."""
+"""The label of this client's sessions in the user's session list."""
 
 
 class CannotTalk(Exception):
-    """There is no terminal, or no such user."""
+    """The chat cannot start: there is no terminal, or the login failed."""
 
 
 async def log_in(
     client: Client, username: str, ask: Callable[[str], str] = getpass, say: Callable[[str], object] = print
 ) -> Client:
-    """A client in a new session. ``ask`` reads a password that nobody sees. Raises ``CannotTalk``, and as the client
-    does."""
+    """Log in or register, and return a client in the new session. ``ask`` reads a password without echo. Raises
+    ``CannotTalk`` and client errors."""
     if await _is_new(client, username):
         return await _register(client, username, ask, say)
     password = ask(f"Password of {username}: ")
@@ -38,7 +38,7 @@ async def log_in(
 
 
 async def _is_new(client: Client, username: str) -> bool:
-    """Whether nobody has this name. Where everybody has to log in, a stranger is not told, and this is False."""
+    """Return whether the name is known to be free. Always False if lookups require a login."""
     try:
         return await client.find_user(username) is None
     except RequestRejected as refusal:
@@ -48,7 +48,7 @@ async def _is_new(client: Client, username: str) -> bool:
 
 
 async def _register(client: Client, username: str, ask: Callable[[str], str], say: Callable[[str], object]) -> Client:
-    """Create the account, with a password that the group accepts."""
+    """Create the account, prompting until the password is accepted, and log in."""
     say(f"{username} is new here, and gets an account.")
     while True:
         password = ask(f"Choose a password of {PASSWORD_MIN_CHARACTERS} characters or more: ")

@@ -1,4 +1,4 @@
-"""Draws the lines of the terminal. Control characters in the texts of users are replaced."""
+"""Renders the view as terminal lines, replacing control characters in user text."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ PROMPT = "> "
 
 
 class Row(NamedTuple):
-    """One message, or a line about something else."""
+    """A message, event or notice."""
 
     at: datetime
-    name: str  # empty: no message, but something that happened
+    name: str  # the author; empty for events and notices
     text: str
     is_waiting: bool = False
 
 
 class Tab(NamedTuple):
-    """One of the chats, by its name."""
+    """A chat in the tab bar."""
 
     name: str
     unread: int
@@ -37,19 +37,19 @@ class Tab(NamedTuple):
 
 
 class View(NamedTuple):
-    """All that is shown."""
+    """Everything on the screen."""
 
     title: str
-    state: str  # of the connection
+    state: str  # connection status
     rows: Sequence[Row]
     tabs: Sequence[Tab]
-    text: str  # that is being written
-    at: int  # of the cursor in it
+    text: str  # the input line
+    at: int  # cursor position in the input line
     scrolled: int = 0  # lines up from the end
 
 
 def plain(text: str) -> str:
-    """A text without control characters, and without characters that change the direction of other texts."""
+    """Replace control characters and bidirectional formatting characters with U+FFFD."""
     return "".join("�" if unicodedata.category(one) == "Cc" or one in _TURNS else one for one in text)
 
 
@@ -57,7 +57,7 @@ _TURNS = frozenset("\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069")
 
 
 class Screen:
-    """Draws for a terminal of one size. Without ``colours`` the lines are plain text."""
+    """Renders for a fixed terminal size. Without ``colours``, the lines are plain text."""
 
     def __init__(self, width: int, height: int, *, colours: bool = True) -> None:
         self.width = max(width, 20)
@@ -73,13 +73,13 @@ class Screen:
 
     @property
     def page(self) -> int:
-        """Lines of messages."""
+        """The height of the message area, in lines."""
         return self.height - 3
 
     def draw(self, view: View, place: Place | None = None) -> tuple[list[str], int]:
-        """As many lines as the terminal has, and the column of the cursor in the last one.
+        """Return one string per terminal line, and the cursor's column in the last.
 
-        ``place``, if given, counts instead of ``view.scrolled``. It is adapted to the rows of the view.
+        If given, ``place`` overrides ``view.scrolled`` and is adjusted to the view's rows.
         """
         place = place or Place(view.scrolled)
         drawn = [self._row(row) for row in view.rows]
@@ -130,7 +130,7 @@ class Screen:
         return lines
 
     def _written(self, view: View) -> tuple[Text, int]:
-        """The line that is being written, moved so that the cursor is in it."""
+        """Return the input line, scrolled to keep the cursor visible, and the cursor's column."""
         text, room = plain(view.text), self.width - len(PROMPT) - 1
         begin = 0
         while cell_len(text[begin : view.at]) > room:

@@ -1,11 +1,7 @@
-"""The place in a chat up to which the screen shows it.
+"""A scroll position that stays on the same text while messages are added.
 
-Theory of operation
--------------------
-A place is counted in lines up from the end of the chat. While the user reads back, lines are added at both ends: new
-messages below, earlier ones above. So the place remembers the last row that was shown, by its time, and the number of
-lines in later rows. If that number has changed by the next drawing, the place moves by the difference, and the text
-stays where it is.
+The position counts lines up from the end. It also stores the timestamp of the last visible row and the number of lines
+after that row; if that number changes before the next redraw, the position moves by the difference.
 """
 
 from __future__ import annotations
@@ -18,19 +14,19 @@ from typing import NamedTuple
 class Height(NamedTuple):
     """The number of lines that a row takes on the screen."""
 
-    at: datetime  # of the row
+    at: datetime  # the row's timestamp
     lines: int
 
 
 class Place:
     def __init__(self, scrolled: int = 0) -> None:
         self.scrolled = scrolled
-        """Lines between the last one that is shown and the end; 0: new messages are shown as they arrive."""
-        self._last: datetime | None = None  # the time of the last row that was shown; None: the end was shown
+        """Lines below the visible area; at 0 the view follows new messages."""
+        self._last: datetime | None = None  # timestamp of the last visible row; None at the end
         self._later = 0  # lines in the rows after that
 
     def settle(self, heights: Sequence[Height], page: int) -> None:
-        """Adapt to the rows that there are, the oldest first, on a screen with ``page`` lines for them."""
+        """Adjust the position to the current rows (oldest first) and a message area of ``page`` lines."""
         if self.scrolled and self._last is not None:
             self.scrolled += _later(heights, self._last) - self._later
         self.scrolled = max(min(self.scrolled, sum(height.lines for height in heights) - page), 0)
@@ -39,12 +35,12 @@ class Place:
 
 
 def _later(heights: Sequence[Height], at: datetime) -> int:
-    """The lines in rows after this time."""
+    """Return the number of lines in rows after ``at``."""
     return sum(height.lines for height in heights if height.at > at)
 
 
 def _last_shown(heights: Sequence[Height], scrolled: int) -> datetime | None:
-    """The time of the last row of which a line is shown."""
+    """Return the timestamp of the last row that is at least partly visible."""
     below = 0
     for height in reversed(heights):
         below += height.lines

@@ -1,4 +1,4 @@
-"""A real terminal: its size, its keys, and its lines."""
+"""Connects the terminal UI to a TTY: raw mode, key input, resizing and drawing."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from impl.ui.terminal.screen import Screen
 __all__ = ["CannotTalk", "chat", "press"]
 
 BEGIN = "\x1b[?1049h\x1b[?2004h"
-"""Switches to the alternate screen, and has pasted texts marked."""
+"""Enables the alternate screen and bracketed paste."""
 
 END = "\x1b[?2004l\x1b[?1049l"
 
 
 @contextmanager
 def _taken_over(descriptor: int) -> Iterator[None]:
-    """Read keys one by one, and restore the terminal at the end."""
+    """Put the terminal in raw mode for the duration of the block."""
     before = termios.tcgetattr(descriptor)
     tty.setraw(descriptor)
     _write(BEGIN)
@@ -45,7 +45,7 @@ def _write(text: str) -> None:
 
 
 async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
-    """Log in and talk until the user leaves. Raises ``CannotTalk`` and the errors of the client."""
+    """Log in and run the UI until the user quits. Raises ``CannotTalk`` and client errors."""
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise CannotTalk("this needs a terminal; programs use telegraft.Client")
     async with Client(urls) as client:
@@ -61,7 +61,7 @@ async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
 
 
 async def _talk(session: Client, username: str, chat_id: int | None) -> list[str]:
-    """Returns what no node has acknowledged."""
+    """Run the UI and return the unacknowledged lines."""
     changed = trio.Event()
 
     def change() -> None:

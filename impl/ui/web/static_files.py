@@ -1,4 +1,4 @@
-"""The files of the web page as routes of the application."""
+"""HTTP routes for the web UI's static files."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ POLICY = (
 )
 
 HEADERS = {
-    "Cache-Control": "no-cache",  # it may be kept, and is asked for each time: a node may be of another release now
+    "Cache-Control": "no-cache",  # always revalidate: the node may have been upgraded
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
 }
@@ -41,7 +41,7 @@ class Asset(NamedTuple):
 
 @cache
 def assets() -> dict[str, Asset]:
-    """The files by their names."""
+    """Return the static files by name."""
     found = {}
     for file in files("impl.ui.web").joinpath("assets").iterdir():
         media_type = MEDIA_TYPES.get(file.name[file.name.rfind(".") :])
@@ -52,12 +52,12 @@ def assets() -> dict[str, Asset]:
 
 
 def routes(urls: Callable[[], Iterable[str]]) -> list[Route]:
-    """``urls`` returns the URLs of the group's nodes, to which the page may connect."""
+    """Return the routes. ``urls`` returns the node URLs that the web UI may connect to."""
 
     async def page(request: Request) -> Response:
         policy = POLICY.format(urls=" ".join(sorted(set(filter(None, urls())))))
         index = assets()["index.html"]
-        # The tag covers the policy: after an answer 304, browsers go on with the policy that they have stored.
+        # The ETag covers the policy, because browsers keep the cached policy after a 304.
         tagged = index._replace(etag=etag_of(index.content + policy.encode()))
         return _answer(request, tagged, {"Content-Security-Policy": policy})
 
