@@ -1,6 +1,6 @@
-"""``telegraft demo`` and ``telegraft harness``: thin over ``harness.run.runner`` and ``harness.report``.
+"""Defines the commands ``telegraft demo`` and ``telegraft harness``.
 
-Exit codes: 0 valid, 1 a violation was found, 2 usage, 3 unknown, 130 interrupted.
+Exit codes: 0 valid, 1 invalid, 2 usage error, 3 unknown, 130 interrupted.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from harness.run.runner import Run
 
 SEEDS = 1_000_000
-"""Seeds that the command draws by itself are below: short enough to be typed again."""
+"""Upper bound of randomly chosen seeds, which keeps them easy to type."""
 
 Seed = Annotated[int | None, typer.Option("--seed", min=0, help="Decides the faults; drawn and shown if left out.")]
 Bug = Annotated[str, typer.Option("--bug", help=f"Run nodes with a planted bug: {', '.join(DEMONSTRATED)}.")]
@@ -96,7 +96,7 @@ def demo(
 
 
 def _look_on(nodes: Path) -> None:
-    """Let people try the nodes of a demo, until its time is up or they have seen enough."""
+    """Restart the demo's nodes for interactive use, until the time limit or Ctrl-C."""
     import trio
 
     from harness.chat.demo.restart_after_verdict import look_on
@@ -323,7 +323,7 @@ def carry_out(
     markdown: Path | None = None,
     schedule: Schedule | None = None,
 ) -> int:
-    """Run, show the verdict, and return the exit code."""
+    """Execute a run, print the verdict, and return the exit code."""
     import trio
     from rich.console import Console
 
@@ -370,12 +370,12 @@ def carry_out(
 
 
 def chosen(seed: int | None) -> int:
-    """The seed asked for, or one drawn now."""
+    """Return the given seed, or a random one."""
     return random.SystemRandom().randrange(SEEDS) if seed is None else seed
 
 
 def known(bug: str) -> str:
-    """The name of a planted bug, or empty. Raises ``BadParameter`` naming those that exist."""
+    """Return the name of the injected bug, which may be empty. Raise ``BadParameter`` if it is unknown."""
     if bug and bug not in DEMONSTRATED:
         near = difflib.get_close_matches(bug, DEMONSTRATED, n=1)
         hint = f"did you mean {near[0]}? " if near else ""
@@ -385,7 +385,7 @@ def known(bug: str) -> str:
 
 
 def check_secured(*, alone: bool) -> None:
-    """Raises ``BadParameter`` if no run can be secured: ``alone`` says that it is one with the chat."""
+    """Raise ``BadParameter`` if ``--secured`` cannot be used. ``alone`` is true for the chat workload."""
     from importlib.util import find_spec
 
     if not alone:
@@ -396,7 +396,7 @@ def check_secured(*, alone: bool) -> None:
 
 
 def families(text: str) -> tuple[str, ...]:
-    """The fault families named in a list with commas. Raises ``BadParameter`` naming those that exist."""
+    """Parse a comma-separated list of fault families. Raise ``BadParameter`` for an unknown one."""
     known = tuple(FAMILIES)
     names = [name.strip() for name in text.split(",") if name.strip() not in {"", "none"}]
     if ALL_FAULTS in names:
@@ -411,5 +411,4 @@ def families(text: str) -> tuple[str, ...]:
 
 
 def to_json(value: dict[str, Any]) -> str:
-    """One line of JSON."""
     return msgspec.json.encode(value).decode()

@@ -30,16 +30,16 @@ NEMESIS = "nemesis"
 CLUSTER = "cluster"
 
 RESERVED_INDICES = 100
-"""A run leaves these first indices free, so that a workload can prepend operations that it learns of afterwards."""
+"""Number of leading indices left free, so that a workload can prepend operations that it discovers later."""
 
 
 class Misrecorded(RuntimeError):
-    """The harness broke a rule of histories: a bug in the harness, never in the system under test."""
+    """A call would make the history malformed. This is a bug in the harness, not in the system under test."""
 
 
 @dataclass
 class Tally:
-    """How the operations of one kind ended. ``rejected`` counts those among ``ok`` that the service refused."""
+    """Outcome counts for one operation type. ``rejected`` is the subset of ``ok`` that the service refused."""
 
     ok: int = 0
     fail: int = 0
@@ -53,9 +53,9 @@ class Tally:
 
 
 class Recorder:
-    """Writes one history. ``clock_ns`` is monotonic; ``lanes`` is the distance between a client's process numbers.
+    """Writes a history. ``clock_ns`` must be monotonic; ``lanes`` is the stride of a client's process numbers.
 
-    To record an event of a moment ago, pass clocks that show that moment. The indices below ``first_index`` stay free.
+    To backdate an event, pass clocks that return its time. Indices below ``first_index`` are left free.
     """
 
     def __init__(
@@ -73,12 +73,12 @@ class Recorder:
         self._started_ns = clock_ns()
         self._lanes = lanes
         self._next_index = first_index
-        self._open: dict[int, str] = {}  # process -> f of its operation under way
+        self._open: dict[int, str] = {}  # process -> f of its pending operation
         self._retired: set[int] = set()
         self.tallies: dict[str, Tally] = {}
 
     def now_ns(self) -> int:
-        """Nanoseconds since the start of the run."""
+        """Return the nanoseconds since the start of the run."""
         return self._clock_ns() - self._started_ns
 
     @property
@@ -91,7 +91,7 @@ class Recorder:
 
     @property
     def under_way(self) -> int:
-        """The number of operations that clients wait for now."""
+        """The number of operations in flight."""
         return len(self._open)
 
     def invoke(self, process: int, f: str, request: Value) -> int:
@@ -105,7 +105,7 @@ class Recorder:
         return self._write(process, "invoke", f, request)
 
     def complete(self, process: int, outcome: EndType, value: Value) -> int:
-        """Record how the operation under way ended; returns the process number to continue with."""
+        """Record the outcome of the pending operation, and return the process number to continue with."""
         f = self._open.pop(process, None)
         if f is None:
             raise Misrecorded(f"process {process} completed an operation that it never invoked")
@@ -126,7 +126,7 @@ class Recorder:
         return process + self._lanes
 
     def abandon(self, process: int) -> int:
-        """Leave the operation under way pending for good; returns the process number to continue with."""
+        """Leave the operation pending permanently, and return the process number to continue with."""
         if self._open.pop(process, None) is None:
             raise Misrecorded(f"process {process} abandoned an operation that it never invoked")
         self._retired.add(process)
@@ -141,7 +141,7 @@ class Recorder:
         return self._write(CLUSTER, "info", END_OF_RUN, {})
 
     def leader(self, node: int, term: int) -> int:
-        """Record that ``node`` was seen to lead ``term``."""
+        """Record that ``node`` was observed as the leader of ``term``."""
         return self._write(CLUSTER, "info", "leader", {"node": node, "term": term})
 
     def _write(self, process: Process, kind: str, f: str, value: Value) -> int:

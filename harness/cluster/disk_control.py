@@ -1,7 +1,6 @@
-"""The harness's end of a disk that is full, slow or hung on command; ``harness.chat.faulty_disk`` is the node's end.
+"""Controls a node's disk faults (full, slow, hung), which ``harness.chat.faulty_disk`` applies inside the node.
 
-The present faults of a disk stand in a small file, the *control file*. No file means no faults. Several faults may hold
-the same disk, and each stays in force when another one heals.
+A control file holds the active faults; a missing file means none. Overlapping faults heal independently.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ class DiskState(msgspec.Struct, frozen=True):
     hung: bool = False
 
     def and_also(self, other: DiskState) -> DiskState:
-        """Both at once: the slower of two slow disks counts."""
+        """Combine two states, keeping the longer sync delay."""
         return DiskState(self.full or other.full, max(self.slow_ms, other.slow_ms), self.hung or other.hung)
 
 
@@ -28,7 +27,7 @@ IN_ORDER = DiskState()
 
 
 class DiskControl:
-    """The harness's end of one node's disk."""
+    """Writes the control file of one node's disk."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -36,14 +35,14 @@ class DiskControl:
 
     @property
     def state(self) -> DiskState:
-        """All present faults together."""
+        """The combination of all active faults."""
         state = IN_ORDER
         for held in self._held.values():
             state = state.and_also(held)
         return state
 
     def hold(self, holder: Hashable, state: DiskState) -> None:
-        """Give the disk these faults until ``holder`` releases it."""
+        """Apply these faults until ``holder`` releases them."""
         self._held[holder] = state
         self._write()
 

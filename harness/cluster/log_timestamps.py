@@ -19,34 +19,34 @@ import trio
 FILE = "log-times.jsonl"
 
 POLL_S = 0.05
-"""A line is noted this much later than it was written, or a little more on a busy machine."""
+"""Polling interval, which bounds the timestamp error on an idle machine."""
 
 
 @dataclass
 class Growth:
-    """How one log has grown: to ``sizes[i]`` bytes by ``times[i]`` nanoseconds. Both ascend."""
+    """The size of a log over time: ``sizes[i]`` bytes at ``times[i]`` nanoseconds. Both lists ascend."""
 
     times: list[int] = field(default_factory=list)
     sizes: list[int] = field(default_factory=list)
 
     def size_at(self, time_ns: int) -> int:
-        """The length that was noted last by this time."""
+        """Return the last size recorded at or before this time."""
         noted = bisect_right(self.times, time_ns)
         return self.sizes[noted - 1] if noted else 0
 
     def written_at(self, offset: int) -> int:
-        """The time by which the byte at this offset was there."""
+        """Return the time by which the byte at this offset had been written."""
         return self.times[min(bisect_right(self.sizes, offset), len(self.times) - 1)]
 
 
 async def note(nodes: Mapping[int, Any], folder: Path, now_ns: Callable[[], int]) -> None:
-    """Note how the logs of these nodes (``log_path``) grow, in a file of this folder, until cancelled."""
+    """Record the growth of each node's ``log_path`` in ``folder``, until canceled."""
     sizes: dict[int, int] = {}
     with (folder / FILE).open("ab", buffering=0) as notes:
         while True:
             grown = {}
             for number, node in list(nodes.items()):
-                with suppress(OSError):  # it has written nothing yet
+                with suppress(OSError):  # no log yet
                     size = node.log_path.stat().st_size
                     if size > sizes.get(number, 0):
                         grown[number] = size
@@ -57,7 +57,7 @@ async def note(nodes: Mapping[int, Any], folder: Path, now_ns: Callable[[], int]
 
 
 def read(folder: Path) -> dict[int, Growth]:
-    """By the node's number; empty if nothing was noted. Raises ``ValueError`` if the file is damaged."""
+    """Return the recorded growth by node, if any. Raise ``ValueError`` if the file is corrupt."""
     found: dict[int, Growth] = {}
     try:
         lines = (folder / FILE).read_bytes().splitlines()

@@ -40,8 +40,8 @@ from impl.runtime.supervisor import (
 HOST = "127.0.0.1"
 
 STOP_TIMEOUT_S = 15.0
-"""For an orderly end after SIGTERM; then SIGKILL, and the run is not valid. A node that is idle ends within a second;
-on a busy machine it may wait long for a processor."""
+"""Time between SIGTERM and SIGKILL; exceeding it prevents a valid verdict. An idle node exits within a second, but may
+wait long for a CPU on a busy machine."""
 
 READY_TIMEOUT_S = 60.0
 """From exec to the ready line: a second on an idle machine, half a minute on two busy cores."""
@@ -56,7 +56,7 @@ NodeState: TypeAlias = Literal["down", "up", "paused"]
 
 
 class NodeFailed(RuntimeError):
-    """A node did not start, or ended by itself. The message quotes the end of its log."""
+    """A node failed to start or exited unexpectedly. The message quotes the tail of its log."""
 
 
 class SupervisedNode:
@@ -113,7 +113,7 @@ class SupervisedNode:
             await self.before_start()
             await self._spawn()
         with self.move_on_after(READY_TIMEOUT_S):
-            while self.state != "down" and not self._is_ready():  # down: a kill overtook the start
+            while self.state != "down" and not self._is_ready():  # down: killed during startup
                 self.note_crash()
                 await trio.sleep(POLL_S)
             if self.crashed:
@@ -197,7 +197,7 @@ class SupervisedNode:
         return True
 
     def kill_now(self) -> None:
-        """SIGKILL at once, and wait only as long as the kernel needs: the last resort."""
+        """Send SIGKILL and block for up to a second per process. Use only as a last resort."""
         self.note_crash()
         self._signal(signal.SIGKILL)
         for process in self.processes:
@@ -207,19 +207,19 @@ class SupervisedNode:
                     process.wait(1)
 
     def pause(self) -> None:
-        """SIGSTOP: alive for the kernel, which keeps its sockets, and silent for everybody else."""
+        """Send SIGSTOP to the server. Its sockets stay open."""
         if self.state == "up":
             self._signal(signal.SIGSTOP, self.processes[:1])
             self.state = "paused"
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Send SIGCONT to a paused server."""
         if self.state == "paused":
             self._signal(signal.SIGCONT, self.processes[:1])
             self.state = "up"
 
     def note_crash(self) -> bool:
-        """Look whether a process ended by itself; returns whether that was found now. The others end with it."""
+        """Return whether a process has newly exited by itself. If so, record it and kill the node's other processes."""
         if self.state == "down" or self._returncode is None:
             return False
         self.state = "down"
@@ -229,7 +229,7 @@ class SupervisedNode:
 
     @property
     def _returncode(self) -> int | None:
-        """Of the first process that has ended; None if all run, or none was started."""
+        """The exit code of the first process that has exited, or None."""
         return next((code for process in self.processes if (code := process.poll()) is not None), None)
 
     def _note(self, disorder: str) -> str:
@@ -300,7 +300,7 @@ class SupervisedCluster(Generic[N]):
             raise NodeFailed("\n".join(sorted(failures)))
 
     async def stop(self) -> None:
-        """End every node, in order where possible. Bounded in time; cancellation does not interrupt it."""
+        """Stop all nodes, gracefully where possible. Bounded in time and shielded from cancellation."""
         with trio.CancelScope(shield=True):
             async with trio.open_nursery() as nursery:
                 for node in self.nodes.values():
@@ -319,12 +319,12 @@ class SupervisedCluster(Generic[N]):
                     raise NotPossible(f"{option} is not possible for this program: node {number}: {gap}")
 
     def kill_now(self) -> None:
-        """SIGKILL to everything at once, without waiting: the last resort."""
+        """Send SIGKILL to all nodes. Use only as a last resort."""
         for node in self.nodes.values():
             node.kill_now()
 
     async def watch_for_crashes(self, note: Callable[[str], None]) -> None:
-        """Call ``note`` with each disorder, in words, until cancelled."""
+        """Call ``note`` with a description of each crash or unclean shutdown, until canceled."""
         while True:
             for node in self.nodes.values():
                 node.note_crash()
@@ -333,7 +333,7 @@ class SupervisedCluster(Generic[N]):
             await trio.sleep(CRASH_POLL_S)
 
     def take_disorders(self) -> list[str]:
-        """The disorders since the last call, in words."""
+        """Return and clear the descriptions of crashes and unclean shutdowns."""
         taken = [disorder for node in self.nodes.values() for disorder in node.disorders]
         for node in self.nodes.values():
             node.disorders.clear()

@@ -11,7 +11,7 @@ import random
 from impl.runtime.ports import DEFAULT_OUTGOING, outgoing_ports, taken_by
 
 LOWEST_PORT = 10240
-"""Below are the well-known ports and most registered ones."""
+"""Skips the well-known ports and most registered ones."""
 
 ATTEMPTS = 500
 """Enough to find a free port on a machine with thousands of listeners."""
@@ -22,8 +22,8 @@ class NoFreePort(OSError):
 
 
 def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
-    """``count`` different ports on which a listener can be opened now. Raises ``NoFreePort``."""
-    chooser = random.SystemRandom()  # not from the seed: two runs of one seed may run side by side
+    """Return ``count`` distinct ports that are currently free. Raises ``NoFreePort``."""
+    chooser = random.SystemRandom()  # unseeded: two runs with the same seed may be concurrent
     highest = ephemeral_start() - 1
     found: list[int] = []
     for _ in range(ATTEMPTS):
@@ -38,7 +38,6 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
 
 
 def is_free(port: int, host: str) -> bool:
-    """Whether a listener could be opened on the port at this instant."""
     try:
         return not taken_by(host, port)
     except OSError:
@@ -46,6 +45,6 @@ def is_free(port: int, host: str) -> bool:
 
 
 def ephemeral_start() -> int:
-    """The first port that the kernel may hand out by itself."""
+    """Return the first port of the ephemeral range."""
     start = outgoing_ports().start
     return start if start > LOWEST_PORT + 1024 else DEFAULT_OUTGOING.start

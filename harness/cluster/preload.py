@@ -25,12 +25,12 @@ SECONDS = struct.Struct("=q")
 
 
 class NotPossible(RuntimeError):
-    """A fault cannot be made here. The message says why, and what to do."""
+    """A fault cannot be injected in this environment. The message gives the cause and the remedy."""
 
 
 def compiled(source: str, folder: Path, purpose: str) -> Path:
-    """A library of this package, compiled into the folder. ``purpose`` ends the phrase "in order to". Raises
-    ``NotPossible``."""
+    """Compile a C file of this package into a shared library in ``folder``. Raises ``NotPossible``, with the verb
+    phrase ``purpose`` in its message."""
     compiler = shutil.which("gcc") or shutil.which("cc")
     if compiler is None:
         raise NotPossible(f"to {purpose}, the harness compiles a small library: install gcc")
@@ -44,15 +44,15 @@ def compiled(source: str, folder: Path, purpose: str) -> Path:
 
 
 def joined(environment: Mapping[str, str], more: Mapping[str, str]) -> dict[str, str]:
-    """Both environments. The libraries that either preloads are all preloaded."""
+    """Merge two environments, concatenating their ``LD_PRELOAD`` lists."""
     libraries = [one[PRELOAD] for one in (more, environment) if one.get(PRELOAD)]
     return {**environment, **more} | ({PRELOAD: ":".join(libraries)} if libraries else {})
 
 
 def bypassed_by(process: int, mapped: Path) -> str:
-    """Why a preloaded library does not reach this process, or an empty string. The library maps the file ``mapped``."""
+    """Return why the process bypasses the preloaded library that maps the file ``mapped``, or "" if it does not."""
     folder = Path("/proc", str(process))
-    with suppress(FileNotFoundError, ProcessLookupError):  # it has ended
+    with suppress(FileNotFoundError, ProcessLookupError):  # the process has exited
         name = (folder / "exe").readlink().name
         with (folder / "exe").open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
             if content.find(GO_MARK) >= 0:
@@ -84,17 +84,17 @@ class SteppedClock:
 
     @property
     def environment(self) -> dict[str, str]:
-        """What the processes of the node need."""
+        """The environment variables for the node's processes."""
         return {PRELOAD: str(self._library), "STEPPED_CLOCK": str(self._path)}
 
     def step(self, by_s: int) -> None:
         """Set the clock ahead, or back if ``by_s`` is negative. Steps add up."""
         self._ahead_s += by_s
-        with self._path.open("r+b", buffering=0) as file:  # in place: the processes have this file in their memory
+        with self._path.open("r+b", buffering=0) as file:  # in place, because the processes have mapped the file
             file.write(SECONDS.pack(self._ahead_s))
 
     def gap(self, processes: Iterable[int]) -> str:
-        """Why not all of these processes see the steps, in words; empty if they do."""
+        """Return why one of these processes is unaffected by clock steps, or "" if all are affected."""
         for process in processes:
             if why := bypassed_by(process, self._path):
                 return f"{why}, so it asks the kernel for the time, not the C library"

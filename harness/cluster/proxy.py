@@ -24,17 +24,17 @@ from typing import TypeAlias
 import trio
 
 AnswerTo: TypeAlias = Callable[[bytes], bytes | None]
-"""Returns None for what the node has to answer."""
+"""Returns the response to an intercepted request, or None to forward the request."""
 
 
 CHUNK_BYTES = 64 * 1024
-"""The most that one pump holds: a single read, so that a pump never needs a queue."""
+"""The most that a pump buffers: a single read, so no queue is needed."""
 
 MAX_CONNECTIONS = 512
-"""Per link. Clients that reconnect during a long cut would otherwise pile up; further ones are reset at once."""
+"""Limit per link, since reconnecting clients pile up during a long partition. Excess connections are reset."""
 
 DIAL_TIMEOUT_S = 5.0
-"""Loopback answers at once; only a stopped process with a full backlog does not."""
+"""A loopback connect blocks only if the target is paused and its backlog is full."""
 
 LISTEN_BACKLOG = 128
 
@@ -42,7 +42,7 @@ Address: TypeAlias = tuple[str, int]
 
 
 class PrefixedStream(trio.abc.HalfCloseableStream):
-    """A stream whose first bytes were read already. They are received again."""
+    """A stream that yields bytes already read from ``inner`` before the rest."""
 
     def __init__(self, inner: trio.abc.HalfCloseableStream, first: bytes) -> None:
         self._inner = inner
@@ -69,14 +69,14 @@ class PrefixedStream(trio.abc.HalfCloseableStream):
 
 
 class OtherRequests(trio.abc.ReceiveStream):
-    """What a client sends, without the requests that are answered here."""
+    """A client's request stream with the intercepted requests answered and filtered out."""
 
     def __init__(self, client: trio.abc.HalfCloseableStream, answer_to: AnswerTo) -> None:
         self._client = client
         self._answer_to = answer_to
 
     async def wait(self) -> None:
-        """Wait for something that the node has to get. Raises as ``receive_some``."""
+        """Wait for data to forward, without consuming it. Raises the same errors as ``receive_some``."""
         self._client = PrefixedStream(self._client, await self.receive_some())
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
@@ -100,7 +100,7 @@ BOTH = (Direction.FORWARD, Direction.BACKWARD)
 
 
 class Valve:
-    """Open unless a holder keeps it closed."""
+    """A gate that is closed while it has at least one holder."""
 
     def __init__(self) -> None:
         self._holders: set[Hashable] = set()
@@ -131,7 +131,7 @@ class Valve:
 
 @dataclass(frozen=True)
 class LinkStatistics:
-    """The traffic of a link so far."""
+    """Cumulative traffic counters of a link."""
 
     connections_accepted: int
     connections_open: int
@@ -140,11 +140,11 @@ class LinkStatistics:
     forward_bytes: int
     backward_bytes: int
     chunks_held: int  # chunks that had to wait at a closed valve
-    connections_held: int = 0  # those that had to wait for a valve before the target was dialled
+    connections_held: int = 0  # connections that waited at a closed valve before dialing
 
 
 class Connection:
-    """One accepted connection: both of its streams, and whether it must end with a reset."""
+    """The client and target streams of a proxied connection, and whether to close them with a reset."""
 
     def __init__(self, near: trio.abc.HalfCloseableStream) -> None:
         self.near = near
@@ -153,13 +153,13 @@ class Connection:
         self.reset = False
 
     def abort(self) -> None:
-        """End both sides with a reset, now."""
+        """Reset both sides."""
         self.reset = True
         self.scope.cancel()
 
 
 class Link:
-    """One direction of dialling: a client that connects to ``address`` reaches ``target`` through the two valves."""
+    """A proxy that forwards connections to ``target`` through one valve per direction."""
 
     def __init__(self, name: str, target: Address, *, delay_s: float = 0.0) -> None:
         self.name = name
@@ -173,14 +173,14 @@ class Link:
         self._carried_bytes = dict.fromkeys(BOTH, 0)
 
     async def open(self, address: Address = ("127.0.0.1", 0)) -> Address:
-        """Bind to this address, by default to a free port on loopback, and return it; ``serve`` then accepts."""
+        """Bind to ``address``, by default a free loopback port, and return the bound address."""
         host, port = address
         self._listeners = await trio.open_tcp_listeners(port, host=host, backlog=LISTEN_BACKLOG)
         host, port = self._listeners[0].socket.getsockname()[:2]
         return str(host), int(port)
 
     async def serve(self) -> None:
-        """Accept and carry connections until cancelled."""
+        """Accept and forward connections until canceled."""
         await trio.serve_listeners(self.carry, self._listeners)
 
     def close(self, holder: Hashable, directions: tuple[Direction, ...] = BOTH) -> None:
@@ -192,14 +192,14 @@ class Link:
         return any(valve.is_held_by(holder) for valve in self.valves.values())
 
     def release(self, holder: Hashable, *, reset: bool) -> None:
-        """Let go of every valve; with ``reset``, end the connections that are open now."""
+        """Release the valves of ``holder``. With ``reset``, first reset the open connections."""
         if reset:
             self.reset_connections()
         for valve in self.valves.values():
             valve.release(holder)
 
     def reset_connections(self) -> int:
-        """End every open connection with a reset; returns how many there were."""
+        """Reset all open connections and return their number."""
         for connection in self._connections:
             connection.abort()
         return len(self._connections)
@@ -217,7 +217,7 @@ class Link:
         )
 
     async def carry(self, near: trio.abc.HalfCloseableStream) -> None:
-        """Carry one accepted connection until both directions ended. Never raises for what the peers do."""
+        """Forward a connection until both directions end. Peer errors are not raised."""
         if len(self._connections) >= MAX_CONNECTIONS:
             self._refused += 1
             await close_with_reset(near)
@@ -231,7 +231,7 @@ class Link:
         finally:
             self._connections.discard(connection)
             self._reset += connection.reset
-            with trio.CancelScope(shield=True):  # closing waits for nothing; cut short, it would leave the second open
+            with trio.CancelScope(shield=True):  # never blocks; cancellation would leak the second stream
                 for stream in filter(None, (connection.near, connection.far)):
                     if connection.reset:
                         await close_with_reset(stream)
@@ -286,11 +286,11 @@ class Link:
                 await sink.send_all(chunk)
                 self._carried_bytes[direction] += len(chunk)
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
-            connection.abort()  # busy: the client did not wait for an answer, and two are sent to it at once
+            connection.abort()  # busy: a pipelining client caused two concurrent sends
 
 
 async def close_with_reset(stream: trio.abc.AsyncResource) -> None:
-    """Close so that the peer sees a reset instead of an orderly end."""
+    """Close the stream with a TCP RST instead of a FIN."""
     if isinstance(stream, trio.SocketStream):
         with contextlib.suppress(OSError):
             stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

@@ -27,21 +27,21 @@ RECORD = struct.Struct("=6Q")
 """Kind, inode, birth, offset, the number of old bytes that follow, and a size: as in ``unsynced.c``."""
 
 SHARED = struct.Struct("=ii")
-"""A lock, and whether a record is missing."""
+"""Layout of the shared file: a lock, and a flag that marks a lost record."""
 
 FileId = tuple[int, int]
-"""Inode and birth in ns: numbers of inodes are used again."""
+"""Inode number and birth time in ns, since inode numbers are reused."""
 
 AT_FDCWD = -100
 AT_SYMLINK_NOFOLLOW = 0x100
 STATX_BTIME = 0x800
 STATX_BYTES = 256
-STATX_INODE = struct.Struct("=I28xQ")  # the mask of what is known, and the inode
+STATX_INODE = struct.Struct("=I28xQ")  # stx_mask and stx_ino
 STATX_BIRTH = struct.Struct("=80xqI")
 
 
 def compiled(folder: Path) -> Path:
-    """The library, compiled into this folder. Raises ``NotPossible``."""
+    """Compile the library into ``folder`` and return its path. Raises ``NotPossible``."""
     library = preload.compiled("unsynced.c", folder, "lose unsynced writes")
     if not file_id(library)[1]:
         library.unlink()
@@ -55,25 +55,25 @@ class Write(NamedTuple):
     file: FileId
     offset: int
     old: bytes
-    size: int  # of the file before
+    size: int  # file size before the write
 
 
 class Journal:
-    """What the processes of one node have written below its ``directory``. The files of the journal lie beside it."""
+    """The undo log of a node's writes under ``directory``. The journal files are siblings of that directory."""
 
     def __init__(self, directory: Path, library: Path) -> None:
         self._directory = directory.resolve()
         self._library = library
         self._journal = directory.with_suffix(".journal")
         self._shared = directory.with_suffix(".lock")
-        self._before: dict[FileId, int] = {}  # files that were there when the node started, with their sizes
-        self._checked: dict[FileId, int] = {}  # the same at the last check for gaps
+        self._before: dict[FileId, int] = {}  # file sizes when the node started
+        self._checked: dict[FileId, int] = {}  # file sizes at the last call of ``gap``
         self._logs: set[Path] = set()  # files to which standard output or error is redirected
         self.has_seen_writes = False
         """Whether any check has found a recorded write to a file below the directory."""
 
     def begin(self) -> dict[str, str]:
-        """Begin anew, before the node starts. Returns the environment that its processes need."""
+        """Reset the journal before the node starts, and return the environment variables for its processes."""
         self._journal.write_bytes(b"")
         self._shared.write_bytes(bytes(SHARED.size))
         for file in (self._journal, self._shared):
@@ -86,9 +86,9 @@ class Journal:
         }
 
     def gap(self, processes: Iterable[int]) -> str:
-        """Why the writes of the node's processes are not all known, in words; empty if they are."""
+        """Return why the journal misses some of the node's writes, or "" if it is complete."""
         for process in processes:
-            with suppress(OSError):  # it has ended
+            with suppress(OSError):  # the process has exited
                 if gap := self._gap_of(process):
                     return gap
         if self._is_damaged():
@@ -115,7 +115,7 @@ class Journal:
         return ""
 
     def _gap_of(self, process: int) -> str:
-        """Why the library misses the writes of one running process, or an empty string."""
+        """Return why the library misses the writes of a running process, or ""."""
         targets = {}
         for descriptor in Path(f"/proc/{process}/fd").iterdir():
             with suppress(FileNotFoundError):
@@ -129,8 +129,8 @@ class Journal:
         return ""
 
     def undo(self) -> int:
-        """Take back all writes that were not synced; the node is down. Returns their number. Raises ``NotPossible`` if
-        not all writes and syncs are known."""
+        """Roll back the unsynced writes of a stopped node and return their number. Raise ``NotPossible`` if the journal
+        is incomplete."""
         if gap := self.gap(()):
             raise NotPossible(f"{gap}; nothing was taken back")
         content = self._journal.read_bytes()
@@ -142,7 +142,7 @@ class Journal:
             if path is None or start < max(settled.get(write.file, 0), settled.get((0, 0), 0)):
                 continue
             with path.open("r+b") as file:
-                # What a truncation that was not seen here has cut off stays away.
+                # Do not restore data that an unrecorded truncation removed.
                 size = file.seek(0, os.SEEK_END)
                 file.seek(write.offset)
                 file.write(write.old[: max(size - write.offset, 0)])
@@ -172,7 +172,7 @@ def _sizes(files: Mapping[FileId, Path]) -> dict[FileId, int]:
 
 
 def _records(content: bytes) -> Iterator[tuple[int, tuple[int, ...], bytes]]:
-    """Each record with its offset and the old bytes. One that was cut short belongs to a write that never began."""
+    """Yield (offset, record, old bytes). A truncated record is ignored, since its write never began."""
     at = 0
     while at + RECORD.size <= len(content):
         record = RECORD.unpack_from(content, at)
@@ -190,7 +190,7 @@ def _writes(content: bytes) -> Iterator[tuple[int, Write]]:
 
 
 def _settled(content: bytes) -> dict[FileId, int]:
-    """By file, the part of the journal whose writes are synced; (0, 0) stands for all files."""
+    """Return, by file, the journal offset up to which writes are synced. The key (0, 0) means all files."""
     found: dict[FileId, int] = {}
     for _, (kind, inode, birth, _, _, size), _ in _records(content):
         if kind in (SYNCED, ALL_SYNCED):
@@ -200,7 +200,7 @@ def _settled(content: bytes) -> dict[FileId, int]:
 
 
 def file_id(path: Path) -> FileId:
-    """The file's inode and birth; (0, 0) if it is gone, and no birth if the file system keeps none."""
+    """Return the inode and birth time, or (0, 0) for a missing file. The birth time is 0 if unsupported."""
     found = ctypes.create_string_buffer(STATX_BYTES)
     if ctypes.CDLL(None).statx(AT_FDCWD, os.fsencode(path), AT_SYMLINK_NOFOLLOW, 0xFFF, found) != 0:
         return 0, 0

@@ -1,8 +1,7 @@
-"""Cuts between clients and nodes after a request went out: clients then retry operations that may have been done.
+"""Disrupts links between clients and nodes, so that clients retry operations that may have been applied.
 
-*lose-replies* lets requests through and holds the replies, then resets the connections: the service acts, and no client
-learns of it. *silence* holds both directions. *reset* ends all connections again and again. None of them takes a node
-out of the quorum.
+*lose-replies* forwards requests, drops the responses and then resets the connections. *silence* blocks both directions.
+*reset* repeatedly resets all connections. None of them takes a node out of the quorum.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from harness.faults.family import Draw, FaultPlan, LinkFamily, Target, Track, wo
 KINDS = ("lose-replies", "silence", "reset")
 
 RESETS = 3
-"""How often one *reset* fault ends all connections: enough to hit requests under way at 25 per second and client."""
+"""Resets per *reset* fault: enough to hit in-flight requests at 25 operations per second per client."""
 
 RESET_INTERVAL_S = 0.07
 

@@ -1,7 +1,6 @@
-"""Steps of the wall clocks of some nodes, as when a wrong clock is set, and the way back.
+"""Steps the wall clocks of some nodes, and steps them back on healing.
 
-They find leases, locks and times to live that trust the time of day, and stores that keep the write with the latest
-time: there a node whose clock is ahead overrules the others.
+This exposes leases, locks and TTLs that depend on wall time, and last-write-wins conflict resolution.
 """
 
 from __future__ import annotations
@@ -9,7 +8,7 @@ from __future__ import annotations
 from harness.faults.family import FaultPlan, NodeFamily, Target, Track, words
 
 STEPS_S = (60, -60, 2, -2, 3600, -3600)
-"""More than most leases, less than most, and a wrong time zone. The plan's place in the schedule decides which."""
+"""Longer than most leases, shorter than most, and a wrong time zone. The plan's index selects one."""
 
 
 class ClockStep(NodeFamily):

@@ -1,7 +1,6 @@
-"""Disks without room, with slow syncs, and with syncs that do not return.
+"""Injects full disks, slow syncs and hung syncs, while processes and links stay up.
 
-Processes and links stay up; only work that waits for a disk suffers. Hung disks are a minority at most: a cluster in
-which most disks hang makes no progress, and that is soon seen.
+At most a minority of disks hang, because a cluster with a hung majority simply makes no progress.
 """
 
 from __future__ import annotations
@@ -12,12 +11,11 @@ from harness.cluster.disk_control import DiskState
 from harness.faults.family import FaultPlan, NodeFamily, Target, Track, words
 
 SLOW_MS = (40, 150, 400)
-"""Added to a sync: a busy disk, a bad one, and one that takes longer than the shortest election timeout. The plan's
-place in the schedule decides which."""
+"""Sync delays: a busy disk, a bad disk, and more than the minimum election timeout. The plan's index selects one."""
 
 
 class DiskFamily(NodeFamily):
-    """Breaks the disks of some nodes until the fault heals, in the name of this one fault."""
+    """Applies a ``DiskState`` to some nodes until the fault heals."""
 
     by_default = True
     requires = "disk"
@@ -26,7 +24,7 @@ class DiskFamily(NodeFamily):
 
     @abstractmethod
     def state(self, plan: FaultPlan) -> DiskState:
-        """The faulty state of the disks that this plan hits."""
+        """Return the disk state that this plan injects."""
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         for node in hit:
@@ -38,7 +36,7 @@ class DiskFamily(NodeFamily):
 
 
 class DiskFull(DiskFamily):
-    """Nothing new can be written, old data can be read, and room comes back."""
+    """Makes writes fail for lack of space, while reads still work."""
 
     name = "disk-full"
     kinds = ("one", "minority", "some", "all")
@@ -52,7 +50,7 @@ class DiskFull(DiskFamily):
 
 
 class DiskSlow(DiskFamily):
-    """Every sync takes tens or hundreds of milliseconds longer, which many systems stand worse than none at all."""
+    """Delays every sync, which many systems handle worse than an outright failure."""
 
     name = "disk-slow"
     kinds = ("one", "majority", "all")
@@ -66,7 +64,7 @@ class DiskSlow(DiskFamily):
 
 
 class DiskHung(DiskFamily):
-    """Syncs do not return: a leader with such a disk must step down, and nothing may be acknowledged too early."""
+    """Blocks syncs. An affected leader must step down and must not acknowledge unsynced writes."""
 
     name = "disk-hung"
     kinds = ("one", "minority")

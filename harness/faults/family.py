@@ -34,7 +34,7 @@ class FaultPlan(msgspec.Struct, frozen=True):
     kind: str  # one of the family's kinds
     aim: Aim
     count: int  # how many nodes it hits
-    order: tuple[int, ...]  # all node ids, the first victims first
+    order: tuple[int, ...]  # all node ids, in order of preference as victims
     reset: bool  # whether connections it held are reset when it heals, instead of resuming
 
     @property
@@ -55,7 +55,7 @@ class Fault:
     """A fault that is about to start."""
 
     nodes: tuple[int, ...]
-    description: str  # what it does, in words
+    description: str  # human-readable effect
     start: Callable[[], Awaitable[None]]
     heal: Callable[[], Awaitable[None]]
 
@@ -71,7 +71,7 @@ class Draw:
 
 
 def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
-    """The nodes to hit: the first ``count`` of the plan's order, with the leader where the plan's aim puts it."""
+    """Return the first ``count`` nodes of the plan's order, after moving the leader according to its aim."""
     leader = None if plan.aim == "anyone" else target.leader()
     if leader is None:
         return plan.order[: plan.count]
@@ -80,7 +80,7 @@ def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
 
 
 def words(nodes: tuple[int, ...], target: Target) -> str:
-    """``node 2 (leader)``, ``nodes 1 and 3``."""
+    """Format nodes as ``node 2 (leader)`` or ``nodes 1 and 3``."""
     leader = target.leader()
     names = [f"{node} (leader)" if node == leader else str(node) for node in nodes]
     if len(names) == 1:
@@ -98,7 +98,7 @@ class Track:
 
 
 class Family(ABC):
-    """One family of faults; ``FAMILIES`` lists them."""
+    """Base class of fault families."""
 
     name: ClassVar[str]
     by_default: ClassVar[bool] = False
@@ -108,7 +108,7 @@ class Family(ABC):
     requires: ClassVar[Literal["", "disk", "clock"]] = ""
     """``disk``: a system with ``Capabilities.disk_faults``. ``clock``: nodes that are started with a stepped clock."""
     min_nodes: ClassVar[int] = 1
-    """In a smaller cluster it has no effect: a single node has no peer links."""
+    """The smallest cluster in which the family has an effect. A single node has no peer links."""
 
     @property
     def removes_nodes(self) -> bool:
@@ -125,11 +125,11 @@ class Family(ABC):
 
     @abstractmethod
     def on_leader(self) -> Draw:
-        """The kind that hits only the leader; if the family removes nodes, it takes the leader out of the quorum."""
+        """Return a draw aimed at the leader. If the family removes nodes, it takes the leader out of the quorum."""
 
     @abstractmethod
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        """The effect of the fault, in words."""
+        """Describe the effect of the fault."""
 
     @abstractmethod
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
@@ -140,7 +140,7 @@ class Family(ABC):
         """Undo all effects of ``start``, even if it was interrupted. May raise ``NodeFailed``."""
 
     def prepare(self, plan: FaultPlan, target: Target) -> Fault:
-        """Find the victims and describe the fault; nothing is done yet."""
+        """Select the victims and return the fault without starting it."""
         hit = victims(plan, target)
         return Fault(
             hit,
@@ -151,10 +151,10 @@ class Family(ABC):
 
 
 class NodeFamily(Family):
-    """Hits some nodes: their processes, or their disks (``disk``)."""
+    """Base class of faults that affect a subset of the nodes."""
 
-    kinds: ClassVar[tuple[str, ...]]  # of victim sets, see ``draw_size``
-    leader_share: ClassVar[float]  # how often it aims at the leader when it need not
+    kinds: ClassVar[tuple[str, ...]]  # kinds of victim sets; see ``draw_size``
+    leader_share: ClassVar[float]  # probability that a random draw aims at the leader
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         kind, count = draw_size(rng, nodes, self.kinds)
@@ -165,14 +165,14 @@ class NodeFamily(Family):
 
 
 class LinkFamily(Family):
-    """Cuts links until the fault heals; connections that were held are then reset, or resume, as the plan says."""
+    """Base class of faults that cut links. On healing, blocked connections resume or are reset, as planned."""
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         target.cluster.links.heal(self.holder(plan), reset=plan.reset)
 
 
 def draw_size(rng: random.Random, nodes: int, kinds: tuple[str, ...]) -> tuple[str, int]:
-    """A kind of victim set and its size: ``one``, ``minority``, ``majority``, ``some`` (any size but all), ``all``."""
+    """Draw a victim set's kind and size: ``one``, ``minority``, ``majority``, ``some`` (fewer than all) or ``all``."""
     kind = rng.choice(kinds)
     sizes = {
         "one": 1,

@@ -1,7 +1,6 @@
-"""kill -9 of some nodes, and their restart: everything in their memory is lost, everything written to files stays.
+"""Kills nodes with SIGKILL and restarts them on healing. Memory is lost; data written to files survives.
 
-If the state machine of a node has a process of its own, that is killed once more when the node is back: the node runs
-on, and starts it again.
+After the restart, an out-of-process state machine is killed once more, which the running node must recover from.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""Cuts that leave a way around them: some nodes do not reach each other, and both reach a third.
+"""Injects partial partitions: some nodes cannot reach each other, but both reach a third.
 
-Nodes then disagree on who is up. *one-link* cuts a single link. *bridge* cuts two halves off from each other, and
-leaves one node that reaches both. In a *ring* every node reaches a majority, and no two reach the same one. Of three
-nodes each of these is one cut link.
+*one-link* cuts a single link. *bridge* separates two halves and leaves one node connected to both. In a *ring*, every
+node reaches a different majority. With three nodes, each kind cuts a single link.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, word
 from harness.faults.partition import LEADER_SHARE, RESET_SHARE
 
 RING_FROM = 5
-"""With fewer nodes a ring leaves nobody out, or is a pair of single links."""
+"""With fewer nodes, a ring cuts no link or only two separate links."""
 
 
 class PartialPartition(LinkFamily):
@@ -47,7 +46,7 @@ def _halves(hit: tuple[int, ...]) -> tuple[tuple[int, ...], tuple[int, ...]]:
 
 
 def _far_apart(ring: tuple[int, ...]) -> list[tuple[int, int]]:
-    """The pairs that are too far from each other. With those near it on both sides, a node is a majority."""
+    """Return the pairs to cut so that each node and its remaining neighbors form a majority."""
     size = len(ring)
     reach = (size // 2 + 1) // 2
     return [(ring[i], ring[j]) for i, j in combinations(range(size), 2) if min(j - i, size - j + i) > reach]

@@ -1,8 +1,8 @@
-"""Cuts between nodes: one node alone, two halves, or one direction only. Clients still reach every node.
+"""Injects network partitions between nodes. Clients can still reach every node.
 
-*isolate-one* cuts one node off from all others. *halves* cuts the first ``count`` nodes off from the rest. With
-*one-way-out* a node receives messages, but its own are lost: this makes an outdated leader. With *one-way-in* a node's
-messages arrive, but it receives none: this makes a follower that calls one election after another.
+*isolate-one* isolates one node, and *halves* separates the first ``count`` nodes from the rest. *one-way-out* blocks a
+node's outgoing messages, which produces a stale leader. *one-way-in* blocks its incoming messages, which produces a
+follower that keeps starting elections.
 """
 
 from __future__ import annotations
@@ -52,5 +52,5 @@ class Partition(LinkFamily):
 
 
 def others(hit: tuple[int, ...], target: Target) -> tuple[int, ...]:
-    """The nodes on the other side."""
+    """Return the nodes on the other side of the partition."""
     return tuple(node for node in target.cluster.node_ids if node not in hit)

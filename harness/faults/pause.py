@@ -1,6 +1,6 @@
-"""SIGSTOP of some nodes, and SIGCONT: a process that sleeps, keeps its sockets, and resumes with outdated state.
+"""Pauses nodes with SIGSTOP and resumes them with SIGCONT, with their sockets open and their state stale.
 
-It finds leases that trust a clock: a leader that was stopped for seconds still acts as the leader.
+This exposes clock-based leases: a leader that was paused for seconds still acts as the leader.
 """
 
 from __future__ import annotations

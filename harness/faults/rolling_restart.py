@@ -1,7 +1,6 @@
-"""All nodes are killed and started again, one after the other, as in an upgrade that does not wait for them.
+"""Kills and restarts each node in turn, like a rolling upgrade that does not wait for nodes to catch up.
 
-Each has an equal share of the fault's time, and is down for the first third of it. No more than one is down at a time,
-but the one before may not have caught up yet.
+Each node gets an equal share of the fault's duration and is down for the first third of it.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ class RollingRestart(Family):
         turn_s = plan.duration_ms / 1000 / len(hit)
         for number in hit:
             node, turn_ends_s = target.cluster.nodes[number], trio.current_time() + turn_s
-            if node.state == "up":  # otherwise another fault has it
+            if node.state == "up":  # otherwise another fault has killed or paused it
                 try:
                     await node.kill()
                     await trio.sleep(turn_s * DOWN_SHARE)
@@ -41,4 +40,4 @@ class RollingRestart(Family):
             await trio.sleep_until(turn_ends_s)  # the start may have used up the turn
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
-        """Each node is back at the end of its turn."""
+        """Do nothing: ``start`` has restarted each node."""

@@ -24,16 +24,16 @@ from harness.faults.registry import FAMILIES
 from harness.randomness import substream
 
 LEAD_IN_S = 2.0
-"""Undisturbed at the start, so that a run shows what normal looks like; a tenth of short runs."""
+"""Fault-free time at the start, as a baseline; at most a tenth of the run."""
 
 LEAD_OUT_S = 1.0
-"""Undisturbed at the end; a twentieth of short runs."""
+"""Fault-free time at the end; at most a twentieth of the run."""
 
 BREATH_S = (0.7, 1.8)
 
 FAULT_S = (2.0, 3.5)
-"""The shortest and the longest time in which nodes are out of the quorum. An election of Telegraft takes some tenths of
-a second, and one more if the vote splits: two seconds let leadership move."""
+"""Duration range of faults that take nodes out of the quorum. A Telegraft election takes a few tenths of a second,
+longer after a split vote, so two seconds allow a leader change."""
 
 DOUBLE_SHARE = 0.25
 """The share of randomly filled slots in which a second fault starts."""
@@ -65,7 +65,7 @@ class Schedule(msgspec.Struct, frozen=True):
     faults: tuple[FaultPlan, ...]
 
     def encode(self) -> bytes:
-        """The content of schedule.json."""
+        """Return the content of schedule.json."""
         return msgspec.json.format(msgspec.json.encode(self), indent=2) + b"\n"
 
 
@@ -77,7 +77,7 @@ class Slot:
 
 @dataclass(frozen=True)
 class Placed:
-    """A fault with its time, and with the choices of its family."""
+    """A fault that has been assigned to a slot."""
 
     slot: Slot
     family: str
@@ -85,7 +85,7 @@ class Placed:
 
 
 def draw_schedule(params: ScheduleParams) -> Schedule:
-    """The schedule of the run with these parameters: a function of them alone."""
+    """Return the schedule, which is a pure function of the parameters."""
     slot_rng = substream(params.seed, "schedule", "nodes")
     order_rng = substream(params.seed, "schedule", "order")
     removing = [name for name in params.faults if FAMILIES[name].removes_nodes]
@@ -94,7 +94,7 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
         cuts_follower = params.cuts_off_a_follower and "partition" in removing
         slots = draw_slots(slot_rng, params.duration_s, params.quorum_fault_s, len(removing) + cuts_follower)
         if cuts_follower and (len(slots) > len(removing) or (len(slots) == 2 and "kill" in removing)):
-            # First, while every node has clients: after another fault some take long to get theirs back.
+            # Goes first, while every node has clients: after another fault, some clients are slow to return.
             placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
         placed += fill_slots(slot_rng, slots, removing, params.nodes, by_rank=params.cuts_off_a_follower)
     tracks: dict[Track, list[str]] = {}
@@ -122,14 +122,14 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
 
 
 def undisturbed(duration_s: float) -> tuple[float, float]:
-    """The start and the end of the time in which faults may be active, in seconds."""
+    """Return the start and the end of the interval in which faults may be active, in seconds."""
     return min(LEAD_IN_S, duration_s / 10), duration_s - min(LEAD_OUT_S, duration_s / 20)
 
 
 def draw_slots(
     rng: random.Random, duration_s: float, fault_s: tuple[float, float] = FAULT_S, wanted: int = 1
 ) -> list[Slot]:
-    """Slots of these lengths that do not overlap: at least ``wanted`` if they fit, and one however short the run."""
+    """Draw non-overlapping slots: at least ``wanted`` if they fit, and always at least one."""
     begin_s, end_s = undisturbed(duration_s)
     slots: list[Slot] = []
     at_s = begin_s
@@ -147,7 +147,7 @@ def draw_slots(
 
 
 def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], count: int) -> list[Slot]:
-    """Exactly ``count`` slots within ``room``: what each fault and gap draws beyond its minimum is scaled to fit."""
+    """Draw exactly ``count`` slots within ``room``, scaling each fault's and gap's excess over its minimum."""
     ranges = ([fault_s, BREATH_S] * count)[:-1]
     extras_s = [rng.uniform(0, high - low) for low, high in ranges]
     scale = min(1.0, (room.duration_s - sum(low for low, _ in ranges)) / sum(extras_s))
@@ -159,9 +159,10 @@ def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], c
 def fill_slots(
     rng: random.Random, slots: list[Slot], removing: list[str], nodes: int, *, by_rank: bool = False
 ) -> list[Placed]:
-    """One fault per slot: first those that must hit the leader, in slots drawn by lot, then one of each other
-    family, then random ones. ``by_rank``: where slots are too few, a partition goes before a pause, since a leader that
-    is cut off goes on answering."""
+    """Assign faults to slots: those aimed at the leader, then one of each other family, then random ones.
+
+    With ``by_rank`` and too few slots, a partition is preferred to a pause, since an isolated leader still responds.
+    """
     must = [name for name in LEADER_FAMILIES if name in removing]
     ranked = list(must)
     if must[:1] == ["kill"]:
@@ -202,8 +203,8 @@ def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[P
 def one_per_window(
     rng: random.Random, duration_s: float, window_s: float, length_s: tuple[float, float], wanted: int = 1
 ) -> Iterator[Slot]:
-    """The disturbed part of the run in equal windows of about this length, and one slot somewhere in each. There are at
-    least ``wanted`` windows if each is then still twice as long as the shortest fault."""
+    """Split the fault interval into equal windows of about ``window_s`` and yield a random slot in each. Use at least
+    ``wanted`` windows if each is then still twice as long as the shortest fault."""
     begin_s, end_s = undisturbed(duration_s)
     room_s = end_s - begin_s
     windows = max(1, int(room_s // window_s), min(wanted, int(room_s // (2 * length_s[0]))))

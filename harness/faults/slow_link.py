@@ -1,14 +1,11 @@
-"""Slow links: whatever some nodes send to the others, and get from them, comes late. Nothing is lost.
-
-Replicas fall behind while nobody is down, and heartbeats come just before or after their time is up.
-"""
+"""Delays the peer traffic of some nodes without loss, so that replicas lag and heartbeats arrive near their deadline."""
 
 from __future__ import annotations
 
 from harness.faults.family import FaultPlan, NodeFamily, Target, Track, words
 
 DELAYS_MS = (200, 40, 800)
-"""Between continents, within one, and about an election timeout. The plan's place in the schedule decides which."""
+"""Intercontinental, continental, and about an election timeout. The plan's index selects one."""
 
 
 class SlowLink(NodeFamily):

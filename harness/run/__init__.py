@@ -1,1 +1,1 @@
-"""One run under faults: its phases, its folder, its display, the observer, the judge and the verdict."""
+"""Executes a fault-injection run: parameters, phases, run folder, progress display and verdict."""

@@ -16,19 +16,19 @@ import trio
 from impl.runtime.supervisor import TimeLimit
 
 GRACE_S = 30.0
-"""Time beyond the checker's own deadline: to start, to read the history and to look for the core of a violation."""
+"""Time allowed beyond the check's deadline for startup, reading the history and minimizing a violation."""
 
 COUNTING_S = 10.0
-"""The part of that time for counting the violations of an invalid history."""
+"""The part of ``GRACE_S`` for counting the violations in an invalid history."""
 
 ERROR_CHARACTERS = 400
 
 
 class Judgement(msgspec.Struct):
-    """The result of checking a history alone. ``core`` holds indices of ``invoke`` records.
+    """The result of checking a history. ``core`` holds indices of ``invoke`` records.
 
-    ``violations`` has lower bounds by class, the class of the core first. ``active_faults`` were active during the
-    core; ``fault_context`` says so in a sentence.
+    ``violations`` has lower bounds by class, the core's class first. ``active_faults`` lists the faults that were
+    active during the core, and ``fault_context`` describes them in a sentence.
     """
 
     verdict: Literal["valid", "invalid", "unknown"]
@@ -74,7 +74,7 @@ async def judge(
 
 
 def read_judgement(done: subprocess.CompletedProcess[bytes], seconds: float) -> Judgement:
-    """The judgement that the judge's process printed; ``unknown`` with the end of its stderr if that is unreadable."""
+    """Parse the checker's output. If it is unreadable, return ``unknown`` with the tail of stderr."""
     try:
         return msgspec.json.decode(done.stdout, type=Judgement)
     except msgspec.DecodeError:

@@ -31,48 +31,46 @@ FAULT_COLOUR, HEALED_COLOUR, CRASH_COLOUR = "yellow", "green", "red"
 """Names of terminal colours: their look is the user's choice. Families have colours in the report only."""
 
 PLAIN_LINE_EVERY_S = 5.0
-"""The time between two lines of progress, without a terminal."""
+"""Interval between progress lines when the output is not a terminal."""
 
 
 @dataclass
 class View:
-    """The state of a run, for displays. Parts appear as the run builds them."""
+    """The state of a run as seen by displays. Fields are set as the run creates its components."""
 
     params: RunParams
-    planned_s: float | None = None  # how long clients chat; None: until the script of a day ends
+    planned_s: float | None = None  # workload duration; None if a scripted day determines it
     phase: str = "starting"
     workload_began: float | None = None  # trio's clock
     cluster: SupervisedCluster[Any] | None = None
     observer: Watch | None = None
     nemesis: Nemesis | None = None
     recorder: Recorder | None = None
-    invitation: str = ""  # the ways into the chat for people, once it is open
-    nodes_page: str = ""  # where people see the nodes and the faults, once they answer
+    invitation: str = ""  # instructions for joining the chat, once it is open
+    nodes_page: str = ""  # text with the address of the node status page, once the nodes respond
     events: deque[tuple[float, str, str]] = field(default_factory=lambda: deque(maxlen=EVENTS_SHOWN))
     _counts: deque[tuple[float, int]] = field(default_factory=deque)
 
     @property
     def now_s(self) -> float:
-        """The time since the start of the run, by the clock of the history and of the report: every time that is shown
-        is of this clock."""
+        """Seconds since the start of the run on the history's clock, which all displayed times use."""
         return 0.0 if self.recorder is None else self.recorder.now_ns() / 1e9
 
     @property
     def elapsed_s(self) -> float:
-        """The time since the workload began; 0 before."""
+        """Seconds since the workload started, or 0 before it starts."""
         return 0.0 if self.workload_began is None else trio.current_time() - self.workload_began
 
     @property
     def progress(self) -> str:
-        """The time so far, with the planned end of the workload until that has passed: a busy machine and the phases
-        after the workload take longer."""
+        """The elapsed time as text, with the planned end of the workload until that has passed."""
         now_s, elapsed_s = self.now_s, self.elapsed_s
         if self.planned_s is None or elapsed_s > self.planned_s:
             return f"{now_s:.0f} s"
         return f"{now_s:.0f} of {now_s - elapsed_s + self.planned_s:.0f} s"
 
     def sample(self) -> None:
-        """Note the number of operations completed by now."""
+        """Sample the number of completed operations, for ``rate``."""
         if self.recorder is None:
             return
         now = trio.current_time()
@@ -93,7 +91,7 @@ class View:
         return (n1 - n0) / (t1 - t0) if t1 > t0 else 0.0
 
     def node_row(self, node: int) -> tuple[str, str, str, str]:
-        """State, role, term and applied index of a node, in words."""
+        """Return a node's state, role, term and applied index as text."""
         assert self.cluster is not None
         state = self.cluster.nodes[node].state
         seen = None if self.observer is None else self.observer.views[node]
@@ -103,13 +101,13 @@ class View:
 
 
 class Invitation:
-    """Tells people once where they can look at the nodes, and chat there."""
+    """Prints the addresses of the status page and the chat, once."""
 
     def __init__(self) -> None:
         self._is_printed = False
 
     def print(self, console: Console, view: View) -> None:
-        """Print the addresses as soon as there are any. Lines that are to be copied are not broken."""
+        """Print the addresses when they become available, unwrapped so that they can be copied."""
         if self._is_printed or not view.nodes_page:
             return
         self._is_printed = True
@@ -119,11 +117,11 @@ class Invitation:
 
 class Display(Protocol):
     def phase(self, view: View) -> None:
-        """A new phase has begun."""
+        """Show the start of a phase."""
         ...
 
     def event(self, view: View, text: str, colour: str) -> None:
-        """Something happened; ``colour`` is one that a terminal knows by name, or empty."""
+        """Show an event. ``colour`` is a terminal color name, or empty."""
         ...
 
     def refresh(self, view: View) -> None:
@@ -134,7 +132,7 @@ class Display(Protocol):
 
 
 class Quiet:
-    """Shows nothing."""
+    """A display that prints nothing."""
 
     def phase(self, view: View) -> None: ...
 
@@ -146,7 +144,7 @@ class Quiet:
 
 
 class PlainLines:
-    """One line per phase and event, and one of progress every few seconds."""
+    """Prints one line per phase and event, and a progress line every few seconds."""
 
     def __init__(self, console: Console) -> None:
         self._console = console
@@ -174,7 +172,7 @@ class PlainLines:
 
 
 class LivePicture:
-    """A picture that is drawn again and again: nodes, counts, and the latest faults."""
+    """A live terminal view of the nodes, the operation counts and the latest faults."""
 
     def __init__(self, console: Console) -> None:
         self._live = Live(console=console, auto_refresh=False, transient=True)
@@ -182,7 +180,7 @@ class LivePicture:
         self._invitation = Invitation()
 
     def phase(self, view: View) -> None:
-        self._invitation.print(self._live.console, view)  # above the picture, where it stays
+        self._invitation.print(self._live.console, view)  # stays above the live view
         self.refresh(view)
 
     def event(self, view: View, text: str, colour: str) -> None:
@@ -195,7 +193,7 @@ class LivePicture:
         self._live.stop()
 
     def picture(self, view: View) -> Group:
-        """The picture as it is now."""
+        """Render the current state."""
         params = view.params
         bug = f", planted bug: {params.bug}" if params.bug else ""
         head = Text.assemble(

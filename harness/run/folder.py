@@ -1,21 +1,21 @@
-"""Run folders: everything needed to look at a run again, to check it again and to run it again.
+"""Creates and loads run folders, which hold everything needed to inspect, recheck and replay a run.
 
     runs/
       latest -> demo/20260801T120000Z-7
       demo/
         latest -> 20260801T120000Z-7
         20260801T120000Z-7/
-          replay.txt      the command that runs it again, on the first line
-          params.json     the parameters, and the versions that ran
-          schedule.json   the faults as drawn from the seed
-          history.jsonl   everything that clients, the nemesis and the observer did and saw
-          sessions.jsonl  with --sessions: their ends and uses
+          replay.txt      the replay command, on the first line
+          params.json     parameters and software versions
+          schedule.json   the fault schedule drawn from the seed
+          history.jsonl   operations, faults and leader changes
+          sessions.jsonl  with --sessions: uses and revocations of sessions
           verdict.json    the verdict
-          report.html     the verdict and the history, to look at
-          nodes/          N.toml, N.log and N.data of each node; log-times.jsonl: when the logs grew
+          report.html     the verdict and a timeline of the history
+          nodes/          N.toml, N.log and N.data of each node; log-times.jsonl timestamps the logs
           traces/         with --trace: node-N.jsonl, every step of each node
 
-The folder and its links exist before anything starts, so that a run that was interrupted can be found too.
+The folder and its symlinks are created first, so that an interrupted run can be found too.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ KINDS = {
 """The parameter class of each ``kind`` in params.json, imported on demand."""
 
 MAX_SAME_SECOND = 100
-"""The most runs of one seed that may start within one second: more mean that something is wrong."""
+"""Maximum number of runs with the same seed that may start within one second."""
 
 
 @dataclass(frozen=True)
 class RunFolder:
-    """One run's folder. ``root`` is the folder that ``--out`` named."""
+    """The paths of a run's files. ``root`` is the folder given by ``--out``."""
 
     root: Path
     path: Path
@@ -77,27 +77,27 @@ class RunFolder:
 
     @property
     def traces(self) -> Path:
-        """Only with ``RunParams.trace``."""
+        """The trace folder, which exists only with ``RunParams.trace``."""
         return self.path / "traces"
 
     @property
     def error(self) -> Path:
-        """Only if the harness itself failed: the traceback."""
+        """The traceback file, which exists only if the harness failed."""
         return self.path / "harness-error.txt"
 
     def write_json(self, path: Path, value: Any) -> None:
-        """Write one JSON file of the folder, for people and programs, atomically."""
+        """Atomically write an indented JSON file."""
         unfinished = path.with_name(path.name + ".unfinished")
         unfinished.write_bytes(msgspec.json.format(msgspec.json.encode(value), indent=2) + b"\n")
         unfinished.replace(path)
 
 
 class NotARunFolder(ValueError):
-    """A folder is not that of a run, or cannot be read."""
+    """The path is not a run folder, or cannot be read."""
 
 
 def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | None = None) -> RunFolder:
-    """Make the folder of a new run below ``out``, with everything that is known before it starts."""
+    """Create a run folder under ``out``, with the parameters, the schedule and the replay command."""
     home = out / params.name
     home.mkdir(parents=True, exist_ok=True)
     stamp = (now or datetime.now(UTC)).strftime("%Y%m%dT%H%M%SZ")
@@ -119,14 +119,14 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
 
 
 def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> str:
-    """The shell command that repeats this run. A schedule that an earlier release drew is only in the folder."""
+    """Return the replay command. It refers to the folder if the seed no longer yields this schedule."""
     if schedule == draw_schedule(params):
         return params.replay_command(folder.root)
     return shlex.join(["telegraft", "harness", "replay", str(folder.path), "--out", str(folder.root)])
 
 
 def make_unique(home: Path, name: str) -> Path:
-    """A new folder called ``name``, or ``name`` with a number behind it if that exists."""
+    """Create the folder ``name`` in ``home``, with a numeric suffix if it already exists."""
     for number in range(1, MAX_SAME_SECOND + 1):
         path = home / (name if number == 1 else f"{name}.{number}")
         with contextlib.suppress(FileExistsError):
@@ -136,7 +136,7 @@ def make_unique(home: Path, name: str) -> Path:
 
 
 def point(link: Path, target: str) -> None:
-    """Let the symbolic link point at ``target``, at once; on systems without such links, do without."""
+    """Atomically point a symlink at ``target``. Do nothing where symlinks are unsupported."""
     with contextlib.suppress(OSError, NotImplementedError):
         fresh = link.with_name(f".{link.name}.{os.getpid()}")
         fresh.unlink(missing_ok=True)
@@ -145,11 +145,11 @@ def point(link: Path, target: str) -> None:
 
 
 def load_params(path: Path) -> RunParams:
-    """The parameters of the run in this folder, in the class of its kind. Raises ``NotARunFolder``."""
+    """Load a run's parameters as the class of its kind. Raises ``NotARunFolder``."""
     file = path / "params.json"
     try:
         values = msgspec.json.decode(file.read_bytes(), type=dict[str, Any])
-        # Older folders of days have a scale and no kind.
+        # Older folders of scripted days have ``duration_scale`` but no ``kind``.
         name = values.get("kind", "day" if "duration_scale" in values else "run")
         if name not in KINDS:
             raise ValueError(f"there is no run of kind {name!r}, known are {', '.join(KINDS)}")
@@ -163,9 +163,10 @@ def load_params(path: Path) -> RunParams:
 
 
 def load_schedule(path: Path, params: RunParams) -> Schedule:
-    """The recorded schedule of the run in this folder: releases draw different ones from the same seed.
+    """Load the recorded schedule, since releases draw different schedules from the same seed.
 
-    It is drawn again if the file is missing or does not fit an edited params.json. Raises ``NotARunFolder``."""
+    Draw a new one if the file is missing or does not match an edited params.json. Raises ``NotARunFolder``.
+    """
     file = RunFolder(path, path).schedule
     try:
         recorded = msgspec.json.decode(file.read_bytes(), type=Schedule)
@@ -181,7 +182,7 @@ def load_schedule(path: Path, params: RunParams) -> Schedule:
 
 
 def versions() -> dict[str, str]:
-    """The versions of the project, of Python and of the system, and the time of the start."""
+    """Return the Telegraft, Python and OS versions and the start time."""
     return {
         "telegraft": metadata.version("telegraft"),
         "python": platform.python_version(),

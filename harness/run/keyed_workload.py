@@ -34,25 +34,25 @@ KEYS = 4
 """The number of keys in use at a time."""
 
 OPERATIONS_ON_KEYS = 40
-"""Operations for each client before all change to other keys."""
+"""Operations per client before all clients move to new keys."""
 
 PROGRESS_KEY = "progress"
 
 MAX_FAILED_READS = 2
-"""The first read through a node may fail only because its connection is from before a restart."""
+"""The first read through a node may fail only because its connection predates a restart."""
 
 VALUES_OF_CLIENT = 1_000_000
-"""Numbers that one client writes: more than an hour's."""
+"""Size of each client's range of unique values, enough for more than an hour."""
 
 
 @dataclass(frozen=True)
 class Mix:
-    """What clients ask of objects of one model."""
+    """The operation mix for one model."""
 
-    weights: Mapping[str, int]  # of the operations, in percent: the read, the update, and perhaps cas
-    texts: bool = False  # whether values are texts, and that of a new key is empty
-    grows: bool = False  # whether an object keeps all values, so that clients stay with it
-    takes: bool = False  # whether a read takes the value out, and replies None if there is none
+    weights: Mapping[str, int]  # percentages, in this order: read, update, optional cas
+    texts: bool = False  # values are strings, initially empty
+    grows: bool = False  # an object accumulates values, so clients never change keys
+    takes: bool = False  # a read removes the value, and returns None if the object is empty
 
     @property
     def read(self) -> str:
@@ -70,23 +70,22 @@ MIXES: Mapping[str, Mix] = {
     "set": Mix({"read": 5, "add": 95}, grows=True),
     "unordered-queue": Mix({"dequeue": 50, "enqueue": 50}, grows=True, takes=True),
 }
-"""By the names of the models."""
 
 
 @dataclass
 class Lane:
-    """One client, and the last value that it saw of each key."""
+    """A client's state, including the last value that it saw for each key."""
 
     rng: random.Random
     caller: RecordedCaller
     number: int
     operations: int = 0
     seen: dict[str, Any] = field(default_factory=dict)
-    error: str = ""  # of the last operation that did not succeed
+    error: str = ""  # the error of the last unsuccessful operation
 
 
 class KeyedWorkload:
-    """One run's clients. ``caller_of`` makes the caller of each, by its number."""
+    """Runs the clients. ``caller_of`` creates the ``Caller`` for a client number."""
 
     def __init__(
         self,
@@ -103,14 +102,14 @@ class KeyedWorkload:
             Lane(substream(params.seed, "key-value", lane), RecordedCaller(caller_of(lane), recorder, lane), lane)
             for lane in range(params.clients)
         ]
-        # One for each node. Reading whole sets all the time costs too much.
+        # One read-only client per node, except for growing objects, which are too expensive to read constantly.
         self._readers = 0 if mix.grows else min(params.nodes, params.clients // 2)
         self._keys: set[str] = set()
         self._operations = 0
         self._stopping = False
 
     async def run(self) -> None:
-        """Let every client work until ``stop``; each then finishes the operation under way."""
+        """Run all clients until ``stop`` is called and their pending operations finish."""
         async with trio.open_nursery() as nursery:
             for lane in self._lanes:
                 nursery.start_soon(self._work, lane)
@@ -135,7 +134,7 @@ class KeyedWorkload:
                 await self._call(lane, lane.rng.choices(kinds, weights)[0], key)
 
     async def _call(self, lane: Lane, f: str, key: str, node: int | None = None) -> bool:
-        """One operation; returns whether it succeeded."""
+        """Execute one operation and return whether it succeeded."""
         lane.operations += 1
         self._operations += 1
         self._keys.add(key)
@@ -157,10 +156,10 @@ class KeyedWorkload:
             lane.seen[key] = new
         return True
 
-    # --- after -------------------------------------------------------------------------------------------------
+    # --- after the faults ---
 
     async def wait_for_progress(self) -> str:
-        """Write and read through each node until both succeed; returns what did not, in words, or an empty string."""
+        """Retry a write and a read through each node. Return an error message, or "" on success."""
         kinds = (self._mix.update, self._mix.read)
         missing = [(f, node) for node in range(1, self._params.nodes + 1) for f in kinds]
         with self._move_on_after(PROGRESS_TIMEOUT_S):
@@ -178,7 +177,7 @@ class KeyedWorkload:
         return f"no {f} through node {node} succeeded within {PROGRESS_TIMEOUT_S:g} s{after}{error}"
 
     async def read_everything(self) -> str:
-        """Read each key through each node; returns what could not be read, in words, or an empty string."""
+        """Read each key through each node. Return an error message, or "" on success."""
         nodes = range(1, self._params.nodes + 1)
         unread = [(key, node) for key in sorted(self._keys) for node in nodes]
         with self._move_on_after(FINAL_READ_TIMEOUT_S):
@@ -192,8 +191,8 @@ class KeyedWorkload:
         return f"{len(keys)} keys could not be read through every node at the end" if keys else ""
 
     async def read_what_is_left(self) -> None:
-        """The final reads of a cluster that makes no progress: they may still show lost writes. Nothing is retried, and
-        a node is given up after ``MAX_FAILED_READS`` failures in a row."""
+        """Try the final reads on a stalled cluster, where they may still reveal lost writes. Nothing is retried, and a
+        node is skipped after ``MAX_FAILED_READS`` consecutive failures."""
         lane = self._lanes[0]
         with self._move_on_after(FINAL_READ_TIMEOUT_S):
             for node in range(1, self._params.nodes + 1):

@@ -1,17 +1,9 @@
-"""The load of the machine under a run: how much processor time the run gets beside other work.
+"""Measures machine load during a run, to distinguish a slow cluster from a busy machine.
 
-Theory of operation
--------------------
-A slow cluster and a busy machine look the same to clients. These measurements, taken during the run, tell them apart:
+The *slowdown* is (CPU time + run-queue wait) / CPU time over the run's processes. Where the OS does not report the wait
+(macOS), the load average per CPU is used. Steal time and the harness's own wake-up latency are recorded too.
 
-* how long the processes of the run had a processor, and how long they waited for one: Linux counts both. Their sum, per
-  second with a processor, is the *slowdown*: work that takes a second on an idle machine takes this many seconds;
-* the share of time that the hypervisor gave to other machines (*steal*), and the load average;
-* how late the harness itself wakes up.
-
-Time limits are written down for an idle machine. ``Machine.move_on_after`` applies one: while the machine is busy, it
-moves the deadline back, so that the code under it gets as much work done as on an idle machine. Where the system does
-not count waiting (macOS), the load average per processor stands in for it.
+Timeouts are specified for an idle machine. ``Machine.move_on_after`` extends the deadline by the slowdown.
 """
 
 from __future__ import annotations
@@ -29,20 +21,20 @@ import trio
 SAMPLE_S = 0.25
 
 WINDOW_S = 10.0
-"""The window of the current slowdown: long enough to hold work of every process."""
+"""Averaging window of the current slowdown, long enough to include work by every process."""
 
 BUSY_FROM = 1.5
-"""The least slowdown of a whole run at which the machine counts as busy. On two idle cores a run alone stays below."""
+"""Slowdown at which the machine counts as busy. A single run on two idle cores stays below it."""
 
 MAX_SLOWDOWN = 10.0
-"""No time limit is stretched further: a run ends, however busy the machine is."""
+"""Maximum factor by which timeouts are extended, so that a run always ends."""
 
 PROC = Path("/proc")
 
 
 @dataclass(frozen=True)
 class Share:
-    """The seconds that processes had a processor, and the seconds that they waited for one."""
+    """CPU time and run-queue wait time, in seconds."""
 
     ran_s: float = 0.0
     waited_s: float = 0.0
@@ -55,20 +47,20 @@ class Share:
 
 
 class Machine:
-    """Measures from its creation on. ``processes`` returns the ids of the run's current processes."""
+    """Measures load from its creation on. ``processes`` returns the run's current PIDs."""
 
     def __init__(self, processes: Callable[[], Iterable[int]], proc: Path = PROC) -> None:
         self._processes = processes
         self._proc = proc
-        self._last: dict[int, Share] = {}  # of each process, as last read
-        self._sums: deque[tuple[float, Share]] = deque([(0.0, Share())])  # when, and of all processes so far
+        self._last: dict[int, Share] = {}  # last reading by PID
+        self._sums: deque[tuple[float, Share]] = deque([(0.0, Share())])  # (time, cumulative total)
         self._ticks_at_start = self._ticks()
         self._limits: list[trio.CancelScope] = []
-        self.late_s = 0.0  # the latest wake-up of the harness
+        self.late_s = 0.0  # maximum wake-up latency of the harness
         self.sample(0.0)
 
     async def watch(self) -> None:
-        """Measure until cancelled."""
+        """Sample the load and extend active deadlines, until canceled."""
         while True:
             began_s = trio.current_time()
             await trio.sleep(SAMPLE_S)
@@ -80,7 +72,7 @@ class Machine:
 
     @contextmanager
     def move_on_after(self, seconds: float) -> Iterator[trio.CancelScope]:
-        """Like trio's, in seconds of an idle machine."""
+        """Like ``trio.move_on_after``, but extend the deadline while the machine is busy."""
         with trio.move_on_after(seconds) as scope:
             self._limits.append(scope)
             try:
@@ -106,7 +98,7 @@ class Machine:
         return min(slowdown(self._sums[-1][1] - self._sums[0][1]), MAX_SLOWDOWN)
 
     def record(self) -> dict[str, Any]:
-        """The record of the machine in verdict.json; ``busy`` is in words, and empty if the machine was not busy."""
+        """Return the ``machine`` object of verdict.json. Its ``busy`` is a sentence, or empty if not busy."""
         _, total = self._sums[-1]
         passed, stolen = (now - then for now, then in zip(self._ticks(), self._ticks_at_start, strict=True))
         found: dict[str, Any] = {
@@ -121,17 +113,17 @@ class Machine:
         return found | {"busy": busy_words(found) if slowdown(total) >= BUSY_FROM else ""}
 
     def _ticks(self) -> tuple[int, int]:
-        """The ticks that have passed on all processors together, and the number of them that were stolen."""
+        """Return the total and the stolen ticks, summed over all CPUs."""
         try:
             with (self._proc / "stat").open() as lines:
-                ticks = [int(field) for field in next(lines).split()[1:9]]  # the next fields are parts of the first
+                ticks = [int(field) for field in next(lines).split()[1:9]]  # guest fields are already included
         except (OSError, ValueError, StopIteration):
             return 0, 0
         return sum(ticks), ticks[7]
 
 
 def share_of(process: int | str, proc: Path = PROC) -> Share | None:
-    """The share of one process since its start; None if it has ended, or if this system does not count."""
+    """Return a process's cumulative times, or None if it has exited or the OS does not report them."""
     try:
         ran_ns, waited_ns, _ = (proc / str(process) / "schedstat").read_text().split()
     except (OSError, ValueError):
@@ -140,14 +132,14 @@ def share_of(process: int | str, proc: Path = PROC) -> Share | None:
 
 
 def slowdown(share: Share) -> float:
-    """The slowdown of processes that had this share; where the system does not count, the load per processor."""
+    """Return the slowdown for these times, or the load per CPU if no times are available."""
     load_per_processor = os.getloadavg()[0] / (os.cpu_count() or 1)
     factor = (share.ran_s + share.waited_s) / share.ran_s if share.ran_s else load_per_processor
     return max(1.0, factor)
 
 
 def busy_words(found: dict[str, Any]) -> str:
-    """The record of a busy machine in one sentence."""
+    """Describe the load of a busy machine in one sentence."""
     return (
         f"the machine was busy: the run's work took {found['slowdown']:.1f} times as long as on an idle one "
         f"(load {found['load']:g} on {found['processors']} processors, {found['steal']:.0%} of them taken by the "

@@ -15,7 +15,7 @@ from harness.recorder import Recorder
 
 @dataclass
 class NodeView:
-    """The last status that a node reported. ``answers`` is False while it does not answer."""
+    """The last status that a node reported. ``answers`` is False while it is unresponsive."""
 
     answers: bool = False
     role: str = ""
@@ -25,32 +25,32 @@ class NodeView:
 
 
 class Watch(ABC):
-    """Subclasses ask the nodes."""
+    """Base class of observers, which poll the nodes' status."""
 
     def __init__(self, nodes: Iterable[int], recorder: Recorder) -> None:
         self._recorder = recorder
         self.views = {node: NodeView() for node in nodes}
-        self.leaders: dict[int, set[int]] = {}  # term -> nodes seen to lead it
+        self.leaders: dict[int, set[int]] = {}  # term -> observed leaders
         self._leader: int | None = None
         self._leader_term = -1
 
     @abstractmethod
     async def run(self) -> None:
-        """Ask the nodes again and again, until cancelled."""
+        """Poll the nodes until canceled."""
 
     def leader(self) -> int | None:
-        """The node that was seen to lead the highest term so far."""
+        """Return the leader of the highest term observed so far."""
         return self._leader
 
     @property
     def leader_changes(self) -> int:
-        """The number of times that the leader changed to another node, over the terms seen, in their order."""
+        """The number of times that leadership moved to another node between observed terms."""
         nodes = [min(self.leaders[term]) for term in sorted(self.leaders)]
         return sum(a != b for a, b in itertools.pairwise(nodes))
 
     @property
     def split_terms(self) -> list[str]:
-        """Every term that more than one node was seen to lead, in words."""
+        """A description of each term with more than one observed leader."""
         return [
             f"nodes {' and '.join(map(str, sorted(nodes)))} both led term {term}"
             for term, nodes in sorted(self.leaders.items())
@@ -58,7 +58,7 @@ class Watch(ABC):
         ]
 
     def leads(self, node: int, term: int) -> None:
-        """The node was seen to lead this term."""
+        """Record that ``node`` was observed as the leader of ``term``."""
         seen = self.leaders.setdefault(term, set())
         if node not in seen:
             seen.add(node)

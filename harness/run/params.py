@@ -1,7 +1,4 @@
-"""The parameters of a run. With the code, they decide everything but the timing of the machine.
-
-They are written to ``params.json`` in the run folder before anything starts, and read back for a replay.
-"""
+"""Defines the parameters of a run, which are saved in ``params.json`` and loaded for a replay."""
 
 from __future__ import annotations
 
@@ -21,7 +18,7 @@ SYSTEM_FAULTS = tuple(name for name in FAMILY_NAMES if not FAMILIES[name].requir
 """The default fault families with ``--system``: those that work with any program."""
 
 ON_REQUEST = tuple(name for name in FAMILIES if name not in FAMILY_NAMES)
-"""Families that run only when named: some programs cannot take clock steps, and a short run has room for few faults."""
+"""Opt-in families: some programs do not support clock steps, and a short run has room for few faults."""
 
 ALL_FAULTS = "all"
 """In ``--faults``: every family that the system under test has by default."""
@@ -36,21 +33,21 @@ MAX_NODES = 9
 """Links grow with the square of the nodes: nine nodes are 72 peer links, each with its own listener."""
 
 MAX_CLIENTS = 64
-"""Each client keeps a connection per node; more of them starve the nodes on one machine."""
+"""Each client keeps a connection per node; more clients would starve the nodes on one machine."""
 
 
 LEADER_CHANGE_FROM_S = 20.0
-"""From this duration on the schedule has room to hit the leader of the chat often enough that leadership must have
-moved. Of another system that is asked in every run: only that shows that its faults last long enough."""
+"""Minimum duration at which a chat run has enough faults on the leader to require a leader change. Other systems need
+one in every run, as the only evidence that their faults last long enough."""
 
 
 class RunParams(BaseModel):
-    """One run. Durations in seconds, rates in operations per second and client."""
+    """The parameters of a run. Durations are in seconds, rates in operations per second per client."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
     kind: ClassVar[str] = "run"
-    """The kind of run, as params.json names it."""
+    """The ``kind`` in params.json."""
 
     name: str = Field(default="demo", pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]*$", max_length=64)
     seed: int = Field(ge=0)
@@ -62,9 +59,9 @@ class RunParams(BaseModel):
     faults: tuple[str, ...] = FAMILY_NAMES
     named_faults: tuple[str, ...] = ()  # those that --faults spelled out; see ``required_faults``
     lose_unsynced: bool = False  # a killed node loses the writes that it has not synced
-    trace: bool = False  # nodes write down their steps, in traces/ of the run folder
-    sessions: bool = False  # clients log in, and end sessions on the way
-    secured: bool = False  # with ``sessions``: nodes speak TLS, and take no request without a token
+    trace: bool = False  # nodes record their steps in traces/ of the run folder
+    sessions: bool = False  # clients log in and revoke sessions
+    secured: bool = False  # nodes use TLS and require tokens; needs ``sessions``
     bug: str = ""  # a name in ``model_checks.mutants.demo_bugs``, or empty
     operation_timeout_s: float = Field(default=2.5, gt=0, le=60)
     check_deadline_s: float = Field(default=60.0, gt=0, le=3600)
@@ -84,7 +81,7 @@ class RunParams(BaseModel):
 
     @property
     def is_demo(self) -> bool:
-        """Whether this is what ``telegraft demo`` does, where people may chat meanwhile."""
+        """Whether this is a ``telegraft demo`` run, whose chat is open to users."""
         return self.name == "demo" and not self.secured
 
     @property
@@ -96,12 +93,12 @@ class RunParams(BaseModel):
 
     @property
     def planned_s(self) -> float | None:
-        """How long clients chat; None if the script of the run decides that."""
+        """The workload duration, or None if a script determines it."""
         return self.duration_s
 
     @property
     def kinds(self) -> tuple[str, ...]:
-        """The kinds of operations; empty: those of the chat."""
+        """The operation types; empty for the chat workload."""
         return ()
 
     @property
@@ -111,31 +108,31 @@ class RunParams(BaseModel):
 
     @property
     def partition_by(self) -> str:
-        """The field of requests that names independent objects, if the model does not know it itself."""
+        """The request field that identifies independent objects; empty if the model partitions by itself."""
         return ""
 
     @property
     def quorum_fault_s(self) -> tuple[float, float]:
-        """The shortest and the longest time that a fault takes nodes out of the quorum."""
+        """The minimum and maximum duration of a fault that takes nodes out of the quorum."""
         return FAULT_S
 
     @property
     def cuts_off_a_follower(self) -> bool:
-        """Whether a partition has to leave the leader with a majority, and clients with a node that cannot know it."""
+        """Whether the schedule should isolate a follower, which exposes stale reads."""
         return False
 
     @property
     def expects_leader_changes(self) -> bool:
-        """Whether faults of the leader must have moved the leadership."""
+        """Whether faults on the leader must cause a leader change."""
         return self.nodes > 1 and self.duration_s >= LEADER_CHANGE_FROM_S
 
     @property
     def is_first_look(self) -> bool:
-        """Whether the run asks only if an adapter works. A few operations of each kind answer that."""
+        """Whether the run is only a smoke test of an adapter, which needs few operations."""
         return False
 
     def replay_command(self, out: Path) -> str:
-        """The shell command that starts this run again; its first faults come at the same instants."""
+        """Return the shell command that repeats this run with the same schedule."""
         defaults = RunParams(seed=self.seed)
         as_demo = self.is_demo and self.faults == defaults.faults and not (self.required_faults or self.lose_unsynced)
         faults = self.faults if self.required_faults == self.faults else (ALL_FAULTS, *self.required_faults)
@@ -153,7 +150,7 @@ class RunParams(BaseModel):
             parts += ["--trace"]
         if self.secured:
             parts += ["--secured"]
-        elif self.sessions and not as_demo:  # there a bug that needs them brings them
+        elif self.sessions and not as_demo:  # in a demo, --bug implies sessions where needed
             parts += ["--sessions"]
         if self.bug:
             parts += ["--bug", self.bug]
@@ -163,7 +160,7 @@ class RunParams(BaseModel):
 
 
 class CustomParams(RunParams):
-    """A run with a user's own state machine."""
+    """Parameters of a run with ``--state-machine``."""
 
     kind: ClassVar[str] = "state-machine"
     state_machine: str  # the path of the program
@@ -183,14 +180,14 @@ class CustomParams(RunParams):
 
 
 class SystemParams(RunParams):
-    """A run with somebody else's system."""
+    """Parameters of a run with ``--system``."""
 
     kind: ClassVar[str] = "system"
 
     adapter: str  # a name in ``harness.systems.registry``, or the path of a file
     model: str
     options: dict[str, str] = Field(default_factory=dict)
-    operations: tuple[str, ...]  # the kinds that clients use
+    operations: tuple[str, ...]  # the operation types that clients use
     fault_s: tuple[float, float] = FAULT_S
     has_leader: bool = True
     faults: tuple[str, ...] = SYSTEM_FAULTS
@@ -217,7 +214,7 @@ class SystemParams(RunParams):
 
     @property
     def cuts_off_a_follower(self) -> bool:
-        return self.nodes > 2 and not self.lose_unsynced  # that needs the room for kills
+        return self.nodes > 2 and not self.lose_unsynced  # --lose-unsynced needs the slots for kills
 
     @property
     def expects_leader_changes(self) -> bool:

@@ -12,24 +12,24 @@ from typing import Protocol
 from harness.recorder import EndType, Recorder, Value
 
 PAUSE_CAP = 4.0
-"""The longest pause between two operations, in units of the mean: a client that rests for seconds sees nothing."""
+"""Maximum pause between operations, as a multiple of the mean. An idle client observes nothing."""
 
 RETRY_PAUSE_S = 0.1
 
 PROGRESS_TIMEOUT_S = 15.0
-"""After the last fault is healed: ten election timeouts, and time for a node to catch up."""
+"""Time allowed for recovery after the last fault: ten election timeouts, plus time to catch up."""
 
 FINAL_READ_TIMEOUT_S = 60.0
-"""For all final reads together: a thousand messages take well under a second on an idle cluster."""
+"""Total for all final reads. A thousand messages take well under a second on an idle cluster."""
 
 
 class SetUpFailed(RuntimeError):
-    """What a workload needs beforehand could not be made on the undisturbed cluster."""
+    """The workload's setup failed, before any fault was injected."""
 
 
 @dataclass(frozen=True)
 class Completion:
-    """How an operation ended: ``value`` holds the request and the reply, or the request and the error."""
+    """The outcome of an operation. ``value`` holds the request and either the reply or the error."""
 
     outcome: EndType
     value: Value
@@ -47,12 +47,12 @@ class Completion:
 
 class Caller(Protocol):
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
-        """Carry out one operation, through ``node`` alone or through any that answers; never raises for outcomes."""
+        """Execute an operation through ``node``, or any node if None. Failures are returned, not raised."""
         ...
 
 
 class RecordedCaller:
-    """A client's lane in the history: records each call of a ``Caller`` before it goes out and after it ended."""
+    """Wraps a ``Caller`` and records the invocation and the completion of each call."""
 
     def __init__(self, caller: Caller, recorder: Recorder, process: int) -> None:
         self._caller = caller
@@ -60,7 +60,7 @@ class RecordedCaller:
         self._process = process
 
     async def call(self, f: str, request: Value, *, node: int | None = None, timeout_s: float) -> Completion:
-        """Like ``Caller.call``, recorded. A cancelled call stays pending in the history, which means unknown."""
+        """Execute and record an operation. A canceled call stays pending, so its outcome is unknown."""
         self._recorder.invoke(self._process, f, request)
         try:
             completion = await self._caller.call(f, request, node=node, timeout_s=timeout_s)

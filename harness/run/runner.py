@@ -52,22 +52,20 @@ from impl.runtime.output import EXIT_INTERRUPTED, leaves
 from linearizability.verdict import EXIT_CODES
 
 START_ATTEMPTS = 2
-"""A port that was free may be taken a moment later; twice in a row is another problem."""
+"""Another program may take a free port before a node binds it, so the start is retried once."""
 
 PORT_TAKEN = "is in use"
-"""Part of the error of a node whose port is taken. A node that does not start for another reason is a finding, and is
-not started again."""
+"""Identifies the error for a port conflict. Any other startup failure is reported without a retry."""
 
 MAX_TIME_SCALE = 4.0
-"""On a machine that is busy when the run starts, these are up to this many times as long as on an idle one: heartbeats,
-election timeouts, clients' timeouts, and the schedule with its faults. So a fault lasts for as many election timeouts
-as on an idle machine."""
+"""Maximum factor for heartbeats, timeouts and the fault schedule if the machine is busy at the start. They are scaled
+together, so a fault spans as many election timeouts as on an idle machine."""
 
 MAX_WAITING = 2.0
 """The total time that the schedule may wait for a cluster that recovers slowly, in units of the run's duration."""
 
 LAST_OPERATIONS_S = 1.0
-"""Clients that stop have this time beyond an operation's own timeout to end; then they are cancelled."""
+"""Grace period beyond the operation timeout before stopping clients are canceled."""
 
 
 C = TypeVar("C", bound=SupervisedCluster[Any])
@@ -75,7 +73,7 @@ C = TypeVar("C", bound=SupervisedCluster[Any])
 
 @dataclass(frozen=True)
 class RunResult:
-    """How a run ended. ``record`` is the content of verdict.json."""
+    """The result of a run. ``record`` is the content of verdict.json."""
 
     folder: RunFolder
     record: dict[str, Any]
@@ -95,9 +93,10 @@ async def run(
     report: bool = True,
     schedule: Schedule | None = None,
 ) -> RunResult:
-    """Carry out one run below the folder ``out``; returns its verdict. Raises OSError if the folder cannot be made.
+    """Execute a run in a new folder under ``out``. Raise ``OSError`` if the folder cannot be created.
 
-    ``schedule`` is that of a replay; by default it is drawn from the seed."""
+    A replay passes ``schedule``; by default it is drawn from the seed.
+    """
     schedule = schedule or draw_schedule(params)
     folder = create(out, params, schedule)
     with folder.history.open("wb") as stream:
@@ -131,17 +130,17 @@ async def run(
 
 
 class Workload(Protocol):
-    """The work of the clients while the nemesis is active."""
+    """The clients that run while faults are injected."""
 
     async def run(self) -> None:
-        """Work until ``stop``, and then to the end of the operations under way."""
+        """Issue operations until ``stop`` is called, then finish the pending ones."""
         ...
 
     def stop(self) -> None: ...
 
 
 class Run(ABC, Generic[C]):
-    """The state of one run between its phases, with a cluster of type ``C``."""
+    """The phases and the state of a run on a cluster of type ``C``."""
 
     activity = "working"
 
@@ -167,7 +166,7 @@ class Run(ABC, Generic[C]):
         self.time_scale = min(self.machine.slowdown, MAX_TIME_SCALE)
         planned_s = None if params.planned_s is None else params.planned_s * self.time_scale
         self.view = View(params, planned_s=planned_s, recorder=recorder)
-        self._scope = trio.CancelScope()  # of the phase that a signal ends
+        self._scope = trio.CancelScope()  # the phase that a signal cancels
         self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
 
     def enter(self, phase: str) -> None:
@@ -175,22 +174,22 @@ class Run(ABC, Generic[C]):
         self.view.phase = phase
         self.display.phase(self.view)
 
-    # --- what kinds of runs differ in ------------------------------------------------------------------------------
+    # --- hooks for subclasses ---
 
     @abstractmethod
     async def prepare_cluster(self) -> C:
-        """A cluster whose nodes are not started yet."""
+        """Create the cluster without starting its nodes."""
 
     @abstractmethod
     def create_observer(self, cluster: C) -> Watch:
-        """The observer of this cluster, which is not polling yet."""
+        """Create the cluster's observer without starting it."""
 
     @abstractmethod
     async def run_clients(self, cluster: C, params: RunParams) -> None:
-        """All work of the clients; the nodes are up. Times in ``params`` are scaled to the load of the machine."""
+        """Run all client phases on the started cluster. Times in ``params`` are scaled to the machine load."""
 
     async def inject_faults(self, cluster: C, observer: Watch) -> None:
-        """Apply the faults while clients work; they stop when this returns."""
+        """Execute the fault schedule. The workload stops when this returns."""
         with self.machine.move_on_after(self.params.duration_s * (self.time_scale + MAX_WAITING)):
             target = Target(cluster, observer.leader)
             nemesis = Nemesis(self.schedule, target, self.recorder, self._announce, self.time_scale)
@@ -198,7 +197,7 @@ class Run(ABC, Generic[C]):
             await nemesis.run()
 
     def verdict_extras(self) -> dict[str, Any]:
-        """Keys of verdict.json beside those of every run."""
+        """Return additional keys for verdict.json."""
         if not self.params.lose_unsynced or self.cluster is None:
             return {}
         return {"unsynced_writes_lost": sum(node.writes_lost for node in self.cluster.nodes.values())}
@@ -212,10 +211,10 @@ class Run(ABC, Generic[C]):
             "traces": self.folder.traces if self.params.trace else None,
         }
 
-    # --- phases ------------------------------------------------------------------------------------------------
+    # --- phases ---
 
     async def live(self) -> None:
-        """Everything that needs the cluster; ends with all nodes ended. Problems are noted, not raised."""
+        """Run all phases that need the cluster, then stop the nodes. Failures are recorded, not raised."""
         try:
             with trio.CancelScope() as self._scope:
                 await self._with_cluster()
@@ -226,15 +225,15 @@ class Run(ABC, Generic[C]):
                 self._note_failure(error)
         finally:
             if self.cluster is not None:
-                self.cluster.kill_now()  # the last resort, if an exception has skipped the orderly end
-                for disorder in self.cluster.take_disorders():  # found since the watch ended
+                self.cluster.kill_now()  # in case an exception skipped the graceful shutdown
+                for disorder in self.cluster.take_disorders():  # those since the crash watcher stopped
                     self._note_crash(disorder)
 
     def _note_failure(self, error: BaseException) -> None:
         if isinstance(error, NodeFailed | NotPossible | SetUpFailed):
             self.problems.append(str(error))
             return
-        # A bug in the harness or in the client: a doubt about the run, and no reason to lose its history.
+        # A bug in the harness or the client makes the verdict unknown, but the history is still checked.
         said = f"{type(error).__name__}: {error}".splitlines()[0]
         self.problems.append(f"the harness failed ({said}): see {self.folder.error.name} in the run folder")
         with self.folder.error.open("a") as file:
@@ -316,7 +315,7 @@ class Run(ABC, Generic[C]):
                 with trio.CancelScope() as self._faults_scope:
                     await self.inject_faults(cluster, self.observer)
                 workload.stop()
-                # Operations under way may end; those that are still open then are cancelled and stay pending.
+                # Operations still in flight at this deadline are canceled and stay pending.
                 clients.cancel_scope.deadline = (
                     trio.current_time() + self.params.operation_timeout_s * self.time_scale + LAST_OPERATIONS_S
                 )
@@ -330,12 +329,12 @@ class Run(ABC, Generic[C]):
             node.resume()
         try:
             await cluster.start()
-        except NodeFailed as failure:  # the others may still show what became of the messages
+        except NodeFailed as failure:  # the other nodes may still reveal lost writes
             self.problems.append(str(failure))
         self._faults_scope = None
 
     def findings(self, judgement: Judgement) -> Findings:
-        """Everything that was found."""
+        """Collect the evidence for the verdict."""
         fired = dict.fromkeys(self.params.faults, 0) | (dict(self.nemesis.fired) if self.nemesis is not None else {})
         effective = self.nemesis.effective if self.nemesis is not None else set()
         return Findings(
@@ -369,11 +368,11 @@ class Run(ABC, Generic[C]):
         ]
 
     def processes(self) -> list[int]:
-        """The processes of the run: the harness itself and the nodes that have been started."""
+        """Return the PIDs of the harness and the started nodes."""
         nodes = self.cluster.nodes.values() if self.cluster is not None else ()
         return [os.getpid(), *(process.pid for node in nodes for process in node.processes)]
 
-    # --- beside the phases -------------------------------------------------------------------------------------
+    # --- background tasks ---
 
     async def refresh_display(self) -> None:
         while True:
@@ -382,7 +381,7 @@ class Run(ABC, Generic[C]):
             await trio.sleep(REFRESH_S)
 
     async def heed_signals(self) -> None:
-        """End the phase under way at SIGINT or SIGTERM; at the second one, kill the nodes as well."""
+        """Cancel the current phase on SIGINT or SIGTERM. On a second signal, also kill the nodes."""
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
             async for _ in signals:
                 if self.interrupted and self.cluster is not None:
