@@ -1,4 +1,4 @@
-"""Delays the peer traffic of some nodes without loss, so that replicas lag and heartbeats arrive near their deadline."""
+"""Delays the peer traffic of some nodes, so that replicas lag and heartbeats arrive near their deadline."""
 
 from __future__ import annotations
 

@@ -12,11 +12,7 @@ __all__ = ["ReportError", "contradiction_text", "write_report"]
 
 
 def write_report(run_dir: Path) -> Path:
-    """Write ``run_dir/report.html`` and return its path.
-
-    The file appears whole or not at all. Raises ``ReportError`` when the folder cannot be read as a run, or the file
-    cannot be written.
-    """
+    """Atomically write ``run_dir/report.html`` and return its path. Raises ``ReportError``."""
     target = run_dir / "report.html"
     text = render(read_run(run_dir))
     try:
@@ -27,5 +23,5 @@ def write_report(run_dir: Path) -> Path:
 
 
 def contradiction_text(run_dir: Path) -> str:
-    """The contradiction of a run as plain text; empty when the verdict names no operations. Raises ``ReportError``."""
+    """Return a run's contradiction as plain text, or "" if there is none. Raises ``ReportError``."""
     return contradiction_as_text(read_run(run_dir))

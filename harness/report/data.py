@@ -29,12 +29,12 @@ RECORDINGS = {"chat": "harness.chat.report:ChatRecording"}
 """The subclass of ``RecordedRun`` for each model that has its own presentation, imported on demand."""
 
 TEXT_COLUMNS = 200
-"""The part of a text that is shown and searched: enough to recognise it, and a page of 100,000 texts stays loadable."""
+"""Truncation width of displayed and searchable text, so that a page with 100,000 texts still loads."""
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 JITTER_US = 1000
-"""Two clocks are not read at the same instant: a smaller difference is none."""
+"""Smaller changes in the offset are ignored, because the two clocks are not read simultaneously."""
 
 
 class WallClock:
@@ -47,7 +47,7 @@ class WallClock:
         self.steps: list[tuple[int, int]] = []
 
     def note(self, time_ns: int, utc: object) -> None:
-        """Take the two times of a record, in the order of the records. A ``utc`` without a zone is ignored."""
+        """Add a record's two timestamps, in history order. A ``utc`` without a time zone is ignored."""
         try:
             at = datetime.fromisoformat(utc) if isinstance(utc, str) else None
             if at is None or at.tzinfo is None:
@@ -59,7 +59,7 @@ class WallClock:
             self.steps.append((time_ns, start_us))
 
     def at(self, time_ns: int) -> str:
-        """``2026-08-01T12:00:13.221456Z``; "" if it is not known."""
+        """Return the wall time in the format ``2026-08-01T12:00:13.221456Z``, or "" if unknown."""
         if not self.steps:
             return ""
         step = max(bisect_right(self.steps, time_ns, key=lambda step: step[0]) - 1, 0)
@@ -68,7 +68,7 @@ class WallClock:
 
 
 class ReportError(Exception):
-    """The run folder cannot be made into a report. The message names the file and says what to do."""
+    """No report can be built from the run folder. The message names the file and a remedy."""
 
 
 class KindCounts(BaseModel):
@@ -80,7 +80,7 @@ class KindCounts(BaseModel):
 
 
 class Requirement(BaseModel):
-    """One row of ``sanity``: an event that a run must have seen to prove anything, with required and seen numbers."""
+    """One row of ``sanity``: a coverage requirement with its required and observed counts."""
 
     name: str
     required: int | float
@@ -91,7 +91,7 @@ class Requirement(BaseModel):
 class Machine(BaseModel):
     """The load of the machine during the run."""
 
-    busy: str = ""  # that it was busy, in words
+    busy: str = ""  # describes the load, if the machine was busy
 
 
 class System(BaseModel):
@@ -100,14 +100,14 @@ class System(BaseModel):
     name: str
     version: str = ""
     options: dict[str, str] = Field(default_factory=dict)
-    uncut: list[str] = Field(default_factory=list)  # ports that its adapter lets nodes reach past all partitions
+    uncut: list[str] = Field(default_factory=list)  # ports that may bypass the proxies
 
     def __str__(self) -> str:
         return " ".join(filter(None, [self.name, self.version, *(f"{name}={v}" for name, v in self.options.items())]))
 
 
 class FirstLook(BaseModel):
-    """What a run without faults says of the adapter of a system."""
+    """The result of an adapter's smoke test, a run without faults."""
 
     headline: str = ""
     hints: list[str] = Field(default_factory=list)
@@ -115,7 +115,7 @@ class FirstLook(BaseModel):
 
 
 class Verdict(BaseModel):
-    """verdict.json, as far as the report shows it. Keys that it does not know are left alone."""
+    """The parts of verdict.json that the report shows. Unknown keys are ignored."""
 
     model_config = ConfigDict(extra="ignore", populate_by_name=True)
 
@@ -128,14 +128,14 @@ class Verdict(BaseModel):
     check_s: float | None = None
     duration_s: float | None = None
     reason: str | None = None
-    lost: str = ""  # acknowledged writes that are gone: their number, then who had acknowledged them
+    lost: str = ""  # describes lost acknowledged writes: the count, and the node that acknowledged them
     violation: str | None = Field(default=None, alias="class")
     anomaly: str = ""  # more specific than the class, where the model has no classes
     violations: dict[str, int] = Field(default_factory=dict)  # lower bounds, by class
     history_verdict: str | None = None  # on the replies alone
     core: list[int] = Field(default_factory=list)
     replay: str | None = None
-    bug: str | None = None  # the planted bug that was switched on
+    bug: str | None = None  # the injected bug
     system: System | None = None  # if it is not Telegraft's chat
     adapter: FirstLook = Field(default_factory=FirstLook)
     progress: Any = None  # how far an undecided check got
@@ -174,7 +174,7 @@ class RecordedRun(HistoryView):
         clients = params.get("clients")
         known = clients if type(clients) is int and clients > 0 else None
         super().__init__(history, *self.grouped(history), known)
-        named = set(verdict.core) if verdict.verdict == "invalid" else set()  # nothing else is a contradiction
+        named = set(verdict.core) if verdict.verdict == "invalid" else set()  # only an invalid verdict has a core
         self.core = [op for op in self.operations if op.index in named]
 
     @property
@@ -226,7 +226,7 @@ class RecordedRun(HistoryView):
         return None if end is None else end.time
 
     def noted(self, op: Operation, key: str) -> int | None:
-        """A number that the client noted of the operation's end: the ``node`` that answered, or its ``attempts``."""
+        """Return an integer field of the operation's completion record: ``node`` or ``attempts``."""
         end = self.ends.get(op.index)
         number = end.value.get(key) if end is not None and isinstance(end.value, dict) else None
         return number if isinstance(number, int) else None

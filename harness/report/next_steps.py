@@ -27,14 +27,14 @@ DATE = len("2026-08-01T")
 
 
 def next_steps(run: RecordedRun) -> str:
-    """The section; "" unless the verdict is a violation."""
+    """Render the section, or return "" unless the verdict is invalid."""
     if run.verdict.verdict != "invalid":
         return ""
     return section("next-steps", "Where to look next", f'<ol class="steps">{_traces(run)}{_logs(run)}</ol>')
 
 
 def _traces(run: RecordedRun) -> str:
-    """The steps from this run to the first step of a node that the specification does not allow."""
+    """Render the steps for recording traces and checking them against the specification."""
     folder, replay = PurePosixPath(run.verdict.run_dir or "runs/latest"), run.verdict.replay or ""
     explained = "If a node left the specification, the check names its first step that does not fit."
     if run.params.get("trace") is True:
@@ -52,7 +52,7 @@ def _traces(run: RecordedRun) -> str:
 
 
 def _logs(run: RecordedRun) -> str:
-    """The way into the nodes' logs."""
+    """Render the step that points to the nodes' logs."""
     folder = PurePosixPath(run.verdict.run_dir or "") / "nodes"
     words = f"Read the nodes’ logs, in <code>{escaped(str(folder))}</code>."
     if not run.core or not run.wall_clock.steps:
@@ -78,7 +78,7 @@ def _in_log(run: RecordedRun, op: Operation) -> str:
 
 
 def _without_times(run: RecordedRun, words: str, first: str) -> str:
-    """The places to look at, and what to look for, where no line can be found by its time."""
+    """Render the log step for logs in which the contradiction's time was not found."""
     time = first[DATE:TO_THE_SECOND]
     words += (
         f" None of their lines has the time of the contradiction, {time} UTC. Look for what the operations below asked "
@@ -96,11 +96,11 @@ def _in_files(run: RecordedRun, op: Operation) -> str:
 
 
 def search_text(times: Iterable[str], logs: Iterable[Path]) -> str:
-    """Return a text that finds the log lines of these times, or "". Systems format times in many ways, so each format
-    is tried on the logs, first to the second and then to the minute.
+    """Return a grep pattern for the log lines at these times, or "".
 
-    ``times`` are as ``2026-08-01T12:00:13.221456Z``. Without logs, in a folder that was copied without them, their own
-    form is taken."""
+    ``times`` have the format ``2026-08-01T12:00:13.221456Z``. Several formats are tried on the logs, first to the
+    second and then to the minute. If there are no logs, the input format is used.
+    """
     known = sorted(times)
     first, last = known[0][:TO_THE_SECOND], known[-1]
     shared = first[: next((n for n, one in enumerate(first) if one != last[n]), TO_THE_SECOND)]
@@ -111,11 +111,11 @@ def search_text(times: Iterable[str], logs: Iterable[Path]) -> str:
 
 
 def _forms(shared: str) -> Iterator[str]:
-    """The ways to write it, the most exact ones first."""
+    """Yield candidate formats of the timestamp prefix, the most precise first."""
     for time in dict.fromkeys((shared, shared[:TO_THE_MINUTE])):
         yield time
         yield time.replace("T", " ")
-        if len(time) >= TO_THE_MINUTE:  # less is in many a line by chance
+        if len(time) >= TO_THE_MINUTE:  # a shorter pattern matches many lines by chance
             yield time[DATE:]
 
 

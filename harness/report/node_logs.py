@@ -26,13 +26,13 @@ AROUND_NS = 1_000_000_000
 """The time shown before and after the operations and their faults."""
 
 LINES = 16
-"""The most lines of one node: those of three nodes fill a screen or two."""
+"""Maximum lines per node, so that three nodes fill a screen or two."""
 
 COLUMNS = 280
-"""The most columns of one line: some systems write whole requests."""
+"""Maximum line width, since some systems log entire requests."""
 
 READ_BYTES = 1 << 20
-"""The most that is read of one log for one stretch of time: systems that log more write down every request."""
+"""Maximum bytes read per log and interval, since some systems log every request."""
 
 NUMBER = re.compile(r"\w*\d\w*")
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
@@ -53,7 +53,7 @@ class Line:
 
 
 def node_logs(run: RecordedRun) -> str:
-    """The section; "" without a contradiction, or if no lines are known from that time."""
+    """Render the section, or return "" if there is no contradiction or no log line at that time."""
     try:
         logs = log_timestamps.read(run.folder / "nodes") if run.core else {}
     except ValueError as error:
@@ -82,7 +82,7 @@ def node_logs(run: RecordedRun) -> str:
 
 
 def stretches(run: RecordedRun) -> list[tuple[int, int]]:
-    """The stretches of time to show, in their order. They do not overlap."""
+    """Return the sorted, non-overlapping time intervals to show."""
     found: list[tuple[int, int]] = []
     for op in run.core:
         begin, end = _times(op, run)
@@ -100,7 +100,7 @@ def stretches(run: RecordedRun) -> list[tuple[int, int]]:
 
 
 def lines_of(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Line]:
-    """The lines of a log that were written in this stretch of time."""
+    """Yield the log lines that were written in this interval."""
     first, last = (growth.size_at(at) for at in span)
     try:
         with path.open("rb") as log:
@@ -109,7 +109,7 @@ def lines_of(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Line
     except OSError:  # the folder was copied without it
         return
     offset = first
-    if first:  # the byte before: if it ends no line, the first one began earlier
+    if first:  # skip a partial first line, using the preceding byte
         cut = 1 if content[:1] == b"\n" else content.find(b"\n") + 1 or len(content)
         offset, content = first - 1 + cut, content[cut:]
     for line in content.splitlines(keepends=True):
@@ -120,7 +120,7 @@ def lines_of(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Line
 
 
 def words_of(line: str) -> str:
-    """A line as it is; of one that is a JSON object the message, and then the other fields without the time."""
+    """Format a JSON log line as its message and its other fields except the time. Return other lines unchanged."""
     try:
         record = json.loads(line) if line.startswith("{") else None
     except ValueError:
@@ -133,7 +133,7 @@ def words_of(line: str) -> str:
 
 
 def chosen(run: RecordedRun, lines: Iterable[Line]) -> list[Line]:
-    """The rarest kinds of lines, each by the line that is next to an operation of the contradiction."""
+    """Select the rarest line patterns, each represented by the line closest in time to the contradiction."""
     instants = [at for op in run.core for at in _times(op, run)]
 
     def distance(line: Line) -> int:
@@ -148,7 +148,7 @@ def chosen(run: RecordedRun, lines: Iterable[Line]) -> list[Line]:
 
 
 def meanwhile(run: RecordedRun, spans: Sequence[tuple[int, int]]) -> list[tuple[int, str]]:
-    """What happened in these stretches of time beside the logs, in words with its time."""
+    """Return the time and description of each operation, fault and leader change in these intervals."""
     found: list[tuple[int, str]] = []
     for op in run.core:
         begin, end = _times(op, run)
@@ -165,15 +165,15 @@ def meanwhile(run: RecordedRun, spans: Sequence[tuple[int, int]]) -> list[tuple[
 
 
 def _times(op: Operation, run: RecordedRun) -> tuple[int, int]:
-    """When it was asked, and when its client was answered or gave up."""
+    """Return when the operation was invoked, and when it completed or its client gave up."""
     until = run.until(op)
     return op.call, op.call if until is None else until
 
 
 def _table(kept: Mapping[int, Sequence[Line]], events: Sequence[tuple[int, str]]) -> str:
-    """Columns of lines between rows of events."""
+    """Render one column of log lines per node, with events as full-width rows."""
     heads = "".join(f'<th scope="col">node {node}</th>' for node in kept)
-    # A line was written before it was seen: of equal times it comes first.
+    # A line was written before it was seen, so it precedes an event with the same time.
     told = [(line.at, False, node, line) for node, lines in kept.items() for line in lines]
     told += [(at, True, 0, Line(at, 0, words)) for at, words in events]
     rows = ""

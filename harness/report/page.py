@@ -22,7 +22,7 @@ from linearizability.report.payload import pack
 
 
 def render(run: RecordedRun) -> str:
-    """The page as one HTML document."""
+    """Render the report as one HTML document."""
     logs, has_core = run.log_lengths(), bool(run.core)
     main = [
         banner(run),
@@ -46,7 +46,7 @@ def render(run: RecordedRun) -> str:
 
 
 def headline(run: RecordedRun) -> str:
-    """The verdict in one sentence."""
+    """Return the verdict as one sentence."""
     if look := run.verdict.adapter.headline:
         return f"{run.verdict.verdict.capitalize()}: {look}."
     match run.verdict.verdict:
@@ -62,7 +62,7 @@ def headline(run: RecordedRun) -> str:
 
 
 def _record(run: RecordedRun) -> dict[str, Any]:
-    """verdict.json, with the faults taken from the history: earlier releases did not store them."""
+    """Return verdict.json with the fault context from the history, since earlier releases did not store it."""
     context = faults_at(run.faults, run.core, run.origin).sentence if run.core else ""
     fired = run.verdict.faults or Counter(fault.family for fault in run.faults)
     return run.verdict.model_dump(by_alias=True) | {"fault_context": context, "faults": fired}
@@ -98,7 +98,7 @@ def banner(run: RecordedRun) -> str:
 
 
 def statements(run: RecordedRun) -> list[str]:
-    """The sentences of verdict.json, each once: the reason often contains the others."""
+    """Return the messages in verdict.json without duplicates; the reason often contains the others."""
     verdict = run.verdict
     kept: list[str] = []
     causes = (said(verdict.liveness), *verdict.crashes, *verdict.problems, said(verdict.progress))
@@ -111,14 +111,14 @@ def statements(run: RecordedRun) -> list[str]:
 
 
 def said(value: object) -> str:
-    """``progress`` and ``liveness`` of verdict.json: words as they are, anything else as JSON."""
+    """Return a string unchanged, an empty value as "", and any other value as JSON."""
     if not value:
         return ""
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, sort_keys=True)
 
 
 def contradictions(run: RecordedRun) -> str:
-    """The operations that contradict each other; nothing when the verdict names none."""
+    """Render the contradicting operations, or return "" if the verdict names none."""
     if not run.core:
         return ""
     details = violation.details(_record(run))
@@ -126,14 +126,14 @@ def contradictions(run: RecordedRun) -> str:
 
 
 def contradiction_rows(run: RecordedRun) -> list[Row]:
-    """The operations that verdict.json names."""
+    """Return a row for each operation in the verdict's core."""
     notes = run.core_notes()
     return [_row(run, op, notes.get(op.index, "")) for op in run.core]
 
 
 def _row(run: RecordedRun, op: Operation, note: str) -> Row:
     lane, node = run.lanes[run.lane_of[op.process]], run.noted(op, "node")
-    is_open = run.ending(op) is DisplayOutcome.UNKNOWN  # it may happen at any later time, whenever its client gave up
+    is_open = run.ending(op) is DisplayOutcome.UNKNOWN  # may take effect even after its client gave up
     return Row(
         index=op.index,
         name=lane,
@@ -149,7 +149,7 @@ def _row(run: RecordedRun, op: Operation, note: str) -> Row:
 
 
 def contradiction_as_text(run: RecordedRun) -> str:
-    """The contradiction for a terminal or a log; empty when the verdict names no operations."""
+    """Return the contradiction as plain text, or "" if the verdict names no operations."""
     if not run.core:
         return ""
     lines = text_format.as_text(contradiction_rows(run))

@@ -1,4 +1,4 @@
-"""The tables that only a run has: faults by family, the events that it must have seen, its parameters."""
+"""Renders the tables of a run report: operations, faults by family, coverage requirements and parameters."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from linearizability.report.palette import family_slots
 
 
 def operations(run: RecordedRun) -> str:
-    """Operations by kind and ending with their latencies, and faults by family."""
+    """Render operations by type and outcome with their latencies, and faults by family."""
     warning = (
         '<p class="warning">The counts in verdict.json are not those of history.jsonl, which are shown here: '
         "one of the two files has been changed or replaced.</p>"
@@ -27,7 +27,7 @@ def operations(run: RecordedRun) -> str:
 
 
 def differs_from_verdict(run: RecordedRun) -> bool:
-    """Whether verdict.json counted other operations than the history holds: the files are then not of one run."""
+    """Return whether the operation counts in verdict.json disagree with the history."""
     counted = Counter((op.input[0], str(ENDINGS[op.outcome])) for op in run.operations)
     claimed = Counter(
         {(kind, ending): number for kind, row in run.verdict.operations.items() for ending, number in row}
@@ -36,7 +36,7 @@ def differs_from_verdict(run: RecordedRun) -> bool:
 
 
 def families(run: RecordedRun) -> str:
-    """The number of faults of each family, and their total duration."""
+    """Render the count and the total duration of each fault family."""
     present = {fault.family for fault in run.faults} | set(run.verdict.faults)
     if not present:
         return '<p class="note">No fault was injected.</p>'
@@ -58,7 +58,7 @@ def families(run: RecordedRun) -> str:
 
 
 def sanity(run: RecordedRun) -> str:
-    """The events that the run had to see to prove anything: folded away if it saw all of them."""
+    """Render the coverage requirements, collapsed if all are met."""
     if not run.verdict.sanity:
         return ""
     missing = [row for row in run.verdict.sanity if not row.ok]
@@ -77,7 +77,7 @@ def sanity(run: RecordedRun) -> str:
 
 
 def params(values: Mapping[str, Any]) -> str:
-    """The run's parameters as recorded, folded away."""
+    """Render the run's parameters, collapsed."""
     if not values:
         return ""
     rows = "".join(
@@ -91,5 +91,5 @@ def params(values: Mapping[str, Any]) -> str:
 
 
 def plain(value: object) -> str:
-    """A text as it is, any other value as JSON."""
+    """Return a string unchanged and any other value as JSON."""
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

@@ -1,4 +1,4 @@
-"""The headline of an invalid run, from its verdict.json: the terminal summary and the report share it."""
+"""Builds the headline of an invalid run from verdict.json, for the terminal summary and the report."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from linearizability.report.headline import NO_FAULT_YET, counted, split_reason
 
 
 def title(record: Mapping[str, Any]) -> str:
-    """The name of the violation, in lower case. Records of earlier releases have no ``anomaly``."""
+    """Return the name of the violation in lower case. Records of earlier releases have no ``anomaly``."""
     return headline.title("lost-write" if record.get("lost") else record.get("anomaly") or record.get("class") or "")
 
 
 def statements(record: Mapping[str, Any]) -> list[str]:
-    """The brief reason, the counts by kind, and the faults at that time."""
+    """Return the short reason, the counts by class, and the faults at the time."""
     reason, lost, faults = record.get("reason") or "", record.get("lost") or "", record.get("fault_context", "")
     if record.get("core"):  # its operations are listed below the headline, with the details
         reason = split_reason(reason, record.get("class"))[0]
@@ -28,7 +28,7 @@ def statements(record: Mapping[str, Any]) -> list[str]:
 
 
 def details(record: Mapping[str, Any]) -> str:
-    """The part of the reason that ``statements`` leaves out."""
+    """Return the part of the reason that ``statements`` omits."""
     reason = record.get("reason") or ""
     if record.get("lost"):
         return reason.removeprefix(f"{record['lost']}: ")

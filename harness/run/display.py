@@ -28,7 +28,7 @@ EVENTS_SHOWN = 8
 RATE_WINDOW_S = 1.0
 
 FAULT_COLOUR, HEALED_COLOUR, CRASH_COLOUR = "yellow", "green", "red"
-"""Names of terminal colours: their look is the user's choice. Families have colours in the report only."""
+"""Terminal color names, so that the user's theme applies. Only the report has a color per family."""
 
 PLAIN_LINE_EVERY_S = 5.0
 """Interval between progress lines when the output is not a terminal."""

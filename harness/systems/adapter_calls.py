@@ -19,26 +19,27 @@ import trio
 from harness.systems.system import NotDone
 
 _LIMITER = trio.CapacityLimiter(1000)
-"""None waits for another one: an abandoned thread lasts as long as its library waits."""
+"""Effectively unlimited: an abandoned thread lives as long as its library blocks, and must not delay others."""
 
 CLOSE_TIMEOUT_S = 0.5
 
 
 MODULE = "telegraft_system_"
-"""The names of modules that adapters in files become begin with it."""
+"""Prefix of the module names of adapters that are loaded from files."""
 
 
 class AdapterCrashed(BaseException):
-    """An adapter ran out of memory. Not an ``Exception``: those only mean that one call has failed."""
+    """An adapter ran out of memory. It is not an ``Exception``, which would count as one failed call."""
 
 
 async def call_adapter(
     function: Callable[..., Any], *arguments: Any, if_late: Callable[[Any], object] = lambda result: None
 ) -> Any:
-    """The result of an adapter's function.
+    """Call an adapter function and return its result.
 
-    If the caller is cancelled while a thread is at work, the thread calls ``if_late`` with its result at its end, or
-    with None after an error. ``if_late`` may return an awaitable, which then runs in trio."""
+    If the caller is canceled during a blocking call, the thread later calls ``if_late`` with the result, or with None
+    after an error. If ``if_late`` returns an awaitable, it runs in trio.
+    """
     try:
         return await _call_adapter(function, arguments, if_late)
     except MemoryError as error:
@@ -60,7 +61,7 @@ async def _call_adapter(
             result = function(*arguments)
             return result
         finally:
-            with lock:  # so that just one of the two cleans up
+            with lock:  # exactly one of the thread and the caller cleans up
                 is_over, has_to = True, is_late
             if has_to:
                 clean_up()
@@ -93,8 +94,8 @@ async def _finish(closing: Awaitable[object]) -> None:
 
 
 def describe_error(error: BaseException) -> str:
-    """``KeyError: 'value' (my_service.py, line 41)``. An error that the service or the network has caused, and one from
-    elsewhere, goes without the line."""
+    """Format an error as ``KeyError: 'value' (my_service.py, line 41)``. The location is omitted for ``NotDone``,
+    ``OSError`` and errors that did not pass through an adapter file."""
     said = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
     if isinstance(error, NotDone | OSError):
         return said

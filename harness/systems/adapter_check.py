@@ -36,7 +36,7 @@ OPERATION_TIMEOUT_S = 5.0
 
 
 class FirstLook(msgspec.Struct, frozen=True):
-    """``adapter`` in verdict.json. ``headline`` is a sentence without its verdict; ``hints`` are further ones."""
+    """The smoke test's result: ``adapter`` in verdict.json. ``headline`` omits the verdict word."""
 
     works: bool
     headline: str
@@ -45,7 +45,7 @@ class FirstLook(msgspec.Struct, frozen=True):
 
 
 def first_look(params: SystemParams, system: System, findings: Findings, leaderless: str, root: Path) -> FirstLook:
-    """``leaderless``: why no leader is known, or empty. ``root`` is the folder of all runs."""
+    """Evaluate a smoke test. ``leaderless`` is why no leader was found, or empty; ``root`` is ``--out``."""
     tallies = findings.operations
     works = not (findings.crashes or findings.problems or findings.liveness)
     works &= all(kind in tallies and tallies[kind].ok for kind in params.kinds)
@@ -69,7 +69,7 @@ def first_look(params: SystemParams, system: System, findings: Findings, leaderl
 
 
 def succeeded(tallies: Mapping[str, Tally]) -> str:
-    """``read 120, write 80 of 82``."""
+    """Format the success counts as ``read 120, write 80 of 82``."""
     return ", ".join(
         f"{kind} {tally.ok:,}" + (f" of {tally.completed + tally.pending:,}" if tally.ok < tally.completed else "")
         for kind, tally in sorted(tallies.items())
@@ -77,7 +77,7 @@ def succeeded(tallies: Mapping[str, Tally]) -> str:
 
 
 def next_command(params: SystemParams, system: System, root: Path) -> str:
-    """The same system under all faults, as somebody would type it."""
+    """Return the shortest command that tests the same system with all faults."""
     adapter = params.adapter
     if adapter.endswith(".py") and Path(adapter).is_relative_to(Path.cwd()):
         adapter = f".{os.sep}{Path(adapter).relative_to(Path.cwd())}"
@@ -96,12 +96,12 @@ def next_command(params: SystemParams, system: System, root: Path) -> str:
 
 
 def never_succeeded(tallies: Mapping[str, Tally]) -> list[str]:
-    """The kinds of operations that were tried, all in vain."""
+    """Return the operation types that were attempted but never succeeded."""
     return [kind for kind, tally in tallies.items() if tally.completed and not tally.ok]
 
 
 def failures(history: Path, kinds: list[str]) -> list[str]:
-    """For each of these kinds, which never succeeded, how most of its operations ended, in words."""
+    """Describe the most common error of each of these operation types."""
     errors: dict[str, Counter[str]] = defaultdict(Counter)
     examples: dict[str, str] = {}
     with history.open("rb") as lines:

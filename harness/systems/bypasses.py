@@ -1,17 +1,15 @@
-"""Finds traffic between nodes that bypasses the proxies, so that no partition can cut it.
+"""Detects traffic between nodes that bypasses the proxies, which no partition can cut.
 
-Theory of operation
--------------------
-The sockets of each node's processes and their children are polled. A bypass is one of these:
+The sockets of each node's process tree are polled. A bypass is one of:
 
-* a TCP connection from a node to any listener on this machine other than a proxy, a DNS server or its own;
-* a closed connection (TIME_WAIT) to an undeclared listener of a node. This finds connections that are too short for a
-  poll. It does not say who connected, so ports that the adapter, its tools or the node itself use are left out;
-* a UDP socket that is connected to another node, or is unconnected, has received a datagram and lasts for two polls
-  (that of a DNS lookup does not);
+* a TCP connection from a node to any local listener other than a proxy, a DNS server or its own;
+* a closed connection (TIME_WAIT) to a node's undeclared listener, which catches connections shorter than a poll. Its
+  origin is unknown, so ports used by the adapter, its tools or the node itself are ignored;
+* a UDP socket that is connected to another node, or that is unconnected, has received a datagram and lasts for two
+  polls (unlike that of a DNS lookup);
 * a Unix socket whose peer is in another node.
 
-A listener that nobody uses is no bypass.
+An unused listener is not a bypass.
 """
 
 from __future__ import annotations
@@ -31,7 +29,7 @@ from harness.systems.system import HOST, Site
 from impl.runtime.supervisor import family_of
 
 UNKNOWN = 0
-"""In place of a node: the process is not known, or belongs to no node."""
+"""Node id for a process that is unknown or belongs to no node."""
 
 WILDCARDS = ("0.0.0.0", "::")
 
@@ -54,7 +52,7 @@ def udp_socket(port: int) -> str:
 
 
 class BypassDetector:
-    """``processes`` returns the process ids of a node."""
+    """Polls sockets for bypasses. ``processes`` returns the PIDs of a node."""
 
     def __init__(self, sites: Mapping[int, Site], processes: Callable[[int], Iterable[int]]) -> None:
         self._sites = sites
@@ -64,13 +62,13 @@ class BypassDetector:
         for site in sites.values():
             self._proxies |= {(site.host_of(n), port) for port, (n, _) in self._declared.items() if n != site.node}
         self._dialed_by_adapter = _dialed_ports()
-        self._dialed_by_adapter.clear()  # of earlier runs in this process
+        self._dialed_by_adapter.clear()  # drop ports from earlier runs in this process
         self._polled: set[int] = set()  # the nodes' sockets at the last poll
         self._dialed_by_owner: set[Address] = set()
         self._closed_before: dict[Address, set[sockets.End]] = {}  # by undeclared listener, when it was first seen
 
     def poll(self) -> set[Bypass]:
-        """The bypasses that can be seen now. Blocks for some tens of milliseconds."""
+        """Return the currently visible bypasses. Blocks for tens of milliseconds."""
         listening = sockets.all_in(sockets.LISTENING)  # first, or a node's new listener would seem to have no owner
         held = {node: sockets.descriptors(family_of(self._processes(node))) for node in self._sites}
         owners = {inode: node for node, inodes in held.items() for inode in inodes}
@@ -137,24 +135,24 @@ def _unix(owners: Mapping[int, int]) -> Iterator[Bypass]:
 
 
 def _by_address(ends: Iterable[sockets.End], owners: Mapping[int, int]) -> dict[Address, int]:
-    """The node of each of these sockets, by its local address."""
+    """Map each socket's local address to the node that owns it."""
     return {(end.host, end.port): owners.get(end.inode, UNKNOWN) for end in ends}
 
 
 def _bound(addresses: Mapping[Address, int], host: str, port: int) -> Address | None:
-    """The one of these local addresses that receives what is sent to this host and port."""
+    """Return the entry of ``addresses`` that receives traffic for this host and port, including wildcards."""
     return next(((one, port) for one in (host, *WILDCARDS) if (one, port) in addresses), None)
 
 
 def _peer(addresses: Mapping[Address, int], end: sockets.End) -> Address | None:
-    """The one of these local addresses to which this socket is connected."""
+    """Return the entry of ``addresses`` to which this socket is connected."""
     is_local = end.far_host == end.host or ip_address(end.far_host).is_loopback
     return _bound(addresses, end.far_host, end.far_port) if is_local else None
 
 
 @cache
 def _dialed_ports() -> set[int]:
-    """The ports to which this process connects from now on, and numbers in the adapter's command lines."""
+    """Return a live set of the ports that this process dials or passes on the adapter's command lines."""
     ports: set[int] = set()
 
     def note(event: str, arguments: tuple[Any, ...]) -> None:

@@ -20,16 +20,16 @@ from harness.systems.system import NotDone, Site, System
 READS = ("read", "get")
 
 CONNECT_TIMEOUT_S = 1.0
-"""Of an operation's 2.5 s: after a node that does not answer, there is time for the next one."""
+"""Leaves time to try another node within the default operation timeout of 2.5 s."""
 
 PAUSE_S = 0.1
-"""Between two attempts to connect: a node that is down refuses at once."""
+"""Delay between connection attempts, since a node that is down refuses immediately."""
 
 ERROR_CHARACTERS = 200
 
 
 class SystemClient:
-    """One client, which tries these nodes in turn."""
+    """A client with one connection, which fails over among the given nodes."""
 
     def __init__(self, system: System, sites: Sequence[Site]) -> None:
         self._system = system
@@ -43,7 +43,7 @@ class SystemClient:
         """Why the last attempt to connect failed."""
 
     async def call(self, f: str, key: str, value: Any) -> Any:
-        """Carry out one operation. Raises ``NotDone`` if it certainly had no effect, and any error otherwise."""
+        """Execute one operation. ``NotDone`` means that it had no effect; other errors may leave that unknown."""
         self.has_sent = False
         while self._connection is None:
             await self._connect()
@@ -82,7 +82,7 @@ class SystemClient:
         return None if connection is None else self._system.close(connection)
 
     async def aclose(self) -> None:
-        """Close the connection; one that cannot be closed is left behind."""
+        """Close the connection, ignoring errors and timeouts."""
         connection, self._connection = self._connection, None
         if connection is None:
             return
@@ -94,8 +94,8 @@ class SystemClient:
 
 
 class SystemCaller:
-    """A client as ``harness.run.recorded_calls.Caller``, with one more for each node. The first client begins with the
-    first node, the second with the second, and so on."""
+    """Implements ``harness.run.recorded_calls.Caller`` with one failover client and one pinned client per node. The
+    initial node is chosen round-robin by ``lane``."""
 
     def __init__(self, system: System, sites: Mapping[int, Site], lane: int) -> None:
         ids = sorted(sites)
@@ -112,7 +112,7 @@ class SystemCaller:
                 value["reply"] = await client.call(f, request["key"], request.get("value"))
         except Exception as error:
             is_certain = isinstance(error, NotDone) or not client.has_sent
-            outcome = "fail" if is_certain or f in READS else "info"  # a read has no effect, whatever became of it
+            outcome = "fail" if is_certain or f in READS else "info"  # a failed read has no effect either way
             value["error"] = "not done" if is_certain else "unknown"
             told = describe_error(error) if client.has_sent else f"no connection: {client.problem}"
             value["detail"] = told[:ERROR_CHARACTERS]

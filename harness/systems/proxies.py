@@ -25,10 +25,10 @@ from harness.systems.system import HOST, Site
 from impl.runtime.supervisor import family_of
 
 POLL_S = 0.05
-"""The longest time that a shared address lags behind the node's own listener."""
+"""Maximum lag between the node's listener and its advertised address."""
 
 BYPASS_POLL_S = 0.5
-"""Less than a node waits for an answer of one that is paused."""
+"""Shorter than a node's timeout for a request to a paused peer."""
 
 MAX_BYPASSES = 1000
 """Polling stops after this many: some systems use a new port for each request."""
@@ -53,7 +53,7 @@ class SharedProxies(Links):
 
     @property
     def has_held_nodes(self) -> bool:
-        """Whether a cut has kept anything from going from one node to another."""
+        """Whether a partition has blocked any traffic between nodes."""
         counts = (link.statistics() for _, link in self.between_nodes())
         return any(count.chunks_held or count.connections_held for count in counts)
 
@@ -63,7 +63,7 @@ class SharedProxies(Links):
         return any(link.statistics().forward_bytes for (source, *_), link in self.routes.items() if source == CLIENTS)
 
     async def open(self) -> None:
-        """Bind the addresses of single links, see ``Site.host_of``."""
+        """Bind the per-link addresses; see ``Site.host_of``."""
         for (source, target, port), link in self.routes.items():
             if source not in (CLIENTS, target):
                 address = self._sites[source].host_of(target), self._sites[target].bind[port]
@@ -104,13 +104,12 @@ class SharedProxies(Links):
             else:
                 await self.routes[source, node, port].carry(stream)
 
-        with scope:  # connections outlive the listener: the node closes them, or its end does
+        with scope:  # connections outlive the listener, until the node closes them or exits
             await trio.serve_listeners(take, listeners, handler_nursery=nursery)
 
     def _source(self, stream: trio.SocketStream) -> int | None:
-        """The node whose process is at the other end, or ``CLIENTS``; None if it is gone already.
-
-        Clients are in this process, and connect most often."""
+        """Return the node that opened the connection, ``CLIENTS``, or None if it is already closed. This process is
+        checked first, because its clients connect most often."""
         try:
             end = sockets.inode_of(stream.socket.getpeername(), stream.socket.getsockname())
         except OSError:

@@ -34,22 +34,22 @@ BUILT_IN = {
 
 
 class SystemUnknown(ValueError):
-    """There is no such system, or its adapter cannot be used. The message says why."""
+    """The system does not exist, or its adapter cannot be used."""
 
 
 def names() -> list[str]:
-    """The names of all systems, in alphabetical order."""
+    """Return the sorted names of all systems."""
     return sorted(_points())
 
 
 def _points() -> dict[str, EntryPoint]:
-    """By name; other packages cannot replace what is in the box."""
+    """Return the entry points by name. Built-in systems take precedence."""
     own = {name: EntryPoint(name, value, GROUP) for name, value in BUILT_IN.items()}
     return {point.name: point for point in entry_points(group=GROUP)} | own
 
 
 def load(system: str) -> type[System]:
-    """The adapter with this name, or in this file. Raises ``SystemUnknown``."""
+    """Return the adapter class for a name or a file path. Raises ``SystemUnknown``."""
     if system.endswith(".py"):
         return _from_file(Path(system))
     point = _points().get(system)
@@ -68,7 +68,7 @@ def load(system: str) -> type[System]:
 
 
 def create(system: str, model: str = "", chosen: Mapping[str, str] | None = None) -> System:
-    """An instance of this adapter, for a system that is installed. Raises ``SystemUnknown``."""
+    """Instantiate an adapter. Raise ``SystemUnknown`` if that fails or the system is not installed."""
     adapter = load(system)
     try:
         instance = adapter(model, chosen)
@@ -105,12 +105,12 @@ def _from_file(path: Path) -> type[System]:
 
 
 def shown(system: str) -> str:
-    """The name for people of a system whose adapter gives none."""
+    """Return the default display name of a system."""
     return Path(system).stem if system.endswith(".py") else system
 
 
 class SystemUnusable(ValueError):
-    """The run cannot be made as asked for. ``option`` is that of the command line which has to change."""
+    """The requested run is not possible. ``option`` is the command-line option at fault."""
 
     def __init__(self, message: str, option: str) -> None:
         super().__init__(message)
@@ -125,10 +125,9 @@ def params_for(
     *,
     chose_faults: bool = True,
 ) -> SystemParams:
-    """The parameters of a run with this system. ``options`` are given as ``name`` or ``name=value``. Unless the faults
-    were chosen, those that no other system can have are left out.
+    """Validate and return the parameters for a run with this system. Raises ``SystemUnusable``.
 
-    Raises ``SystemUnusable``.
+    Each option is ``name`` or ``name=value``. Unless ``chose_faults``, unsupported fault families are dropped.
     """
     if sys.platform != "linux":
         raise SystemUnusable(
@@ -185,7 +184,7 @@ def params_for(
 
 
 def listed() -> str:
-    """All systems, a paragraph each: models, options, version or what is missing."""
+    """Describe each system for ``--list-systems``: its version or missing dependencies, models and options."""
     lines = []
     for name in names():
         try:

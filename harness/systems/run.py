@@ -35,12 +35,12 @@ from harness.systems.violation_text import contradiction_lines, lost_writes
 from linearizability.explanation import DRAWN_MOST
 
 ASKING_TIMEOUT_S = 5.0
-"""For one question to a system, which may be slow to answer when it is not whole."""
+"""Timeout for one health check, which may be slow while the system is unhealthy."""
 
 POLL_S = 0.3
 
 TELLING_S = 5.0
-"""While the nodes do not work together, the adapter's last answer is shown this often, if it has changed."""
+"""Minimum interval between status lines while waiting for the system to become healthy."""
 
 LEADER_POLL_S = 0.3
 LEADER_TIMEOUT_S = 1.0
@@ -49,7 +49,7 @@ BYPASSES_SHOWN = 6
 
 
 class SystemWatch(Watch):
-    """Asks the system who leads. Terms are counted here: each time that another node leads, one begins."""
+    """Polls the adapter for the leader. Terms are synthetic: each leader change starts a new one."""
 
     def __init__(self, cluster: SystemCluster, system: System, run: SystemRun) -> None:
         super().__init__(cluster.node_ids, run.recorder)
@@ -57,7 +57,7 @@ class SystemWatch(Watch):
         self._system = system
         self._time_scale = run.time_scale
         self.problem = ""
-        """Why no leader was found when the adapter was asked last."""
+        """The outcome of the last ``leader`` call, to explain why no leader was found."""
 
     async def run(self) -> None:
         while True:
@@ -74,7 +74,7 @@ class SystemWatch(Watch):
 
 
 async def _asked(question: Callable[[dict[int, Site]], Any], cluster: SystemCluster) -> tuple[Any, Exception | None]:
-    """The answer of an adapter about all nodes, or None and its error. While nodes are down, any error may come out."""
+    """Call an adapter function and return (result, error). Any error is expected while nodes are down."""
     try:
         return await call_adapter(question, cluster.sites), None
     except Exception as error:
@@ -82,7 +82,7 @@ async def _asked(question: Callable[[dict[int, Site]], Any], cluster: SystemClus
 
 
 def _told(function: str, answer: Any, error: Exception | None) -> str:
-    """The outcome of such a question in words."""
+    """Describe the outcome of an adapter call."""
     ended = f"returned {answer!r}" if error is None else f"failed: {describe_error(error)}"
     return f"`{function}` of the adapter {ended}"
 
@@ -94,10 +94,10 @@ def _copy_data(directory: Path) -> None:
 
 
 class SystemRun(Run[SystemCluster]):
-    """One run."""
+    """A run of the keyed workload against a ``System``."""
 
     params: SystemParams
-    first_look: FirstLook | None = None  # of a run without faults
+    first_look: FirstLook | None = None  # set for a run without faults
     _was_set_up_again = False
     _version = ""
     _of_violation: Mapping[str, Any] = {}  # keys of verdict.json
@@ -125,7 +125,7 @@ class SystemRun(Run[SystemCluster]):
         try:
             await self.work(workload, cluster)
             if self.params.is_first_look and never_succeeded(self.recorder.tallies):
-                return  # it is known already that the adapter does not work yet
+                return  # the smoke test has already failed
             await self._check_recovery(workload, cluster)
         finally:
             with trio.CancelScope(shield=True):
@@ -159,8 +159,8 @@ class SystemRun(Run[SystemCluster]):
             await self._read_after_set_up(workload, cluster)
 
     async def _read_after_set_up(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
-        """A system that came back empty has lost its table or stream too, and answers reads only with errors. Create
-        the table again and read it, but only if it cannot be ``set_up`` that has emptied it."""
+        """Run ``set_up`` again and repeat the final reads: a system that lost its data has lost its table too, and
+        fails every read. The reads are skipped if ``set_up`` itself may delete data."""
         self.enter("no operation succeeds: running `set_up` again")
         for site in cluster.sites.values():
             await trio.to_thread.run_sync(_copy_data, site.directory, abandon_on_cancel=True)
@@ -177,9 +177,10 @@ class SystemRun(Run[SystemCluster]):
             )
 
     async def _missing(self, cluster: SystemCluster, *, at_start: bool = False) -> str:
-        """Wait until all nodes work together. Returns why they do not, in words, or an empty string.
+        """Wait until the cluster is healthy and return "", or return why it is not.
 
-        There is no use in waiting if a node has ended by itself, or if at the start the adapter cannot tell yet."""
+        Give up early if a node has crashed, or if ``is_whole`` raises ``NotImplementedError`` at the start.
+        """
         said = shown = ""
         began_s = shown_s = trio.current_time()
         with self.machine.move_on_after(self.system.patience_s):
@@ -223,7 +224,7 @@ class SystemRun(Run[SystemCluster]):
         return found
 
     def _leaks(self, cluster: SystemCluster, found: Findings) -> Iterator[str]:
-        """What has gone past the harness, in words."""
+        """Describe the traffic that bypassed the proxies."""
         links = cast("SharedProxies", cluster.links)
         advice = "Tell each node the addresses of others from `advertise`, and its own real ports to nobody"
         uncut = set(self.system.uncut)

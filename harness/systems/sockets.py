@@ -61,15 +61,15 @@ class End(NamedTuple):
 
 
 def all_in(state: int) -> list[End]:
-    """The TCP sockets of this machine in this state."""
-    try:  # Java's are of IPv6, even between IPv4 addresses
+    """Return this machine's TCP sockets in the given state."""
+    try:  # Java uses IPv6 sockets even for IPv4 addresses
         return [end for family in (socket.AF_INET, socket.AF_INET6) for end in _asked(family, DUMP, 1 << state)]
     except OSError:
         return _read(state)
 
 
 def inode_of(near: Address, far: Address) -> int:
-    """The socket of the end of a connection at ``near``, both of IPv4; 0 if it is closed."""
+    """Return the inode of the socket at ``near`` of an IPv4 connection, or 0 if it is closed."""
     ends = _ENDS.pack(near[1], far[1], socket.inet_aton(near[0]), socket.inet_aton(far[0]))
     try:
         found = _asked(socket.AF_INET, 0, 1 << ESTABLISHED, ends)
@@ -81,7 +81,7 @@ def inode_of(near: Address, far: Address) -> int:
 
 
 def _asked(family: int, flags: int, states: int, ends: bytes = bytes(_ENDS.size)) -> list[End]:
-    """The kernel's answer. Raises OSError: ``FileNotFoundError`` if there is no such connection."""
+    """Query sock_diag for TCP sockets. Raises ``OSError``; ``FileNotFoundError`` means no such connection."""
     body = _REQUEST.pack(family, socket.IPPROTO_TCP, states) + ends + _ANY_DEVICE_AND_COOKIE
     found = []
     for answer in _answers(body, flags):
@@ -93,7 +93,7 @@ def _asked(family: int, flags: int, states: int, ends: bytes = bytes(_ENDS.size)
 
 
 def _answers(body: bytes, flags: int) -> Iterator[bytes]:
-    """The kernel's answers to one request, without their headers. Raises OSError."""
+    """Send a netlink request and yield the response payloads. Raises ``OSError``."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
         kernel.send(_HEADER.pack(_HEADER.size + len(body), SOCK_DIAG_BY_FAMILY, REQUEST | flags, 1, 0) + body)
         while True:
@@ -113,7 +113,7 @@ def _answers(body: bytes, flags: int) -> Iterator[bytes]:
 
 
 def _host(packed: bytes) -> str:
-    """An address as text; an IPv4-mapped one as IPv4."""
+    """Format a packed address, converting an IPv4-mapped one to IPv4."""
     if len(packed) == 4:
         return socket.inet_ntoa(packed)
     address = IPv6Address(packed)
@@ -136,12 +136,12 @@ def _read(state: int, proc: Path = PROC, protocol: str = "tcp") -> list[End]:
 
 
 def all_udp() -> list[End]:
-    """The UDP sockets of this machine. The far port of an unconnected one is 0."""
+    """Return this machine's UDP sockets. ``far_port`` is 0 for an unconnected one."""
     return [end for state in (ESTABLISHED, UNCONNECTED) for end in _read(state, protocol="udp")]
 
 
 def unix_peers() -> dict[int, tuple[str, int]]:
-    """By inode, the name and the peer of each Unix socket; empty and 0 if it has none."""
+    """Map the inode of each Unix socket to its name (or "") and its peer's inode (or 0)."""
     found = {}
     with suppress(OSError):  # the kernel has no unix_diag
         for answer in _answers(_UNIX_REQUEST.pack(socket.AF_UNIX, 0xFFFFFFFF, 1 << UNIX_NAME | 1 << UNIX_PEER), DUMP):
@@ -175,12 +175,12 @@ def may_have_received(pid: int, descriptor: int) -> bool:
 
 
 def inodes(processes: Iterable[int], proc: Path = PROC) -> set[int]:
-    """The sockets that these processes hold."""
+    """Return the inodes of the sockets that these processes hold."""
     return set(descriptors(processes, proc))
 
 
 def descriptors(processes: Iterable[int], proc: Path = PROC) -> dict[int, tuple[int, int]]:
-    """By inode, a process and a descriptor for each socket that these processes hold."""
+    """Map the inode of each socket that these processes hold to a PID and a file descriptor."""
     found = {}
     for pid in processes:
         folder = f"{proc}/{pid}/fd/"

@@ -1,12 +1,10 @@
-"""Every installed system, with and without each of its options, several runs in a row, and one table of the verdicts.
+"""Test each installed system repeatedly, with and without each option, and print a table of the verdicts.
 
     python -m harness.systems.verdicts --rounds 5 --duration 30 etcd zookeeper
 
-A row is printed when its runs are over. Each round has its own seed, from ``--seed`` on. The runs stay in ``--out``.
-
-Verdicts are held against those that the adapter expects (``System.expected``). The exit status is 0 if all are as
-expected, 1 if one is *invalid* that should be *valid* or if a violation is not told briefly, and 3 if runs have shown
-too little: one is *unknown*, a weak setting was not found, or a system that was named is not installed.
+Rounds use consecutive seeds from ``--seed``, and runs are kept in ``--out``. Verdicts are compared with
+``System.expected``. Exit codes: 0 all as expected; 1 an unexpected violation, or one without a short explanation; 3
+inconclusive (an *unknown* run, an undetected weak setting, or a named system that is not installed).
 """
 
 from __future__ import annotations
@@ -29,14 +27,14 @@ ROUNDS = 5
 DURATION_S = 30.0
 
 BESIDE_TWO_FAULTS_S = LEAD_IN_S + BREATH_S[1] + LEAD_OUT_S
-"""Two faults are needed: a follower is cut off, which shows weak reads, and the leader is killed."""
+"""Fault-free time in a run with two faults: an isolated follower (for stale reads) and a killed leader."""
 
 AS_EXPECTED, WRONG, TOO_LITTLE = 0, 1, 3
 
 
 @crash_guard()
 def main(arguments: Sequence[str]) -> int:
-    """Run all, and print the table as Markdown. Returns the exit status; wrong usage raises ``SystemExit(2)``."""
+    """Run all cases, print a Markdown table, and return the exit code. A usage error raises ``SystemExit(2)``."""
     parser = argparse.ArgumentParser(prog="python -m harness.systems.verdicts", description=__doc__)
     parser.add_argument("systems", nargs="*", help="their names; all that are installed if left out")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
@@ -66,7 +64,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def status_of(record: dict[str, Any], expected: str) -> int:
-    """How one run compares with the verdict that is expected; if that is empty, both *valid* and *invalid* will do."""
+    """Return the exit code for one run. An empty ``expected`` accepts both *valid* and *invalid*."""
     verdict = record["verdict"]
     if verdict == "invalid":
         is_brief = record.get("lost") or 0 < len(record["core"]) <= DRAWN_MOST
@@ -77,7 +75,7 @@ def status_of(record: dict[str, Any], expected: str) -> int:
 
 
 def cases(names: Sequence[str]) -> Iterator[tuple[str, str]]:
-    """Each system that is installed, without options and with each of them alone."""
+    """Yield each installed system without options, and with each single option."""
     for name in names:
         adapter = registry.load(name)
         if not adapter().missing():
@@ -85,7 +83,7 @@ def cases(names: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def one_run(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:
-    """The content of verdict.json; without one, what the command said."""
+    """Execute a run and return its verdict.json, or a record with its last error line."""
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", name]
     command += ["--option", option] if option else []
     command += ["--name", name, "--seed", str(seed), "--duration", f"{duration_s:g}", "--out", str(out)]
@@ -103,7 +101,7 @@ def one_run(name: str, option: str, seed: int, duration_s: float, out: Path) -> 
 
 
 def row(name: str, option: str, records: Sequence[dict[str, Any]], expected: str = "") -> str:
-    """A row of the table: the verdicts in the order of the runs, and a reason."""
+    """Format a table row with the verdicts in run order and the reason for the last one that is not valid."""
     version = next((record["system"]["version"] for record in records if "system" in record), "")
     verdicts = ", ".join(record["verdict"] for record in records)
     reasons = [record["reason"].splitlines()[0] for record in records if record["verdict"] != "valid"]

@@ -20,11 +20,11 @@ SAME_EPISODE_S = 2.0
 """Acknowledgements of one node that are further apart belong to different episodes."""
 
 MODELS = {"add": "set", "enqueue": "unordered-queue"}
-"""By the name of the model's write."""
+"""Maps a write operation to its model."""
 
 
 VALUE_CHARACTERS = 40
-"""Of a request or a reply: that of a set may have thousands of elements."""
+"""Truncation length for requests and replies, since a set may have thousands of elements."""
 
 ENDINGS = {"fail": "not done", "info": "no answer"}
 
@@ -64,7 +64,7 @@ def lost_writes(history: Path) -> str:
 
 
 def _episodes(history: Path, lost: Iterable[Operation]) -> list[list[Write]]:
-    """Runs of lost writes that one node acknowledged one after the other."""
+    """Group lost writes into bursts that the same node acknowledged."""
     with history.open("rb") as lines:
         replies = (record for record in map(msgspec.json.decode, lines) if record["type"] == "ok")
         nodes = {(reply["process"], reply["time"]): reply["value"].get("node") for reply in replies}

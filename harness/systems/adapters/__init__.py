@@ -1,1 +1,1 @@
-"""Adapters of systems that many people run."""
+"""Built-in adapters for third-party systems."""

@@ -1,7 +1,7 @@
-"""etcd 3, by the JSON gateway of its nodes.
+"""Adapter for etcd 3, through its JSON gateway.
 
-Every write is confirmed by a majority, and so is every read, unless the option ``serializable`` lets a node answer from
-its own state, which may be old.
+Reads and writes go through a quorum. With the option ``serializable``, a node serves reads from local, possibly stale,
+state.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ HOW_TO_GET = "etcd is not there: `apt install etcd-server` (its service need not
 
 
 def encoded(text: object) -> str:
-    """As the gateway has keys and values."""
+    """Encode a key or a value in base64, as the gateway requires."""
     return b64encode(str(text).encode()).decode()
 
 
@@ -61,7 +61,7 @@ class Etcd(System):
         return leading[max(leading)] if leading else None
 
     async def _statuses(self, sites: Mapping[int, Site]) -> dict[int, Any]:
-        """What the nodes say that answer."""
+        """Return the status of each node that responds."""
         found = {}
         async with httpx2.AsyncClient(timeout=STATUS_TIMEOUT_S, trust_env=False) as http:
             for node, site in sites.items():
@@ -112,7 +112,7 @@ class Etcd(System):
 
 
 async def _post(http: httpx2.AsyncClient, method: str, body: dict[str, Any]) -> Any:
-    """One request. Raises ``HTTPError`` if its outcome is unknown: etcd says 503 and 504 after it gave up waiting."""
+    """Send a KV request. ``HTTPError`` means an unknown outcome: etcd returns 503 or 504 after a timeout."""
     answer = await http.post(f"/v3/kv/{method}", json=body)
     answer.raise_for_status()
     return answer.json()

@@ -1,9 +1,8 @@
-"""NATS JetStream: a key-value bucket with a replica on each node, with nats-py as the client.
+"""Adapter for a NATS JetStream key-value bucket that is replicated on every node, using nats-py.
 
-No read of JetStream is linearizable by itself: the leader of the bucket's stream answers from its own state, also when
-it has been deposed and does not know it yet. So a read is confirmed here by a write of the same value that expects the
-same revision. The option ``leader-reads`` leaves that out. With ``direct-reads`` any replica answers, as key-value
-clients ask it to by default.
+JetStream reads are not linearizable: a deposed stream leader still serves them from local state. Each read is therefore
+confirmed by a conditional write of the same value. The option ``leader-reads`` skips that write. With ``direct-reads``,
+any replica responds, which is the default for key-value clients.
 """
 
 from __future__ import annotations
@@ -63,7 +62,7 @@ cluster {{
         return [[programs.find("nats-server", "/usr/sbin"), "--config", str(configuration)]]
 
     def is_whole(self, sites: Mapping[int, Site]) -> bool:
-        """Whether every node has JetStream, and the bucket, once it is made, has all replicas."""
+        """Return whether JetStream is up on every node and the bucket, if it exists, has all replicas current."""
         for site in sites.values():
             connection = Connection(site.bind["client"])
             try:
@@ -74,7 +73,7 @@ cluster {{
         return replicas is None or (len(replicas) == len(sites) - 1 and all(replica.current for replica in replicas))
 
     def _replicas(self, connection: Connection) -> list[Any] | None:
-        """The followers of the stream's leader; None if there is no bucket."""
+        """Return the stream's followers, or None if the bucket does not exist."""
         from nats.js.errors import NotFoundError
 
         try:
@@ -141,7 +140,7 @@ cluster {{
                 old, new = map(str, value)
                 return _exchange(connection, key, {old: new}, confirms=confirms) == old
             connection.ask(connection.bucket.put(key, str(value).encode()))
-        except NoRespondersError as error:  # nobody has subscribed, so nobody got it
+        except NoRespondersError as error:  # no subscriber received the request
             raise NotDone("no responders") from error
         return None
 
@@ -159,20 +158,20 @@ cluster {{
 
 
 def _read(connection: Connection, key: str) -> tuple[str, int]:
-    """The text and its revision; 0 if there is none."""
+    """Return the value and its revision, which is 0 for a missing key."""
     from nats.js.errors import KeyNotFoundError
 
     try:
         entry = connection.ask(connection.bucket.get(key))
     except KeyNotFoundError as error:
-        if getattr(error.__context__, "err_code", None) == NO_STREAM:  # the library takes that for a missing key
+        if getattr(error.__context__, "err_code", None) == NO_STREAM:  # nats-py reports this as a missing key
             raise
         return "", 0
     return (entry.value or b"").decode(), entry.revision
 
 
 def _exchange(connection: Connection, key: str, changes: Mapping[str, str], *, confirms: bool) -> str:
-    """The text, which is replaced at the same instant if ``changes`` has another for it."""
+    """Return the current value, atomically replacing it with ``changes[value]`` if present."""
     from nats.js.errors import KeyWrongLastSequenceError
 
     while True:
@@ -181,13 +180,13 @@ def _exchange(connection: Connection, key: str, changes: Mapping[str, str], *, c
             return text
         try:
             connection.ask(connection.bucket.update(key, changes.get(text, text).encode(), revision))
-        except KeyWrongLastSequenceError:  # it was changed since: look again
+        except KeyWrongLastSequenceError:  # concurrent write: retry
             continue
         return text
 
 
 class Connection:
-    """A connection of nats-py, which needs asyncio: all of them share a loop in a thread."""
+    """A blocking wrapper for a nats-py connection. All instances share one asyncio loop in a thread."""
 
     def __init__(self, port: int) -> None:
         import nats
@@ -209,7 +208,7 @@ class Connection:
 
 
 async def _ignored(error: Exception) -> None:
-    """Lost connections are errors of the calls under way, too."""
+    """Ignore connection errors, which pending calls raise as well."""
 
 
 @cache

@@ -1,10 +1,8 @@
-"""PostgreSQL with Patroni: when the primary is down, a standby takes over.
+"""Adapter for PostgreSQL with automatic failover by Patroni.
 
-Each node has a PostgreSQL server, the Patroni that looks after it, and a member of etcd, which holds the lock of the
-primary. The lock lasts for 20 s, the least that Patroni allows, so that nobody takes over earlier. Patroni names only a
-standby that has every confirmed write (``synchronous_mode``).
-
-Clients ask the Patroni of their node who leads, as load balancers do.
+Each node runs PostgreSQL, Patroni and an etcd member. The leader lock has a TTL of 20 s, Patroni's minimum, so failover
+takes that long. With ``synchronous_mode``, only a standby that has every acknowledged write is promoted. Clients find
+the primary through their node's Patroni, as load balancers do.
 """
 
 from __future__ import annotations
@@ -38,7 +36,7 @@ class Patroni(PostgreSQL):
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         config = site.directory / "patroni.json"  # which is YAML as well
         config.write_text(json.dumps(self._config(site), indent=2))
-        # If the reaper is killed, Patroni gets a signal at which it ends in order, with the server.
+        # If the reaper is killed, Patroni receives SIGTERM and shuts down gracefully, with its server.
         as_user = postgresql.as_its_user(site.directory, "TERM") or ["setpriv", "--pdeathsig=TERM"]
         patroni = [*as_user, programs.find("patroni"), str(config)]
         return [[sys.executable, "-P", reaper.__file__, *patroni], *Etcd().commands(site)]
@@ -51,7 +49,7 @@ class Patroni(PostgreSQL):
             "scope": "tested",
             "name": f"n{site.node}",
             "restapi": {"listen": address(site.bind, "status"), "connect_address": address(site.advertise, "status")},
-            # With "use_proxies" it asks no member but its own.
+            # With "use_proxies", Patroni contacts only the local etcd member.
             "etcd3": {"hosts": [address(site.bind, "client")], "use_proxies": True},
             "bootstrap": {
                 "dcs": {
@@ -126,11 +124,12 @@ class Patroni(PostgreSQL):
 
 
 def _version() -> str:
-    """Empty if the user who has to run Patroni cannot. A program that is started by setpriv itself has more rights."""
+    """Return Patroni's version, or "" if its user cannot run it. Uses a shell, because setpriv's direct child has more
+    privileges."""
     return programs.version(*postgresql.as_its_user(), "sh", "-c", '"$0" --version', programs.find("patroni"))
 
 
 def _told(port: int, path: str) -> Any:
-    """What Patroni answers. Raises ``OSError``, also if the answer is no."""
+    """Query Patroni's REST API. Raises ``OSError``, including for an error status."""
     with WITHOUT_PROXY.open(f"http://{HOST}:{port}{path}", timeout=STATUS_TIMEOUT_S) as answer:
         return json.load(answer)

@@ -1,8 +1,7 @@
-"""PostgreSQL 15 with streaming replication: node 1 is the primary, the others are standbys.
+"""Adapter for PostgreSQL 15 with streaming replication and no failover. Node 1 is the primary.
 
-A write is confirmed once a standby has it on its disk, too. Nobody takes over when the primary is down: that is left to
-other programs, such as Patroni. Clients ask the primary. With the option ``standby-reads`` every node answers reads
-from what it has replayed so far, which may be old.
+A write is acknowledged once a standby has flushed it too. Clients use the primary; with the option ``standby-reads``,
+every node serves reads.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from harness.systems.system import HOST, NotDone, Site, System
 PRIMARY = 1
 
 USER = "postgres"
-"""Who runs the server if the harness is run by root, which PostgreSQL refuses."""
+"""The user that runs the server when the harness runs as root, which PostgreSQL refuses."""
 
 TIMEOUT_S = 1
 STATEMENT_TIMEOUT_MS = 2000
@@ -44,7 +43,7 @@ until [ -e {data}/standby.signal ] && [ -e {data}/PG_VERSION ]; do
 done
 exec {server}
 """
-"""The first start of a standby: it copies the primary's data as soon as that is up."""
+"""Start script of a standby. At the first start, it copies the primary's data as soon as the primary is up."""
 
 
 class PostgreSQL(System):
@@ -162,16 +161,16 @@ class Connection:
 
 
 def create_tables(primary: Site) -> None:
-    """Make the tables that clients ask."""
     with _connected(primary.bind["sql"]) as connection:
         connection.execute("CREATE TABLE objects (key text PRIMARY KEY, value text NOT NULL)")
         connection.execute("CREATE TABLE elements (key text, element bigint, PRIMARY KEY (key, element))")
 
 
 def as_its_user(folder: Path | None = None, end_signal: str = "KILL") -> list[str]:
-    """The begin of a command that PostgreSQL's own user carries out, if this one is root; empty otherwise.
+    """Return the command prefix that switches to PostgreSQL's user, or an empty list unless running as root.
 
-    ``folder`` is then given to that user. The command gets ``end_signal`` when its parent ends."""
+    That user becomes the owner of ``folder``. The command receives ``end_signal`` when its parent exits.
+    """
     if os.geteuid() != 0:
         return []
     if folder is not None:
@@ -180,7 +179,7 @@ def as_its_user(folder: Path | None = None, end_signal: str = "KILL") -> list[st
 
 
 def _connected(port: int, takes: str = "any") -> Any:
-    """``takes``: ``read-write`` if a standby will not do."""
+    """Open a connection. Pass ``takes="read-write"`` to reject standbys."""
     import psycopg
 
     return psycopg.connect(
@@ -196,6 +195,6 @@ def _connected(port: int, takes: str = "any") -> Any:
 
 
 def found(program: str) -> str:
-    """Debian keeps the server's programs in a folder for each version, the newest last."""
+    """Return the path of a PostgreSQL program, also searching Debian's per-version folders."""
     folders = sorted(map(str, Path("/usr/lib/postgresql").glob("*/bin")), reverse=True)
     return programs.find(program, *folders)

@@ -1,4 +1,4 @@
-"""Finds the programs of other systems, and asks them for their version."""
+"""Locates third-party executables and queries their versions."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ ASKING_TIMEOUT_S = 10.0
 
 
 def find(program: str, *folders: str) -> str:
-    """The path of a program, on the PATH, beside this Python or in one of these folders; empty if it is not there."""
+    """Return a program's path, or "". Searches PATH, this Python's folder, and then ``folders``."""
     places = [os.environ.get("PATH", os.defpath), str(Path(sys.executable).parent), *folders]
     return shutil.which(program, path=os.pathsep.join(places)) or ""
 
 
 def version(*command: str) -> str:
-    """The first version number that the command prints; empty if it prints none."""
+    """Run the command and return the first version number that it prints, or ""."""
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=ASKING_TIMEOUT_S, check=False)
     except (OSError, subprocess.TimeoutExpired):

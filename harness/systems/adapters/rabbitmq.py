@@ -1,24 +1,16 @@
-"""RabbitMQ 3.10: quorum queues, one for each key, with py-amqp as the client.
+"""Adapter for RabbitMQ 3.10 with one quorum queue per key, using py-amqp.
 
-Theory of operation
--------------------
-RabbitMQ promises to deliver every confirmed message *at least once*. One that was not acknowledged is delivered again,
-and so is one whose acknowledgement was lost. Consumers have to recognise it. Here they do: all clients share the set of
-values that were taken, a dequeue takes a value by adding it there, and values that are in the set are skipped.
+Delivery is at least once, so the clients deduplicate through a shared set of dequeued values. A message sent over a
+broken connection is invisible until RabbitMQ requeues it. An empty response therefore counts only once the clients have
+stopped, the cluster is healthy and no message is unacknowledged.
 
-A message that was sent to a client whose connection broke is neither in the queue nor taken until RabbitMQ returns it.
-So while clients work, a queue that has nothing to give is not known to be empty. It is when all nodes work together
-again, the clients have stopped, and no message waits for its acknowledgement. From then on the answer counts, and a
-confirmed message that nobody has got is lost.
+epmd would reveal the nodes' real ports, so each node uses a small discovery module that returns the proxy ports.
 
-Erlang's nodes ask a daemon for each other's ports, epmd, which would tell them the real ones. So each node has a small
-module that tells it the ports at which the harness listens. No daemon is needed.
+Partitions are handled with ``autoheal``, because with ``pause_minority`` nodes may stay apart permanently after a
+pause. If a node is killed during autoheal, the others wait a minute for it.
 
-After a partition, nodes whose tables differ restart by themselves (``autoheal``). With ``pause_minority`` they may stay
-apart for good after one of them was paused. If a node is killed meanwhile, the others wait a minute for it.
-
-A node that joins while the first one still makes its tables ends with an error. So at first each node waits for a file
-that ``is_whole`` makes when the node before it serves clients.
+A node crashes if it joins while the first one is still creating its tables. At the first start, each node therefore
+waits for a file that ``is_whole`` creates once the previous node serves clients.
 """
 
 from __future__ import annotations
@@ -40,10 +32,10 @@ from harness.systems.adapters import programs
 from harness.systems.system import HOST, NotDone, Site, System
 
 PROGRAM = "/usr/lib/rabbitmq/bin/rabbitmq-server"
-"""The one on the PATH is the packagers': it changes to the user and the settings of the machine's own service."""
+"""The one on the PATH is a wrapper that switches to the user and the settings of the system service."""
 
 USER = "guest"
-"""RabbitMQ's first user, with a password that is the same. It may connect from this machine alone."""
+"""RabbitMQ's default user, with the same password. It can connect only from localhost."""
 
 CHANNEL = 1
 PERSISTENT = 2
@@ -67,8 +59,7 @@ names(_) -> names().
 
 {ports}.
 """
-"""What Erlang calls an alternative node discovery. The creation, which ``register_node`` returns, tells a node that was
-restarted from the one before."""
+"""An Erlang alternative node discovery module. The creation number from ``register_node`` distinguishes restarts."""
 
 CONFIGURATION = """
 listeners.tcp.1 = {host}:{client}
@@ -84,11 +75,11 @@ log.file = false
 """
 
 ADVANCED = "[{aten, [{poll_interval, 1000}]}, {rabbit, [{quorum_tick_interval, 1000}]}]."
-"""A replica looks for its leader each second, and not only every 5 s, so that it takes over during a fault. What the
-configuration file has no names for is set here."""
+"""Makes replicas check their leader every second instead of every 5 s, so that failover happens during a fault.
+rabbitmq.conf has no keys for these settings."""
 
 TICK_TIME_S = 6
-"""Nodes consider another one down after this time without a word, more or less a quarter. The default is a minute."""
+"""Erlang's failure detection timeout, accurate to 25%. The default is a minute."""
 
 CONNECT_TIMEOUT_S = 0.9
 TIMEOUT_S = 1.8
@@ -96,7 +87,7 @@ STATUS_TIMEOUT_S = 0.8
 SLOW_STATUS_TIMEOUT_S = 4.0
 
 REPORTED_AFTER_S = 4.0
-"""The time after which the management interface certainly knows of a message that is under way."""
+"""Maximum delay until the management API reports an unacknowledged message."""
 
 
 def name_of(node: int) -> str:
@@ -117,10 +108,10 @@ class RabbitMQ(System):
 
     def __init__(self, model: str = "", chosen: Mapping[str, str] | None = None) -> None:
         super().__init__(model, chosen)
-        self._queues: set[str] = set()  # those that were made
+        self._queues: set[str] = set()  # declared queues
         self._taken: set[int] = set()
         self._lock = Lock()
-        self._cookie = token_hex()  # a program that knows it can give the nodes orders
+        self._cookie = token_hex()  # the Erlang cookie, which grants control of the nodes
         self._is_set_up = self._is_at_rest = False
         self._whole_since_s: float | None = None
 
@@ -137,7 +128,7 @@ class RabbitMQ(System):
             (folder / f"{MODULE}.erl").write_text(module)
             (folder / "enabled_plugins").write_text("[rabbitmq_management].")
             first = min(site.sites)
-            joined = () if site.node == first else (first, site.node)  # the first makes the cluster, without waiting
+            joined = () if site.node == first else (first, site.node)  # the first node bootstraps the cluster
             nodes = "\n".join(f"cluster_formation.classic_config.nodes.{node} = {name_of(node)}" for node in joined)
             configuration = CONFIGURATION.format(
                 host=HOST, client=site.bind["client"], status=site.bind["status"], nodes=nodes
@@ -152,7 +143,7 @@ class RabbitMQ(System):
             "HOME": folder,
             "ERL_FLAGS": "-start_epmd false",  # for the programs that a node starts to get the daemon back
             "ERL_EPMD_ADDRESS": HOST,
-            "RABBITMQ_ALLOW_INPUT": "1",  # the script becomes the server, instead of waiting for it
+            "RABBITMQ_ALLOW_INPUT": "1",  # makes the script exec the server
             "RABBITMQ_NODENAME": name_of(site.node),
             "RABBITMQ_USE_LONGNAME": "true",
             "RABBITMQ_CONF_ENV_FILE": folder / "none.conf",
@@ -169,7 +160,7 @@ class RabbitMQ(System):
         return [["sh", "-c", f"{compile_}\n{wait}\nexec {server}"]]
 
     async def is_whole(self, sites: Mapping[int, Site]) -> bool:
-        """Whether every node knows all others, and every queue has its replicas and no message under way."""
+        """Return whether all nodes see each other, and each queue has all replicas and no unacknowledged message."""
         since_s, self._whole_since_s = self._whole_since_s, None
         async with _opened(SLOW_STATUS_TIMEOUT_S) as http:
             for site in sites.values():
@@ -190,7 +181,7 @@ class RabbitMQ(System):
         return self._is_at_rest
 
     async def leader(self, sites: Mapping[int, Site]) -> int | None:
-        """The node that leads most queues. While a node is cut off, the others take too long to say."""
+        """Return the node that leads the most queues. During a partition, the API calls may time out."""
         led: Counter[str] = Counter()
 
         async def ask(site: Site) -> None:
@@ -241,7 +232,7 @@ class RabbitMQ(System):
         return None
 
     def _take(self, channel: Any, queue: str) -> int | None:
-        """The value of the next message that nobody has taken yet."""
+        """Dequeue the next value, skipping duplicates."""
         counts_as_acknowledged = self.is_on("auto-ack")
         while message := channel.basic_get(queue, no_ack=counts_as_acknowledged):
             value = int(message.body)
@@ -249,7 +240,7 @@ class RabbitMQ(System):
                 is_new = value not in self._taken
                 self._taken.add(value)
             if not counts_as_acknowledged:
-                with suppress(Exception):  # then it comes again, and is skipped
+                with suppress(Exception):  # a redelivery is skipped as a duplicate
                     channel.basic_ack(message.delivery_tag)
             if is_new:
                 return value
@@ -267,7 +258,7 @@ class RabbitMQ(System):
         return ""
 
     def version(self) -> str:
-        """That of the folder with its programs: asking them takes seconds."""
+        """Read the version from the installation path, since querying the server takes seconds."""
         version = programs.VERSION.search(str(Path(found()).resolve()))
         return version[0] if version else ""
 
@@ -277,7 +268,7 @@ def _opened(timeout_s: float = STATUS_TIMEOUT_S) -> httpx2.AsyncClient:
 
 
 async def _told(http: httpx2.AsyncClient, site: Site, what: str) -> Any:
-    """What a node's management interface says. Raises ``HTTPError``."""
+    """Query a node's management API. Raises ``HTTPError``."""
     answer = await http.get(f"http://{HOST}:{site.bind['status']}/api/{what}")
     answer.raise_for_status()
     return answer.json()

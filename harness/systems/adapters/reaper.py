@@ -1,9 +1,7 @@
-"""Runs a program, and keeps what it leaves behind as children of its own.
+"""Runs a program as a child subreaper, and kills its orphans when it exits: ``python reaper.py PROGRAM ARGUMENTS...``
 
-    python reaper.py PROGRAM ARGUMENTS ...
-
-Patroni starts PostgreSQL by a process that ends at once, which would make the server a child of init. The harness could
-then neither kill it with its node nor tell whose connections it has. When the program ends, so do its orphans.
+Patroni daemonizes PostgreSQL, which would reparent it to init. The harness could then neither kill it with its node nor
+attribute its connections.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ PR_SET_CHILD_SUBREAPER = 36
 
 
 def main(command: list[str]) -> int:
-    """Returns the exit status of the program, once all of its orphans have ended, too."""
+    """Return the program's exit status, once its orphans have exited too."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1)
     program = os.spawnvp(os.P_NOWAIT, command[0], command)
     status = 0

@@ -1,8 +1,7 @@
-"""Redis 7, or Valkey, with Sentinel: a master, replicas that follow it, and one sentinel beside each node.
+"""Adapter for Redis 7 or Valkey, with one master, its replicas and a Sentinel on each node.
 
-Redis confirms a write before any replica has it, and Sentinel names another master when it does not hear from the old
-one. So writes that the old one has confirmed are lost: runs with partitions are expected to be *invalid*. With the
-option ``min-replicas`` a master stops taking writes when no replica has reported for a second, which loses fewer.
+Replication is asynchronous, so a failover loses acknowledged writes, and runs with partitions are expected to be
+*invalid*. With the option ``min-replicas``, a master rejects writes after a second without replicas, and loses fewer.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ class Redis(System):
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         server, sentinel = site.directory / "server.conf", site.directory / "sentinel.conf"
-        if not server.exists():  # both programs keep what they have learned in these files
+        if not server.exists():  # both programs rewrite these files with their state
             first = site.sites[min(site.sites)]
             lines = [
                 f"bind {HOST}",
@@ -157,7 +156,7 @@ class Valkey(Redis):
 
 
 def _opened(port: int, timeout_s: float) -> Any:
-    """A connection that repeats nothing by itself: a repeated write could be done after its call has ended."""
+    """Open a connection without retries, since a retried write could be applied after its call has ended."""
     import redis
     from redis.backoff import NoBackoff
     from redis.retry import Retry
@@ -174,7 +173,7 @@ def _opened(port: int, timeout_s: float) -> Any:
 
 
 def _master(sentinel: int, timeout_s: float) -> int:
-    """The port of the master, as this sentinel knows it."""
+    """Return the master's port according to this sentinel."""
     with _opened(sentinel, timeout_s) as connection:
         return int(connection.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP)[1])
 

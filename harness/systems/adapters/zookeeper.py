@@ -1,7 +1,7 @@
-"""ZooKeeper 3.8, with kazoo as the client.
+"""Adapter for ZooKeeper 3.8, using kazoo.
 
-A read is answered by the node to which the client is connected, from a state that may be old. Here each read is behind
-a ``sync``, which makes it see all writes before it; the option ``plain-reads`` leaves that out.
+A node serves reads from local, possibly stale, state, so each read is preceded by ``sync``. The option ``plain-reads``
+omits it.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class ZooKeeper(System):
     options: ClassVar[Mapping[str, str]] = {"plain-reads": "reads without a sync before them: stale"}
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "plain-reads": "invalid"}
     fault_s = (4.0, 7.0)
-    uncut = ("election",)  # nodes tell each other where they listen; only votes go there, and all data to "quorum"
+    uncut = ("election",)  # nodes advertise their real election port; it carries only votes
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         (site.directory / "myid").write_text(str(site.node))
@@ -94,7 +94,7 @@ class ZooKeeper(System):
         return None
 
     def _read(self, connection: Any, path: str) -> tuple[str, int | None]:
-        """The text and its version; None if there is none."""
+        """Return the value and its version, which is None for a missing znode."""
         from kazoo.exceptions import NoNodeError
 
         if not self.is_on("plain-reads"):
@@ -113,7 +113,7 @@ class ZooKeeper(System):
         except NoNodeError:
             try:
                 connection.create_async(path, text.encode()).get(timeout=TIMEOUT_S)
-            except NodeExistsError:  # somebody was quicker
+            except NodeExistsError:  # created concurrently
                 connection.set_async(path, text.encode()).get(timeout=TIMEOUT_S)
 
     def _compare_and_set(self, connection: Any, path: str, old: str, new: str) -> bool:
@@ -128,7 +128,7 @@ class ZooKeeper(System):
                     connection.create_async(path, new.encode()).get(timeout=TIMEOUT_S)
                 else:
                     connection.set_async(path, new.encode(), version).get(timeout=TIMEOUT_S)
-            except (BadVersionError, NodeExistsError):  # it was changed since: compare again
+            except (BadVersionError, NodeExistsError):  # concurrent write: retry
                 continue
             return True
 
@@ -147,7 +147,7 @@ class ZooKeeper(System):
 
 
 def _status(site: Site) -> dict[str, str]:
-    """What a node says of itself; empty if it does not answer."""
+    """Return the fields of a node's ``srvr`` response, or an empty dict if it does not respond."""
     try:
         with socket.create_connection((HOST, site.bind["client"]), STATUS_TIMEOUT_S) as connection:
             connection.sendall(b"srvr")
