@@ -1,26 +1,16 @@
-"""Search in the texts of all chats: an index beside the state, which each node keeps for itself.
+"""Full-text search over all chats, with a node-local index that is not replicated.
 
-Theory of operation
--------------------
-The index is not part of the replicated state, and a message costs nothing until somebody searches. Then ``answer``
-indexes the new messages, a piece at a time, and searches when none are left. It reads the state through a separate
-connection, as of one moment: an answer shows the messages that the user could read at that moment, edited texts in
-their last version, and no deleted ones. Some 27,000 messages a second are indexed, and sending takes as long as before
-meanwhile.
+Indexing is lazy: ``answer`` indexes new messages in batches, about 27,000 per second without slowing writes, and
+searches once it has caught up. It reads a consistent view of the state through a separate connection, so results show
+the messages that the user could read at that moment, as last edited and without deleted ones.
 
-*Words* are found by the rules of the specification (``words_in``). SQLite's FTS5 gets them with spaces between them,
-and splits at spaces alone. The words of a question are found in the same way, and each is quoted, so that none acts as
-syntax.
+Texts and queries are tokenized by the specification's rules (``words_in``). FTS5 only splits at spaces, and query words
+are quoted so that none acts as syntax. A rare combination of words could scan the whole index, so it is searched in
+*windows*, newest first; after ``FIND_S`` the result carries a cursor to continue from.
 
-*Bounded time.* If many messages have the words, only one page is read. If hardly any have them, the whole index would
-be read. So the index is searched in *windows* of messages, the newest first, and after ``FIND_S`` the answer says where
-to continue.
-
-*Deletions.* A message tells of most deletions, and the index processes it like the others. When a chat was deleted, or
-all texts of a user, the index is compared with the state (``_forget``).
-
-*The file* may be deleted at any time while no node uses it. A file that is damaged, or belongs to another state, is
-rebuilt.
+Most deletions are messages and are indexed like any other. After a chat or all of a user's texts are deleted, the index
+is reconciled with the state (``_forget``). The file may be deleted while no node uses it, and is rebuilt if it is
+damaged or belongs to another state.
 """
 
 from __future__ import annotations
@@ -40,7 +30,7 @@ from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.database import COMPANIONS, IN_MEMORY, make_private
 
 SUFFIX: Final = "-search"
-"""``chat.db-search`` stands beside ``chat.db``."""
+"""The index is ``chat.db-search``, next to ``chat.db``."""
 
 VERSION: Final = 2
 """``user_version`` of the file. A file with any other is rebuilt: raise it when the rules for words change."""
@@ -55,7 +45,7 @@ FIND_S: Final = 0.2
 """After this time a page ends, whether it is full or not."""
 
 MAX_WORDS: Final = 32
-"""Words in a question."""
+"""Limit on words per query."""
 
 TABLES: Final = (
     # Deleted messages have no row.
@@ -74,7 +64,7 @@ _ASCII_WORD = re.compile("[a-z0-9]+")
 
 
 class Question(NamedTuple):
-    """The search of a user: a page of messages with all these words, and ids below ``before``."""
+    """A user's search for one page of messages that contain all ``words`` and have ids below ``before``."""
 
     actor: int
     words: frozenset[str]
@@ -83,7 +73,7 @@ class Question(NamedTuple):
 
 
 def words_in(text: str) -> frozenset[str]:
-    """The words of a text, each normalised for comparison."""
+    """Return the words of a text, normalized for comparison."""
     if text.isascii():  # the same result, much faster
         return frozenset(_ASCII_WORD.findall(text.lower()))
     plain = _without_accents(_without_accents(text).casefold())
@@ -96,25 +86,25 @@ def _without_accents(text: str) -> str:
 
 
 class SearchIndex:
-    """The index of one node. For any thread, one at a time."""
+    """One node's search index. Calls from any thread are serialized."""
 
     def __init__(self, database: Path | None) -> None:
-        """``database`` is that of the state; None: everything is in memory."""
+        """``database`` is the state's file, or None for an in-memory index."""
         self._path = None if database is None else database.with_name(database.name + SUFFIX)
         self._connection: sqlite3.Connection | None = None
-        self._lock = threading.RLock()  # a node that ends closes the index, though a search may be under way
+        self._lock = threading.RLock()  # shutdown may close the index during a search
 
     def close(self) -> None:
-        """Waits for ``answer``. Closing twice is harmless."""
+        """Close the index after any running search. Idempotent."""
         with self._lock:
             if self._connection is not None:
                 self._connection.close()
                 self._connection = None
 
     def answer(self, state: sqlite3.Connection, question: Question) -> FoundMessages | None:
-        """Index the next messages. Returns the answer if these were the last ones; otherwise None: call again.
+        """Index the next batch of messages. Return the results if the index has caught up, or None to be called again.
 
-        ``state`` sees the state at one moment. Raises ``sqlite3.Error``; the next call rebuilds a damaged file.
+        ``state`` must be a consistent view. Raises ``sqlite3.Error``; the next call rebuilds a damaged file.
         """
         with self._lock:
             try:
@@ -129,7 +119,7 @@ class SearchIndex:
     # --- the file ----------------------------------------------------------------------------------------------
 
     def _open(self, state: sqlite3.Connection) -> sqlite3.Connection:
-        """The index of this state, or a new one."""
+        """Open the index if it matches this state, or else create a new one."""
         origin = state.execute("SELECT cluster, group_number FROM origin").fetchone()
         connection = self._connect()
         try:
@@ -156,8 +146,8 @@ class SearchIndex:
             return sqlite3.connect(IN_MEMORY, check_same_thread=False)
         make_private(self._path)
         connection = sqlite3.connect(self._path, check_same_thread=False)
-        with suppress(sqlite3.DatabaseError):  # a damaged file says so again when it is read
-            connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # nothing is mapped into memory then
+        with suppress(sqlite3.DatabaseError):  # corruption is reported again on the first read
+            connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # avoids memory mapping
             connection.execute("PRAGMA journal_mode = WAL")
             connection.execute("PRAGMA synchronous = NORMAL")
         return connection
@@ -246,7 +236,7 @@ class SearchIndex:
             newest = first_id, 0
         connection.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (newest[0], newest[1] + messages))
 
-    # --- finding -----------------------------------------------------------------------------------------------
+    # --- searching ---------------------------------------------------------------------------------------------
 
     def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, question: Question) -> FoundMessages:
         ends = time.monotonic() + FIND_S
@@ -267,7 +257,7 @@ class SearchIndex:
     def _windows(
         self, connection: sqlite3.Connection, question: Question
     ) -> Iterator[tuple[int, Iterator[tuple[int, int | None]]]]:
-        """The messages with all the words, the newest first, in windows: the first id of each, and its hits."""
+        """Yield each window's first id and its matching messages, newest first."""
         match = " ".join(f'"{word}"' for word in sorted(question.words))
         before = question.before
         windows = connection.execute(
@@ -288,18 +278,18 @@ class SearchIndex:
 
 
 def _remark(state: sqlite3.Connection, message_id: int) -> str:
-    """The text of a message about another one."""
+    """Return the text of an edit, without the number of the message that it refers to."""
     (text,) = state.execute("SELECT text FROM messages WHERE message_id = ?", (message_id,)).fetchone()
     return str(text.partition(" ")[2])
 
 
 def _forgotten(state: sqlite3.Connection) -> int:
-    """The last entry of the log that deleted texts without a message about it; 0: none did."""
+    """Return the index of the last entry that deleted texts without leaving a message, or 0."""
     return int(state.execute("SELECT coalesce(max(log_index), 0) FROM forgotten").fetchone()[0])
 
 
 def _message(state: sqlite3.Connection, message_id: int, edit_id: int | None, readable: frozenset[int]) -> Found | None:
-    """The message as last edited, if it is in one of these chats."""
+    """Return a message as last edited, or None if its chat is not readable."""
     select = "SELECT chat_id, seq, message_id, kind, author, txn_id, text FROM messages WHERE message_id = ?"
     chat_id, seq, _, kind, author, txn_id, text = state.execute(select, (message_id,)).fetchone()
     if chat_id not in readable:

@@ -16,16 +16,15 @@ if TYPE_CHECKING:
 
 class ChatService(Protocol):
     async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
-        """Carry out one command, a write at the current leader, and return the state machine's reply.
+        """Execute a write on the leader, or a query at the given ``consistency``, and return the response.
 
-        ``consistency`` is about queries. The node stamps ``proposed_id`` itself. Raises ``NotDone`` or
-        ``OutcomeUnknown``; never later than ``timeout_s`` seconds after the call. A query never raises
-        ``OutcomeUnknown``, because it has no effect.
+        The node stamps ``proposed_id``. Raises ``NotDone`` or, for writes only, ``OutcomeUnknown``, within
+        ``timeout_s`` seconds.
         """
         ...
 
     def status(self) -> NodeStatus:
-        """The status as this node knows it now; uses neither disk nor network."""
+        """Return the node's current status, without disk or network I/O."""
         ...
 
 
@@ -33,8 +32,8 @@ class ChatService(Protocol):
 
 
 def leadership_of(service: ChatService) -> Callable[[], Leadership]:
-    """The function that tells the leader, as the service knows it now. Every HTTP answer calls it, and a whole
-    ``NodeStatus`` is costly: so a service may have a method ``leadership`` for this."""
+    """Return a function that reports the current leader. Every HTTP response needs it and ``status`` is costly, so the
+    service's optional ``leadership`` method is preferred."""
 
     def in_status() -> Leadership:
         status = service.status()
@@ -45,30 +44,28 @@ def leadership_of(service: ChatService) -> Callable[[], Leadership]:
 
 
 def refuses_users(service: ChatService, *, is_forwarded: bool) -> bool:
-    """Whether the service must not serve users: it would believe everybody, and others than the programs of its machine
-    can reach it. ``is_forwarded``: a proxy has forwarded the request. A service that knows this has the optional method
-    ``refuses_users``."""
+    """Return whether to reject users because the service trusts user ids but is reachable from other machines.
+    ``is_forwarded`` means that the request came through a proxy. Uses the optional method of the same name."""
     return users_refused_by(service)(is_forwarded=is_forwarded)
 
 
 def users_refused_by(service: ChatService) -> Callable[..., bool]:
-    """``refuses_users`` for one service, for a caller that asks with each request."""
+    """Return ``refuses_users`` bound to one service, for use on every request."""
     return getattr(service, "refuses_users", lambda *, is_forwarded: False)
 
 
 def overload(service: ChatService, count: int) -> NotDone | None:
-    """The reason to refuse this number of writes, if the service is overloaded; None to accept them. Called before a
-    large request is parsed: an overloaded service with the optional method ``overload`` spends little on refusals."""
+    """Return the error with which to reject ``count`` writes, or None. Call it before parsing a large request, to keep
+    rejections cheap. Uses the optional method of the same name."""
     own = getattr(service, "overload", None)
     refusal: NotDone | None = None if own is None else own(count)
     return refusal
 
 
 async def search(service: ChatService, question: Question, *, timeout_s: float) -> FoundMessages:
-    """One page of the messages that match the question, among those that its user may read. Check with ``MaySearch``
-    before that the caller *is* this user. Raises ``NotDone``.
+    """Return one page of matching messages that the user may read, using the optional method of the same name.
 
-    A service with an index of the texts has the optional method ``search``.
+    Authenticate the user with ``MaySearch`` first. Raises ``NotDone``.
     """
     own = getattr(service, "search", None)
     if own is None:
@@ -82,10 +79,9 @@ Outcome: TypeAlias = Reply | NotDone | OutcomeUnknown
 
 
 async def execute_many(service: ChatService, sends: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
-    """Carry out many sends at once, with or without a session. Returns their outcomes, in the order of the sends. Sends
-    to one chat take effect in their order.
+    """Execute several sends, with or without a session, and return their outcomes in order.
 
-    A service that can propose all of them together has the optional method ``execute_many``.
+    Sends to one chat take effect in order. A service may batch them with the optional method of the same name.
     """
     own = getattr(service, "execute_many", None)
     if own is not None:
@@ -95,8 +91,7 @@ async def execute_many(service: ChatService, sends: Sequence[Write], *, timeout_
 
 
 async def execute_each(service: ChatService, sends: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
-    """``execute_many`` with one call for each send: those to one chat follow each other, and those to different chats
-    run at the same time."""
+    """Execute sends individually: sequentially within a chat, concurrently across chats."""
     deadline = trio.current_time() + timeout_s
     outcomes: dict[int, Outcome] = {}
 

@@ -97,7 +97,7 @@ class Reads:
                 with suppress(NotDone):
                     await self.read_index()
 
-    # --- results of the core -----------------------------------------------------------------------------------------
+    # --- effects of the core -----------------------------------------------------------------------------------------
 
     def ready(self, ready: ReadReady) -> None:
         self._confirmed += self._slots.put(ready.token, ready.index)

@@ -144,7 +144,7 @@ class Requests:
         """Accept forwarded requests of an application-defined kind. Numbers 0 to 3 belong to the node."""
         self._kinds[kind.number] = kind
 
-    # --- of clients --------------------------------------------------------------------------------------------------
+    # --- client requests ---------------------------------------------------------------------------------------------
 
     def at_leader(
         self, kind: RequestKind[Q, A], request: Q, deadline: float, failed: Exception | None = None
@@ -294,7 +294,7 @@ class Requests:
         for slot in self._slots.values():
             slot.put(Overtaken())
 
-    # --- of other nodes ----------------------------------------------------------------------------------------------
+    # --- forwarded requests ------------------------------------------------------------------------------------------
 
     def take(self, message: Forward) -> Sequence[_Taken] | None:
         """Accept a forwarded request if this node leads. Return a batch for a new ``serve`` task, or None if the

@@ -1,1 +1,1 @@
-"""The custom state machine: a separate program, whose rows are replicated beside the chat's state."""
+"""The state-machine plug-in: a separate program whose rows are replicated with the chat's state."""

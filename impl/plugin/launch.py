@@ -1,11 +1,8 @@
-"""Becomes another program, which the kernel ends together with the process that has started it.
+"""Executes a program that dies with its parent: ``python launch.py PARENT_ID PROGRAM ARGUMENT...``.
 
-``python launch.py PARENT_ID PROGRAM ARGUMENT...``. A program in an endless loop does not notice that its node has been
-killed, so on Linux the kernel is asked to kill it. It takes the *thread* that forked for the parent: that one has to
-last. If the program cannot be run, one line on standard output says why.
-
-A file to be run, and not to be imported: a node must not run Python between ``fork`` and ``exec``, because it has
-threads.
+A program stuck in a loop would not notice that its node was killed, so on Linux the kernel is asked to kill it. The
+kernel watches the *thread* that forked, which must stay alive. If ``exec`` fails, the error goes to standard output.
+This is a separate script because a multithreaded node must not run Python between ``fork`` and ``exec``.
 """
 
 import json
@@ -17,7 +14,7 @@ PR_SET_PDEATHSIG = 1  # from <sys/prctl.h>
 
 
 def main(parent_id: int, command: list[str]) -> None:
-    """Does not return."""
+    """Replace this process with ``command``. Never returns."""
     if sys.platform == "linux":
         import ctypes
 

@@ -1,21 +1,14 @@
-"""The process of a custom state machine, and the protocol between the node and the process.
+"""Runs a state-machine plug-in as a child process and implements the node's side of its protocol.
 
-Theory of operation
--------------------
-The process has no state of its own: it reads and changes rows (``impl.plugin.rows``) by asking the node. So it may end
-at any moment. It is then started again, and the caller repeats the command from the rows as they were before it.
+The process is stateless: it accesses rows (``impl.plugin.rows``) through the node. If it exits, it is restarted and the
+caller retries the command from the previous rows. It never outlives the node (``launch``).
 
-Both sides write lines of JSON, the node to the standard input of the process and the process to its standard output.
-The process first says that it is ready. Then the node sends one command or query at a time. The process sends any
-number of requests for rows, of which the node answers only those that read, and ends with a reply or an error.
+Both sides exchange JSON lines over the process's standard input and output. After the process reports ready, the node
+sends one command or query at a time. The process makes row requests, of which only reads get a response, and finishes
+with a reply or an error.
 
-A process that is silent for ``SILENCE_S``, or breaks the protocol, has failed, and is killed. If a process sends too
-much, it is killed as well, but its command ends with an error: that depends on the command and the rows alone, so it is
-the same at all replicas.
-
-The process ends with the node, however that ends (``launch``).
-
-One thread at a time, except for ``give_up``.
+A process that is silent for ``SILENCE_S`` or violates the protocol has failed and is killed. One that exceeds an output
+limit is killed too, but its command ends with an error, since that outcome is the same on all replicas.
 """
 
 from __future__ import annotations
@@ -34,35 +27,35 @@ import structlog
 from impl.plugin.rows import Rows
 
 SILENCE_S: Final = 10.0
-"""The longest time between two lines of a working process, on an overloaded machine."""
+"""Timeout between two lines from the process; allows for an overloaded machine."""
 
 START_S: Final = 20.0
-"""The longest time until a process is ready: it may import a lot, on a machine that starts many."""
+"""Startup timeout; allows for slow imports on a busy machine."""
 
 MAX_LINE_BYTES: Final = 1024 * 1024
-"""Limit for a line of the process: the answer to a query, for example."""
+"""Limit on one line from the process, such as a query result."""
 
 MAX_LINES: Final = 10_000
-"""Lines that a process may write for one command: some seconds, during which no other entry is applied."""
+"""Limit on lines per command: a few seconds, during which no other entry is applied."""
 
 LAUNCH: Final = Path(__file__).with_name("launch.py")
 
 ENVIRONMENT: Final = {"PYTHONHASHSEED": "0"}
-"""With this, Python's sets of strings have the same order in all processes."""
+"""Makes the iteration order of Python's string sets the same on all replicas."""
 
 log = structlog.get_logger()
 
 
 class ProcessFailed(Exception):
-    """The process did not finish its command. The message says what happened to the process, which is its subject."""
+    """The process did not finish its command. The message completes the sentence "The process ..."."""
 
 
 class ProcessSilent(ProcessFailed):
-    """The process may be in an endless loop."""
+    """The process timed out; it may be in an infinite loop."""
 
 
 class Outcome(NamedTuple):
-    """The outcome of a command or query: a reply, as JSON, or an error in words."""
+    """The result of a command or query: a JSON reply or an error message."""
 
     reply: str
     error: str = ""
@@ -87,7 +80,7 @@ _quoted = msgspec.json.encode
 
 
 class CustomProcess:
-    """A program, and the process that runs it."""
+    """Manages the plug-in's process. Not thread-safe, except for ``give_up``."""
 
     def __init__(self, program: Path) -> None:
         """``program`` is run by this Python if its name ends in ``.py``, and by the system otherwise."""
@@ -95,7 +88,7 @@ class CustomProcess:
         self._process: subprocess.Popen[bytes] | None = None
         self._socket: socket.socket
         self._is_given_up = False
-        self._lock = threading.Lock()  # between the start of a process and ``give_up``
+        self._lock = threading.Lock()  # serializes ``start`` and ``give_up``
 
     def start(self) -> None:
         """Start the process, and wait until it is ready. It ends with the calling thread. Raises ``ProcessFailed``."""
@@ -105,7 +98,7 @@ class CustomProcess:
             if self._is_given_up:
                 ours.close()
                 raise ProcessFailed("was not started, because the node ends")
-            # A session of its own: Ctrl-C is for the node, which ends the process.
+            # A new session, so that Ctrl-C reaches only the node, which then stops the process.
             self._process = subprocess.Popen(
                 [sys.executable, "-I", "-S", str(LAUNCH), str(os.getpid()), *command],
                 stdin=theirs.fileno(),
@@ -130,7 +123,7 @@ class CustomProcess:
         ours.settimeout(SILENCE_S)
 
     def ask(self, question: bytes, rows: Rows) -> Outcome:
-        """Have a command or a query carried out. Raises ``ProcessFailed``, and as ``rows`` do."""
+        """Execute a command or query. Raises ``ProcessFailed``, or any error of ``rows``."""
         try:
             if self._process is None:
                 self.start()
@@ -209,14 +202,14 @@ class CustomProcess:
             self._socket.close()
 
     def give_up(self) -> None:
-        """Make the present command or query, and any later one, fail soon. For any thread."""
+        """Kill the process, so that current and later calls fail. Thread-safe."""
         with self._lock:
             self._is_given_up = True
             if self._process is not None:
                 self._process.kill()
 
     def close(self) -> None:
-        """End the process. Closing twice is harmless."""
+        """Stop the process. Idempotent."""
         self.give_up()
         self._end()
 
@@ -226,7 +219,7 @@ class _LineTooLong(Exception):
 
 
 def _text(raw: msgspec.Raw) -> str:
-    """JSON as it was written; empty if there is none. Raises ``ProcessFailed``."""
+    """Decode raw JSON to text, empty if absent. Raises ``ProcessFailed``."""
     try:
         return bytes(raw).decode()
     except UnicodeDecodeError as error:

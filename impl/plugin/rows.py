@@ -1,12 +1,8 @@
-"""The rows of a custom state machine, as one command or query works with them.
+"""The key-value rows of a state-machine plug-in.
 
-Theory of operation
--------------------
-A row is a key and a value: JSON, kept as the text that the state machine's process has written. The rows are a table in
-the chat's database, so transactions, snapshots, digests and backups cover them, too.
-
-A request beyond a limit is not carried out, and the whole command is refused in the end (``refusal``). That depends on
-the command and the rows alone, so it is the same at all replicas.
+Values are JSON, stored exactly as the plug-in wrote them. The rows are a table in the chat's database, so transactions,
+snapshots, digests and backups include them. A request that exceeds a limit is skipped and causes the whole command to
+be rejected (``refusal``), identically on all replicas.
 """
 
 from __future__ import annotations
@@ -20,17 +16,17 @@ MAX_KEY_BYTES: Final = 1024
 """Limit for a key in UTF-8: the database compares whole keys."""
 
 MAX_VALUE_BYTES: Final = 64 * 1024
-"""Limit for a value as JSON: as long as the body of a request."""
+"""Limit for a JSON value; equal to the limit for a request body."""
 
 ROWS_AT_ONCE: Final = 100
-"""Rows in the answer to one scan: 6.5 MB of the longest values."""
+"""Rows per scan response: at most about 6.5 MB."""
 
 DIGEST_BYTES: Final = 8
-"""The length of the digest of a command's effects. It can be short: nobody gains anything by a collision."""
+"""Size of the digest of a command's effects. Short, because a collision gains an attacker nothing."""
 
 
 class Rows:
-    """The table, for one command or query."""
+    """Gives one command or query access to the rows."""
 
     def __init__(self, connection: sqlite3.Connection, *, may_change: bool) -> None:
         self._connection = connection
@@ -40,20 +36,19 @@ class Rows:
         """The reason to refuse the command, whatever the process replies; empty if there is none."""
 
     def get(self, key: str) -> str | None:
-        """The value of a row."""
+        """Return a row's value, or None if there is no such row."""
         row = self._connection.execute("SELECT value FROM custom_rows WHERE key = ?", (key,)).fetchone()
         return None if row is None else row[0]
 
     def scan(self, prefix: str, after: str | None) -> list[tuple[str, str]]:
-        """The first rows whose keys begin with ``prefix`` and are greater than ``after``, in the order of their keys:
-        that of the code points in them. An empty list: there are no more."""
+        """Return the next page of rows whose keys start with ``prefix`` and follow ``after``, in code point order."""
         is_begin = after is None or after < prefix
         select = f"SELECT key, value FROM custom_rows WHERE key {'>=' if is_begin else '>'} ? ORDER BY key"
         rows = self._connection.execute(select, (prefix if is_begin else after,))
         return list(islice(takewhile(lambda row: row[0].startswith(prefix), rows), ROWS_AT_ONCE))
 
     def put(self, key: str, value: str) -> None:
-        """Make a row, or give it another value."""
+        """Insert or replace a row."""
         if len(key.encode()) > MAX_KEY_BYTES:
             self._refuse(f"a key may have {MAX_KEY_BYTES:,} bytes")
         elif len(value.encode()) > MAX_VALUE_BYTES:
@@ -67,12 +62,12 @@ class Rows:
             self._connection.execute("DELETE FROM custom_rows WHERE key = ?", (key,))
 
     def digest(self, outcome: str) -> str:
-        """The digest of all changes in their order, and of the command's outcome: in hex."""
+        """Return the hex digest of the command's changes, in order, and its outcome."""
         self._note(outcome)
         return self._effects.hexdigest()
 
     def _changes(self, *change: str) -> bool:
-        """Record a change. False if none is allowed."""
+        """Add a change to the digest. Return False, and reject the request, if it is a query."""
         if not self._may_change:
             self._refuse("a query changes nothing: send a command")
             return False

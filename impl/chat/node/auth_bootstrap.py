@@ -1,23 +1,18 @@
-"""Trust in callers: a new group that other machines can reach requires log-ins, from its first command on.
+"""Makes a new cluster that other machines can reach require logins from its first command.
 
-Theory of operation
--------------------
-A group whose nodes serve clients on the loopback alone is a *trial group*: it trusts the user id in a request until it
-has an administrator. A new group on any other address, or behind a known proxy, never does that. So its first leader
-has ``AskForSessions`` carried out before any other write. The secret that makes the first administrator is in a file of
-the leader's data directory, which only the account of the node may read. The node logs the name of that file when the
-group is founded, and at each start until there is an administrator.
+A cluster that serves clients only on loopback is a *development cluster*: it trusts the user id in a request until it
+has an administrator. On any other address, or behind a known proxy, the first leader commits ``AskForSessions`` before
+any other write. The secret for claiming the first administrator is in an owner-only file in that leader's data
+directory. The node logs its path at bootstrap and at each start until it is claimed.
 
-*A trial group that moves.* The address of a node can change, and a proxy can be put in front of it. A node of a trial
-group that others can reach serves no user, with a token or without: until there is an administrator, every user may
-reset passwords and copy the whole state. It serves again as soon as everybody has to log in. A request that a proxy has
-forwarded is refused wherever the node listens. The group does not begin to require sessions by itself: then one request
-with a forged header of a proxy would lock out everybody who has no password.
+*Exposed development clusters.* Without an administrator, any user may reset passwords and copy the state. A node that
+becomes reachable therefore serves no users, even with a token, until logins are required. Proxied requests are rejected
+on any address. The cluster does not start requiring logins by itself, because one forged proxy header could then lock
+out every user without a password.
 
-*Older groups* go on as they are: their clients may know nothing but the header with a user's id. The identity file
-tells them apart (``has_accounts`` in ``impl.storage.identity``), and not the replicated state, because nodes of earlier
-releases would stop at an entry that they do not know. A new group with members of an earlier release cannot ask for
-sessions yet, and is a trial group until it is told to.
+*Older clusters* are unaffected, since their clients may know only the user id header. They are recognized by the
+identity file (``has_accounts`` in ``impl.storage.identity``), not by replicated state, because earlier releases stop at
+unknown entries. A new cluster with such members remains a development cluster until an operator requires logins.
 """
 
 from __future__ import annotations
@@ -48,7 +43,7 @@ DRAFT_SUFFIX: Final = ".new"
 
 FOUNDING_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.1
-"""Time between two checks whether this node leads the new group."""
+"""Interval between checks whether this node leads the new cluster."""
 
 MAX_TRUST_S: Final = 60.0
 """How long a partitioned node keeps trusting user ids in stale reads: longer than elections and restarts take."""
@@ -97,13 +92,12 @@ class AuthBootstrap:
         return self._recent[0]
 
     def check(self, command: Write | BatchEntry) -> None:
-        """Raises ``NotDone`` for a write that comes too early."""
+        """Raise ``NotDone`` for a write that arrives before the bootstrap is complete."""
         if self._may_be_new and self._is_new and not isinstance(command, AskForSessions):
             raise NotDone("not-ready", "the group is being founded")
 
     def refuses_users(self, *, is_forwarded: bool = False) -> bool:
-        """Whether this node must not serve users: others can reach a trial group here, or a proxy has forwarded the
-        request of one."""
+        """Return whether to reject users because a development cluster is exposed, directly or through a proxy."""
         if not (self.is_reachable or is_forwarded) or not self._node.admission.has_accounts:
             return False
         return not self._machine.needs_sessions and not self._is_new
@@ -115,7 +109,7 @@ class AuthBootstrap:
         return self._may_be_new
 
     async def run(self) -> None:
-        """As long as the group is new, ask for sessions if this node leads. Then log who has to log in."""
+        """Background task: while the cluster is new, require logins if this node leads. Then log the auth mode."""
         while self._is_new:
             if self._node.driver.core.role == "leader":
                 await self._ask_for_sessions()
@@ -144,7 +138,8 @@ class AuthBootstrap:
             pass  # the next attempt has the same secret, so it changes nothing if this one succeeds
 
     def _secret_in_file(self) -> str:
-        """The secret of an earlier attempt, which may yet succeed, or a new one. Raises ``StorageError``."""
+        """Return the stored secret, whose earlier attempt may still commit, or store a new one. Raises
+        ``StorageError``."""
         secret = self._read_secret()
         if not secret:
             secret = new_secret()
@@ -152,7 +147,7 @@ class AuthBootstrap:
         return secret
 
     def _read_secret(self) -> str:
-        """The secret in the file; empty if this node has not tried to found a group. Raises ``StorageError``."""
+        """Return the stored secret; empty if this node never attempted the bootstrap. Raises ``StorageError``."""
         with disk_operation("read", self._file), suppress(FileNotFoundError):
             return self._disk.read_file(self._file).decode().strip()
         return ""

@@ -79,13 +79,13 @@ class Erasure:
         """Twice this age plus four check intervals is within the limit."""
 
     async def run(self) -> None:
-        """Look at the log now and then, for ever. Raises ``StorageError``."""
+        """Background task: periodically erase old entries. Raises ``StorageError``."""
         while self._hours:
             await trio.sleep(min(self._hours / 16, 1) * HOUR_MS / 1000)
             await self.look()
 
     async def look(self) -> None:
-        """Take the old entries out of the log, and their remains out of its files, if there are any."""
+        """Remove old entries from the log and its files."""
         self._persistence.begin_file()
         await self._snapshotting.remove_older()
         index = self._last_old()
@@ -95,15 +95,14 @@ class Erasure:
                 self._snapshotting.shorten_log(snapshot, index)
 
     def _last_old(self) -> int:
-        """The index of the last applied entry that has reached its age; that of the log's base if none has."""
+        """Return the index of the last applied entry that is ``age_ms`` old, or the log's base index if none is."""
         core = self._driver.core
         applied = range(core.log.base.index + 1, core.released_index + 1)
         oldest_kept = (self._clock_ms() - EPOCH_MS - self.age_ms) << TIME_SHIFT
         return applied.start - 1 + bisect_left(applied, oldest_kept, key=lambda index: self._stamp(index, applied))
 
     def _stamp(self, index: int, applied: range) -> int:
-        """The stamp of the entry. One without a command, which opens a term or changes the group, counts like the last
-        one before it that has a stamp, or else like the next."""
+        """Return an entry's stamp. No-op and configuration entries use the previous stamp, or else the next."""
         for near in chain(range(index, applied.start - 1, -1), range(index + 1, applied.stop)):
             (entry,) = self._driver.core.log.slice(near, near)
             if entry.payload and entry.kind == NORMAL:

@@ -22,7 +22,7 @@ class VersionGate:
         self._driver = driver
         self._without_program = set() if has_program else {node_id}
         self._earlier: dict[NodeId, int] = {}
-        """The newest schema of each node that knows less than this one."""
+        """The schema version of each node that is older than this one."""
 
     def met(self, hello: Hello) -> None:
         (self._without_program.discard if hello.has_program else self._without_program.add)(hello.source)
@@ -32,7 +32,7 @@ class VersionGate:
             self._earlier.pop(hello.source, None)
 
     def check(self, command: Write | BatchEntry) -> None:
-        """Raises ``NotDone`` for a command that a member does not know."""
+        """Raise ``NotDone`` if some member cannot apply the command."""
         if type(command) is Send:
             return  # every release knows it
         if isinstance(command, BatchEntry):
@@ -54,8 +54,7 @@ class VersionGate:
                 )
 
     def check_schema(self, schema: int) -> None:
-        """Raises ``NotDone`` if a member does not know all commands of this schema version. No member is taken to know
-        more than this release does."""
+        """Raise ``NotDone`` if some member, or this release, does not support the schema version."""
         if schema > SCHEMA_VERSION:
             raise NotDone(EARLIER_RELEASE, "no release knows this command yet: it has no version in impl.chat.commands")
         for member in self._driver.core.configuration.members:

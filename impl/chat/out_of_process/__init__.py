@@ -1,1 +1,1 @@
-"""The chat's state machine in a process of its own, beside the node."""
+"""Runs the chat's state machine in a separate process."""

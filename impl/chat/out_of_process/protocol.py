@@ -1,13 +1,10 @@
-"""What a node and the process of its state machine say to each other.
+"""The wire protocol between a node and its state-machine process.
 
-Theory of operation
--------------------
-A frame is its length in 4 bytes and a msgpack array, whose first item is the kind. The node asks, and gets one answer
-to each frame, in their order. Only ``Apply`` is sent before the last answer has come, as far as the *credit* allows:
-that is the number of bytes of entries that the process may still have to answer. They fit into the buffers of the
-connection, so neither side ever waits for the other to read while that one waits as well.
+A frame is a 4-byte length and a MessagePack array whose first item is the type. The node sends requests and gets the
+responses in order. Only ``Apply`` is pipelined, up to a *credit* of unacknowledged entry bytes. The credit fits the
+socket buffers, so the two sides cannot deadlock on writes.
 
-The first frame of a connection is ``Release``, for the one that has the state, or ``Look``.
+A connection starts with ``Release`` (the main connection) or ``Look`` (a reader).
 """
 
 from __future__ import annotations
@@ -29,20 +26,20 @@ from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 
 VERSION: Final = 1
-"""Of the frames, and of what the state machine does with an entry. Both sides need the same."""
+"""Version of the frames and of the state machine's semantics. Both sides must match."""
 
 CREDIT_BYTES: Final = 64 * 1024
-"""Less than the system's buffer for a connection."""
+"""Smaller than the kernel's socket buffer."""
 
 LENGTH_BYTES: Final = 4
 RECEIVE_BYTES: Final = 64 * 1024
 
 
 class Ended(Exception):
-    """The other side has closed the connection, or has ended."""
+    """The peer closed the connection or exited."""
 
 
-# --- of the node -----------------------------------------------------------------------------------------------------
+# --- requests --------------------------------------------------------------------------------------------------------
 
 
 class Release(msgspec.Struct, array_like=True, tag=0):
@@ -54,7 +51,7 @@ class Open(msgspec.Struct, array_like=True, tag=1):
 
     version: int
     origin: Origin
-    program: str  # of the custom state machine; empty: there is none
+    program: str  # path of the plug-in; empty if none
 
 
 class Apply(msgspec.Struct, array_like=True, tag=2):
@@ -65,27 +62,27 @@ class Apply(msgspec.Struct, array_like=True, tag=2):
 
 
 class Ask(msgspec.Struct, array_like=True, tag=3):
-    """Answered with ``Answered``, from a state that has all entries that were sent before."""
+    """Run a query after all entries sent so far. Answered with ``Answered``."""
 
     query: Query
 
 
 class Commit(msgspec.Struct, array_like=True, tag=4):
-    """Answered with ``Standing``."""
+    """Commit the open transaction. Answered with ``Standing``."""
 
 
 class Condemn(msgspec.Struct, array_like=True, tag=5):
-    """Something in the file cannot be read. Answered with ``Done``."""
+    """Mark the database as corrupt. Answered with ``Done``."""
 
 
 class Fix(msgspec.Struct, array_like=True, tag=6):
-    """Commit, and keep the present state for a connection that will ``Look`` at it. Answered with ``Fixed``."""
+    """Commit, and pin the current state for a later ``Look``. Answered with ``Fixed``."""
 
-    is_snapshot: bool  # to be exported; otherwise to be searched
+    is_snapshot: bool  # True: for export; False: for search
 
 
 class Look(msgspec.Struct, array_like=True, tag=7):
-    """Answered with the ``Part``s of a snapshot, or with ``Found`` to each ``Search`` that follows."""
+    """Read a pinned state. Answered with a snapshot's ``Part`` frames, or with ``Found`` for each later ``Search``."""
 
     number: int
 
@@ -100,7 +97,7 @@ class HasSessions(msgspec.Struct, array_like=True, tag=9):
 
 Request: TypeAlias = Release | Open | Apply | Ask | Commit | Condemn | Fix | Look | Search | HasSessions
 
-# --- of the process --------------------------------------------------------------------------------------------------
+# --- responses -------------------------------------------------------------------------------------------------------
 
 
 class Done(msgspec.Struct, array_like=True, tag=0):
@@ -108,7 +105,7 @@ class Done(msgspec.Struct, array_like=True, tag=0):
 
 
 class Standing(msgspec.Struct, array_like=True, tag=1):
-    """What a node has to know of its state machine at any time."""
+    """The state machine's status, which the node caches."""
 
     statistics: StateMachineStatistics
     uncommitted: int
@@ -123,7 +120,7 @@ class Opened(msgspec.Struct, array_like=True, tag=2):
 
 class Applied(msgspec.Struct, array_like=True, tag=3):
     standing: Standing
-    replies: list[list[Reply]]  # to the writes of each entry
+    replies: list[list[Reply]]  # per entry, one for each write
     news: list[Change]
 
 
@@ -137,11 +134,11 @@ class Fixed(msgspec.Struct, array_like=True, tag=5):
 
 
 class Part(msgspec.Struct, array_like=True, tag=6):
-    data: bytes  # empty behind the last part
+    data: bytes  # empty at the end of the snapshot
 
 
 class Found(msgspec.Struct, array_like=True, tag=7):
-    found: FoundMessages | None  # None: there is more to index, ask again
+    found: FoundMessages | None  # None: indexing is incomplete, retry
 
 
 class Failed(msgspec.Struct, array_like=True, tag=8):
@@ -149,7 +146,7 @@ class Failed(msgspec.Struct, array_like=True, tag=8):
 
     kind: str
     words: str
-    code: int | None = None  # of SQLite, or of the system
+    code: int | None = None  # SQLite error code or errno
 
 
 class Told(msgspec.Struct, array_like=True, tag=9):
@@ -179,7 +176,7 @@ def failure(error: Exception) -> Failed:
 
 
 def raised(failed: Failed) -> Exception:
-    """The exception, as the node has to raise it."""
+    """Reconstruct the exception that a ``Failed`` frame describes."""
     if failed.kind == "OSError":
         return OSError(failed.code, failed.words)
     if failed.kind not in RAISED:
@@ -200,7 +197,7 @@ answers: Final[msgspec.msgpack.Decoder[Answer]] = msgspec.msgpack.Decoder(Answer
 
 
 class Channel(Generic[T]):
-    """One side of a connection. One thread at a time, except for ``break_off``."""
+    """One end of a framed connection. Not thread-safe, except for ``break_off``."""
 
     def __init__(self, connection: socket.socket, decoder: msgspec.msgpack.Decoder[T]) -> None:
         self._connection = connection
@@ -208,7 +205,7 @@ class Channel(Generic[T]):
         self._received = bytearray()
 
     def send(self, frame: Request | Answer) -> None:
-        """Raises ``Ended``."""
+        """Send a frame. Raises ``Ended``."""
         data = _encode(frame)
         try:
             self._connection.sendall(len(data).to_bytes(LENGTH_BYTES) + data)
@@ -216,7 +213,7 @@ class Channel(Generic[T]):
             raise Ended from error
 
     def receive(self) -> T:
-        """The next frame. Raises ``Ended``."""
+        """Return the next frame. Raises ``Ended``."""
         length = int.from_bytes(self._next(LENGTH_BYTES))
         return self._decoder.decode(self._next(length))
 
@@ -235,7 +232,7 @@ class Channel(Generic[T]):
         return data
 
     def ask(self: Channel[Answer], frame: Request) -> Any:
-        """The answer to a frame. Raises ``Ended``, and what the state machine has raised."""
+        """Send a request and return its response. Raises ``Ended``, or the state machine's exception."""
         self.send(frame)
         answer = self.receive()
         if isinstance(answer, Failed):
@@ -243,8 +240,8 @@ class Channel(Generic[T]):
         return answer
 
     def break_off(self) -> None:
-        """Make the present call, and any later one, raise ``Ended``. For any thread."""
-        with suppress(OSError):  # it has ended
+        """Make current and later calls raise ``Ended``. Thread-safe."""
+        with suppress(OSError):  # already disconnected
             self._connection.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:

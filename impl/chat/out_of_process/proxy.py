@@ -1,15 +1,11 @@
-"""A state machine that works in a process of its own, as the node uses it.
+"""The node's proxy for an out-of-process ``ChatStateMachine``. Its methods block until the process responds.
 
-Theory of operation
--------------------
-``MachineApart`` stands in the place of a ``ChatStateMachine``, and has the same methods. They wait for the process.
+The process may exit at any time. Its successor opens the database and reports the last committed index. The proxy keeps
+all entries since the last commit and resends them, suppressing duplicate responses, and retries the pending request. If
+the node itself exits, its log has the entries.
 
-*Restarts.* The process may end at any moment. The next one opens the file, which has everything up to the last commit,
-and says how far that is. So the entries since then are kept here, and are sent again, without giving their replies a
-second time; whatever was asked meanwhile is asked again. If the node ends, its log has the entries.
-
-*The file* belongs to the process while that has it open. The node itself opens it at its start, to compare it with the
-log and rebuild it if necessary, and replaces it by the state of a received snapshot. For this the process closes it.
+The process owns the database while it has it open. It releases the file so that the node can check or rebuild it at
+startup, or replace it with a received snapshot.
 """
 
 from __future__ import annotations
@@ -65,14 +61,13 @@ from impl.raft.messages import Entry
 from impl.storage.disk import RealDisk
 
 PIECE_BYTES: Final = 16 * 1024
-"""Payload in one frame of entries, which has one entry at least. The process works on one while the next is on its
-way."""
+"""Payload per ``Apply`` frame, which holds at least one entry. The next frame is sent while one is being applied."""
 
 POLL_S: Final = 0.05
-"""Time between two attempts to reach a process that is being started."""
+"""Interval between attempts to connect to a starting process."""
 
 END_S: Final = 5.0
-"""How long an orderly end waits for the process: as for a write of the log."""
+"""How long shutdown waits for the process; the same as for a log write."""
 
 COMMAND: Final = [sys.executable, "-P", "-m", "impl", "statemachine", "--data-dir"]
 
@@ -83,17 +78,16 @@ log = structlog.get_logger()
 
 
 class Process:
-    """A child of this process, or one that somebody else starts."""
+    """The state-machine process: either a child of the node or started externally."""
 
     def __init__(self, database: Path, *, is_child: bool) -> None:
         self._database = database
         self._is_child = is_child
         self._child: subprocess.Popen[bytes] | None = None
-        self._is_missed = False  # the log says so once
+        self._is_missed = False  # its absence has been logged
 
     def dial(self) -> socket.socket:
-        """Connect to the process. Raises ``OSError`` while there is none, and ``StateUnusable`` if a child cannot do
-        its work."""
+        """Connect to the process. Raises ``OSError`` if it is not listening, ``StateUnusable`` if the child failed."""
         connection = socket.socket(socket.AF_UNIX)
         try:
             connection.connect(address_of(self._database))
@@ -115,7 +109,7 @@ class Process:
         if status is not None and status > 0:
             raise StateUnusable(f"the process of the state machine has ended with status {status}: the log says why")
         if self._child is None or status is not None:
-            # A session of its own: Ctrl-C is for the node, which ends the process.
+            # A new session, so that Ctrl-C reaches only the node, which then stops the process.
             self._child = subprocess.Popen(
                 [*COMMAND, str(self._database.parent), "--parent-id", str(os.getpid())],
                 stdin=subprocess.DEVNULL,
@@ -132,34 +126,34 @@ class Process:
 
 
 class MachineApart:
-    """The state machine of one node. Made in two steps, ``take`` and ``open``."""
+    """Stands in for a ``ChatStateMachine`` in another process. Call ``take`` and then ``open`` before use."""
 
     def __init__(self, path: Path, process: Process, program: Path | None = None) -> None:
         self.path: Final = path
         self.origin = Origin()
         self.news = News()
         self.custom: Final = self
-        """Says that commands may take long (``impl.node.applier``)."""
+        """Not None, so that the node treats calls as blocking (``Application.may_block``)."""
         self.checkpoints_itself = True
         self.needs_checkpoint: Final = False
         """The process makes the checkpoints."""
         self._process = process
         self._program = program
         self._channel: Channel[Answer] | None = None
-        self._is_open = False  # the database, by the process
+        self._is_open = False  # the process has the database open
         self._credit_bytes = 0
         self._standing = Standing(StateMachineStatistics(0, 0, 0, 0, 0, 0), 0, needs_sessions=False, claim="")
-        self._committed_index: int | None = None  # None: wherever the file is
-        self._entries: list[Entry] = []  # since then
-        self._applied = 0  # of these, by the process since it opened the file
-        self._replied = 0  # of these, ever
-        self._replies: list[EntryReply] = []  # to the present call of ``apply``
-        self._end: threading.Timer | None = None  # the node ends
+        self._committed_index: int | None = None  # None until the database is first opened
+        self._entries: list[Entry] = []  # entries since the last commit
+        self._applied = 0  # how many of them the current process has applied
+        self._replied = 0  # how many of them have had a response
+        self._replies: list[EntryReply] = []  # for the current ``apply`` call
+        self._end: threading.Timer | None = None  # set during shutdown
 
     # --- the connection ------------------------------------------------------------------------------------------
 
     def take(self) -> None:
-        """Wait for the process, and have it leave the file alone until ``open``. Raises ``StateUnusable``."""
+        """Connect to the process and make it release the database until ``open``. Raises ``StateUnusable``."""
         while self._channel is None:
             if self._end is not None:
                 raise Ended
@@ -171,8 +165,7 @@ class MachineApart:
                 time.sleep(POLL_S)
 
     def open(self, origin: Origin) -> None:
-        """Have the process open the file, in which everything that is applied is committed. Raises as
-        ``ChatStateMachine.open`` does."""
+        """Make the process open the database, which must be fully committed. Raises as ``ChatStateMachine.open``."""
         self.origin = origin
         self._until_done(lambda channel: None)
 
@@ -182,7 +175,7 @@ class MachineApart:
             channel.close()
 
     def _until_done(self, work: Callable[[Channel[Answer]], T]) -> T:
-        """Work with a process that has applied all that was ever applied. Once more if the process ends meanwhile."""
+        """Bring the process up to date and run ``work``, retrying if the process exits."""
         while True:
             self.take()
             channel = self._channel
@@ -199,7 +192,7 @@ class MachineApart:
                 log.warning("the process of the state machine has ended: the next one continues")
 
     def _begin(self, opened: Opened) -> None:
-        """Continue from where the file is."""
+        """Resume from the applied index that the process reports."""
         reached = opened.standing.statistics.applied_index
         begin = reached if self._committed_index is None else self._committed_index
         if not begin <= reached <= begin + self._replied:
@@ -213,12 +206,12 @@ class MachineApart:
         self._note(opened.standing)
 
     def _note(self, standing: Standing) -> None:
-        """A process that has just begun may say less than the last one did."""
+        """Cache a status, unless it is from a restarted process that has not caught up yet."""
         if standing.statistics.applied_index >= self.applied_index:
             self._standing = standing
 
     def give_up(self) -> None:
-        """The node ends: wait no longer than ``END_S`` for a process that hangs, and for no other. For any thread."""
+        """Begin shutdown: wait at most ``END_S`` for the process, and do not reconnect. Thread-safe."""
         if self._end is None:
             self._end = threading.Timer(END_S, self._break_off)
             self._end.daemon = True
@@ -229,7 +222,7 @@ class MachineApart:
             self._channel.break_off()
 
     def close(self) -> None:
-        """Commit what is applied, and end the process if it is a child. Closing twice is harmless."""
+        """Commit, and stop the process if it is a child. Idempotent."""
         self.give_up()
         with suppress(Ended, OSError, sqlite3.Error, StateUnusable):
             if self._channel is not None:
@@ -258,9 +251,9 @@ class MachineApart:
         return replies
 
     def _send(self, channel: Channel[Answer], end: int) -> None:
-        """Have the process apply the first ``end`` entries, as far as it has not done so."""
+        """Send those of the first ``end`` entries that the process has not applied yet."""
         sent, credit_bytes, failed = self._applied, self._credit_bytes, None
-        on_their_way: deque[int] = deque()  # bytes of each piece without an answer
+        on_their_way: deque[int] = deque()  # sizes of unacknowledged frames
         while on_their_way or (sent < end and failed is None):
             if sent < end and failed is None:
                 piece, piece_bytes = self._piece(sent, end)
@@ -281,7 +274,7 @@ class MachineApart:
             raise raised(failed)
 
     def _piece(self, begin: int, end: int) -> tuple[list[Entry], int]:
-        """The next entries for one frame, and the size of their payload."""
+        """Return the entries for the next frame and their payload size."""
         piece: list[Entry] = []
         piece_bytes = 0
         for entry in islice(self._entries, begin, end):
@@ -322,9 +315,9 @@ class MachineApart:
         self._applied = 0
 
     def checkpoint(self) -> None:
-        """The process makes its own."""
+        """Do nothing: the process runs its own checkpoints."""
 
-    # --- the state as a whole ------------------------------------------------------------------------------------
+    # --- snapshots and readers -----------------------------------------------------------------------------------
 
     def restore(self, blocks: Iterable[bytes]) -> None:
         """Replace the state with a snapshot's. Raises the errors of ``prepare_state`` and ``install``."""
@@ -359,15 +352,15 @@ class MachineApart:
         return SnapshotApart(self._look(fixed.number), fixed.applied_index)
 
     def open_reader(self) -> StateBeside:
-        """The present state, to be searched. Close it soon."""
+        """Pin the current state for searching. Close the result promptly."""
         fixed = self._until_done(lambda channel: channel.ask(Fix(is_snapshot=False)))
         return StateBeside(self._look(fixed.number))
 
     def _look(self, number: int) -> Channel[Answer] | None:
-        """A connection that sees a fixed state; None if the process cannot be reached."""
+        """Open a connection to a pinned state, or return None if the process is unreachable."""
         with suppress(OSError):
             channel = Channel(self._process.dial(), answers)
-            with suppress(Ended):  # the next call meets it again
+            with suppress(Ended):  # the next call reports it
                 channel.send(Look(number))
             return channel
         self._lose()  # a process that still runs keeps the state's read transaction until the node disconnects
@@ -386,7 +379,7 @@ class MachineApart:
         *_, footer = read_blocks(blocks)
         return decode_footer(footer).digest
 
-    # --- what the process has said last --------------------------------------------------------------------------
+    # --- cached status -------------------------------------------------------------------------------------------
 
     @property
     def applied_index(self) -> int:
@@ -422,7 +415,7 @@ class MachineApart:
 
 
 class SnapshotApart:
-    """As ``StateSnapshot``: read it once, and close it. For any one thread."""
+    """A proxy for ``StateSnapshot``. Read it once, from one thread, and close it."""
 
     def __init__(self, channel: Channel[Answer] | None, applied_index: int) -> None:
         self._channel = channel
@@ -449,7 +442,7 @@ class SnapshotApart:
 
 
 class StateBeside:
-    """The state of one moment, to be searched."""
+    """A proxy for searching a pinned state."""
 
     def __init__(self, channel: Channel[Answer] | None) -> None:
         self._channel = channel
@@ -468,7 +461,7 @@ class StateBeside:
 
 
 def _next(channel: Channel[Answer] | None, request: Search | None = None) -> Any:
-    """The next answer. Raises ``Ended``, and what the state machine has raised."""
+    """Send ``request``, if any, and return the next response. Raises ``Ended``, or the state machine's exception."""
     if channel is None:
         raise Ended
     if request is not None:

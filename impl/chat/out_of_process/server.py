@@ -1,17 +1,12 @@
-"""The process of a state machine: ``telegraft statemachine``, or a child of the node.
+"""Serves a ``ChatStateMachine`` over a Unix socket, as ``telegraft statemachine`` or as a child of the node.
 
-Theory of operation
--------------------
-The process has ``chat.db`` open for as long as a node is connected that has asked for it. What a node sends is carried
-out by ``ChatStateMachine``, as it would be in the node.
+The process keeps ``chat.db`` open while the node that opened it is connected. On opening it reports the applied index,
+and the node resends from there. On disconnect the open transaction is *rolled back*, because the node may have missed
+the last responses. So no entry is lost or applied twice, and the file never holds an entry whose response the node
+lacks.
 
-*Nothing is lost or applied twice.* The file knows how far it is (``impl.chat.state_machine``), and the process says so
-whenever it has opened it: the node continues from there. It has kept the entries since the last commit. When the
-connection ends, the open transaction is *rolled back*: the node may not have got the last replies, and gets them when
-it sends their entries again. So the file never holds an entry whose reply the node lacks.
-
-*Beside the stream of entries*, the state of one moment can be read through another connection, to export or to search
-it: no other process can read the file while this one has it open (``impl.chat.store.database``).
+No other process can read the open database (``impl.chat.store.database``), so snapshots and searches read a pinned
+state over additional connections.
 """
 
 from __future__ import annotations
@@ -81,20 +76,20 @@ def address_of(database: Path) -> str:
 
 
 class Serving:
-    """The state machine of one database, for one node at a time."""
+    """Serves one database to one node at a time."""
 
     def __init__(self, database: Path, machine_class: type[ChatStateMachine] = ChatStateMachine) -> None:
         self._database = database
         self._machine_class = machine_class
-        self._turn = threading.Lock()  # of the connection that may open the database
+        self._turn = threading.Lock()  # held by the main connection
         self.machine: ChatStateMachine | None = None
         self._index = SearchIndex(database)
-        self._fixed: dict[int, StateSnapshot | sqlite3.Connection] = {}  # nobody has looked at them yet
+        self._fixed: dict[int, StateSnapshot | sqlite3.Connection] = {}  # pinned states awaiting ``Look``
         self._beside = ThreadPoolExecutor(1)
         self._checkpoint: Future[None] | None = None
 
     def serve(self, connection: socket.socket) -> None:
-        """Serve one connection, to its end."""
+        """Serve one connection until it closes."""
         channel = Channel(connection, requests)
         with closing(channel), suppress(Ended):
             request = channel.receive()
@@ -112,7 +107,7 @@ class Serving:
     def _answer(self, request: Request) -> Answer:
         try:
             return self._carry_out(request)
-        except Exception as error:  # the node raises it
+        except Exception as error:  # re-raised in the node
             return failure(error)
 
     def _carry_out(self, request: Request) -> Answer:
@@ -146,7 +141,7 @@ class Serving:
                 machine.condemn()
                 return Done()
             case Fix(is_snapshot):
-                number = secrets.randbits(NUMBER_BITS)  # another process may have been asked before this one
+                number = secrets.randbits(NUMBER_BITS)  # must not collide with a previous process's numbers
                 self._fixed[number] = machine.open_snapshot() if is_snapshot else machine.open_reader()
                 return Fixed(number, machine.applied_index)
         raise ValueError(f"{type(request).__name__} is out of place")
@@ -163,7 +158,7 @@ class Serving:
             from impl.plugin.process import CustomProcess, ProcessFailed  # few nodes have one
 
             self.machine.custom = CustomProcess(Path(request.program))
-            with suppress(ProcessFailed):  # the first command tries again, and says what is wrong
+            with suppress(ProcessFailed):  # the first command retries and reports the error
                 self.machine.custom.start()
         log.info("state opened for the node", applied=self.machine.applied_index)
         return Opened(self._standing(self.machine), CREDIT_BYTES)
@@ -172,7 +167,7 @@ class Serving:
         return Standing(machine.statistics(), machine.uncommitted, machine.needs_sessions, machine.claim)
 
     def _make_checkpoint(self, machine: ChatStateMachine) -> None:
-        """Have a checkpoint made, if one is needed and none under way. Raises what the last one has raised."""
+        """Start a checkpoint if one is due and none is running. Re-raises the previous checkpoint's error."""
         if self._checkpoint is None or self._checkpoint.done():
             if self._checkpoint is not None:
                 self._checkpoint.result()
@@ -192,7 +187,7 @@ class Serving:
     def _show(self, channel: Channel[Request], number: int) -> None:
         state = self._fixed.pop(number, None)
         if state is None:
-            return  # the process that had it has ended
+            return  # it was pinned by a previous process
         with closing(state):
             try:
                 if isinstance(state, StateSnapshot):
@@ -203,13 +198,12 @@ class Serving:
                         channel.send(Found(self._index.answer(state, request.question)))
             except Ended:
                 raise
-            except Exception as error:  # as above
+            except Exception as error:  # re-raised in the node
                 channel.send(failure(error))
 
 
 def listen(database: Path) -> None:
-    """Serve the nodes that connect, for ever. Raises ``StateUnusable`` if another process does so already, and
-    ``OSError``."""
+    """Serve connections forever. Raises ``OSError``, or ``StateUnusable`` if another process serves the database."""
     address = address_of(database)
     os.umask(FOR_THIS_ACCOUNT)
     with socket.socket(socket.AF_UNIX) as other:

@@ -1,1 +1,1 @@
-"""Live messages: the messages that a node has applied, delivered to its listeners."""
+"""Subscriptions: delivers the messages that a node applies to its subscribers."""

@@ -1,24 +1,17 @@
-"""The feed of one node: delivers new messages, as they are applied, to the listeners of their chats.
+"""Dispatches newly applied messages to the subscribers of their chats.
 
-Theory of operation
--------------------
-A ``Listener`` has a *position*, the id of the last message that it has read. Ids grow in the order of the log, so a
-position is valid at every node. While a listener is *live*, the feed puts new messages into its queue. A listener that
-is new, or whose queue is full, is *behind*: it reads the messages that it has missed from the state machine
-(``impl.chat.store.change_log``), at its own pace, and is live again when it has read all. So nobody waits for a
-slow reader, and a slow reader loses nothing.
+A subscriber (``Listener``) has a *position*, the id of the last message that it read. Ids follow log order, so a
+position is valid on every node. A *live* subscriber gets new messages in its queue. A new one, or one whose queue
+overflows, is *behind*: it reads from the state machine (``impl.chat.store.change_log``) at its own pace until it has
+caught up. Slow readers thus block nobody and lose nothing. The first read is linearizable, so a client that switches
+nodes sees no gap and an ended session cannot open a stream.
 
-*The first read* of a listener is linearizable: it shows all that was acknowledged before. So a client that comes from
-another node finds no gap here, even if this node was behind, and a session that has ended opens no stream.
+*Authorization.* Chat membership is tracked from the applied changes. Any other event that may revoke access (a logout,
+logins becoming required, a snapshot restore) makes the subscriber fall behind, so that the state machine checks it
+again. This includes readers that cannot receive now, such as a WebSocket without credits (``Listener.may_have_ended``).
 
-*Rights.* The feed follows memberships by the changes that entries make. Any other event that may end a listener's right
-to read makes the listener fall behind, so that the state machine checks it again: the end of a session of its user, a
-group that begins to require sessions, a state that a snapshot has replaced. A reader that may be told nothing now, as a
-WebSocket without credits, has it checked all the same (``Listener.may_have_ended``).
-
-*Bounds.* A message is one object, however many queues it is in, and is encoded once. The feed keeps ``RECENT_BYTES`` of
-them: a listener that has an older one next in its queue falls behind. Thousands of listeners are woken
-``WOKEN_AT_ONCE`` at a time, and the rest of the node goes on in between.
+*Limits.* Each message is shared by all queues and encoded once. Only ``RECENT_BYTES`` are kept; a subscriber that needs
+an older message falls behind. Subscribers are woken ``WOKEN_AT_ONCE`` at a time, yielding in between.
 """
 
 from __future__ import annotations
@@ -41,7 +34,7 @@ if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
 
 RECENT_BYTES: Final = 16 * 1024 * 1024
-"""Messages that the feed keeps: some seconds of a busy node."""
+"""Memory budget for recent messages: a few seconds on a busy node."""
 
 EVENT_BYTES: Final = 1024
 """The memory that a message takes besides its text."""
@@ -50,31 +43,31 @@ TEXT_COPIES: Final = 3
 """Copies of a text in memory: itself, and the encodings that clients get."""
 
 TOLD_AT_ONCE: Final = 32
-"""Changes that are delivered at once. Each takes a millisecond or less for a thousand listeners to the same chat."""
+"""Changes dispatched per step. Each takes up to 1 ms for 1,000 subscribers to one chat."""
 
 WOKEN_AT_ONCE: Final = 64
-"""Listeners that are woken at once. Writing to one takes some 20 us."""
+"""Subscribers woken per step. Writing to one takes about 20 us."""
 
 WATCH_S: Final = 1.0
-"""Time between two checks for quiet listeners."""
+"""Interval between checks for idle subscribers."""
 
 LEADERLESS_S: Final = 3.0
-"""Time without a leader after which listeners are ended: several elections."""
+"""Time without a leader after which subscriptions are ended: several elections."""
 
 ASK_AGAIN_S: Final = 3600.0
-"""Time after which a listener has the state machine check its session again, which may have expired."""
+"""Interval at which an idle subscriber's session is checked for expiry."""
 
 
 class FeedStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
-    listeners: int  # now
-    delivered: int  # messages, once for each listener that was live
-    fallen_behind: int  # times that a live listener had to read from the state
+    listeners: int  # current subscribers (gauge)
+    delivered: int  # messages, counted once per live subscriber
+    fallen_behind: int  # times a live subscriber had to read from the state
 
 
 class Feed:
-    """All listeners of one node."""
+    """Manages all subscribers of one node."""
 
     def __init__(self, machine: AnyMachine, ask: Ask) -> None:
         self.ask = ask
@@ -83,20 +76,20 @@ class Feed:
         self._machine = machine
         self._needs_sessions = machine.needs_sessions
         self._listeners: dict[Listener, None] = {}
-        self._first_came = trio.Event()  # ends the sleep of a node without listeners
-        self._in_chat: dict[int, dict[Listener, None]] = {}  # live listeners by chat
-        self._of_user: dict[int, dict[Listener, None]] = {}  # live listeners by user
+        self._first_came = trio.Event()  # wakes ``keep_alive`` when a subscriber arrives
+        self._in_chat: dict[int, dict[Listener, None]] = {}  # live subscribers by chat
+        self._of_user: dict[int, dict[Listener, None]] = {}  # live subscribers by user
         self._recent: deque[tuple[Live, int]] = deque()  # with their sizes in bytes
         self._recent_bytes = 0
         self._untold: deque[Change] = deque()
-        self._told_index = 0  # of the last entry that live listeners know of
+        self._told_index = 0  # index of the last dispatched entry
         self._to_wake: dict[Listener, None] = {}
         self._arrived = trio.Event()
         self._delivered = self._fallen_behind = 0
 
     @property
     def last_id(self) -> int:
-        """The position of a listener that has read everything."""
+        """The position of a subscriber that has read everything."""
         return self._machine.last_id
 
     def has_subscribers(self) -> bool:
@@ -112,9 +105,11 @@ class Feed:
         skips: bool = False,
         wants_presence: bool = False,
     ) -> Listener:
-        """A new listener for a user, to be closed. It reads the messages after ``position``; a position greater than
-        any id stands for the present. With ``skips`` it is told of a gap when it is far behind, and with
-        ``wants_presence`` it gets presence news."""
+        """Subscribe a user to the messages after ``position``. The caller must close the subscriber.
+
+        A position beyond the last id means "from now". With ``skips``, a subscriber that is far behind gets a ``Gap``.
+        With ``wants_presence``, it gets presence updates.
+        """
         listener = Listener(self, user_id, session_id, position, only_chat, skips=skips)
         listener.why_ended = self.why_closed
         self._listeners[listener] = None
@@ -122,29 +117,29 @@ class Feed:
             self.presence.add(listener)
         self._first_came.set()
         if not self._machine.news.is_wanted:
-            self._machine.news.drop()  # half an entry may be left from the last time
+            self._machine.news.drop()  # a partial entry may be left from earlier subscribers
             self._machine.news.is_wanted = True
         return listener
 
     def close(self, reason: str) -> None:
-        """End all listeners, and any that are added later."""
+        """End all current and future subscriptions."""
         self.why_closed = reason
         self.end_all(reason)
 
     def end_all(self, reason: str) -> None:
-        """End the present listeners: their clients continue at another node."""
+        """End the current subscriptions, so that their clients reconnect to another node."""
         for listener in self._listeners:
             listener.why_ended = reason
         self.wake(self._listeners)
 
     def wake(self, listeners: Iterable[Listener]) -> None:
-        """Wake listeners, a few at a time."""
+        """Schedule subscribers to be woken in batches."""
         self._to_wake.update(dict.fromkeys(listeners))
         self._arrived.set()
 
     async def keep_alive(self, has_leader: Callable[[], bool]) -> None:
-        """Wake listeners that have been quiet for a while, for ever. End all when the node has known no leader for
-        ``LEADERLESS_S``: it may be cut off, and miss new messages."""
+        """Background task: wake idle subscribers for keep-alives. End all subscriptions after ``LEADERLESS_S`` without
+        a leader, because the node may be partitioned."""
         led_at = trio.current_time()
         while True:
             if not self._listeners:  # an idle node sleeps
@@ -165,7 +160,7 @@ class Feed:
     # --- changes of the state machine --------------------------------------------------------------------------------
 
     def applied(self) -> None:
-        """Take the changes of applied entries. Costs next to nothing while nobody listens."""
+        """Collect the changes of applied entries. Nearly free without subscribers."""
         if not self._machine.news.is_wanted:
             return
         if self._machine.needs_sessions != self._needs_sessions:
@@ -175,7 +170,7 @@ class Feed:
             self._arrived.set()
 
     def begin_anew(self) -> None:
-        """Have all listeners read the state again: it was replaced, or the group now requires sessions."""
+        """Make all subscribers reread the state, after a snapshot restore or when logins become required."""
         self._needs_sessions = self._machine.needs_sessions
         self._machine.news.take()
         self._untold.clear()
@@ -185,7 +180,7 @@ class Feed:
         self.wake(self._listeners)
 
     async def run(self) -> None:
-        """Deliver changes to live listeners, for ever."""
+        """Background task: dispatch changes and wake subscribers."""
         while True:
             await self._arrived.wait()
             self._arrived = trio.Event()
@@ -196,7 +191,7 @@ class Feed:
                     await trio.lowlevel.checkpoint()
 
     def tell(self) -> Iterable[Listener]:
-        """Put new messages into the queues of live listeners. Returns the listeners that have something to read."""
+        """Queue the next changes for live subscribers, and return the subscribers to wake."""
         to_wake: dict[Listener, None] = {}
         for _ in range(min(len(self._untold), TOLD_AT_ONCE)):
             change = self._untold.popleft()
@@ -232,7 +227,7 @@ class Feed:
                     to_wake[listener] = None
 
     def _deliver(self, chat_id: int, events: Iterable[Event], to_wake: dict[Listener, None]) -> None:
-        """Deliver consecutive messages of one chat to its live listeners."""
+        """Deliver consecutive messages of one chat to its live subscribers."""
         audience = self._in_chat.get(chat_id)
         if audience:
             live = [Live(chat_id, event.message) for event in events]
@@ -244,7 +239,7 @@ class Feed:
                 self.fall_behind(listener)
 
     def _concerned(self, change: Change, user_ids: list[int]) -> list[Listener]:
-        """The live listeners of these users who do not know of the change yet."""
+        """Return the live subscribers of these users that have not seen the change."""
         found = [listener for user_id in user_ids for listener in self._of_user.get(user_id, ())]
         return [listener for listener in found if listener.index < change.index]
 
@@ -258,10 +253,10 @@ class Feed:
             oldest.forget()
             self._recent_bytes -= size_bytes
 
-    # --- for listeners -----------------------------------------------------------------------------------------------
+    # --- called by subscribers ---------------------------------------------------------------------------------------
 
     def follow(self, listener: Listener, missed: Missed) -> bool:
-        """Make a listener live that has read all. False if live listeners know of more by now: it has to read again."""
+        """Make a caught-up subscriber live. Return False if it must read again, e.g. after newer changes."""
         if missed.index < self._told_index or (listener.only_chat and not missed.chats):
             return False
         listener.is_live, listener.index = True, missed.index
@@ -271,19 +266,19 @@ class Feed:
         return True
 
     def _doubt(self, listener: Listener) -> None:
-        """Have the state machine check the right of a listener to read."""
+        """Make the state machine recheck a subscriber's authorization."""
         listener.may_have_ended = True
         self.fall_behind(listener)
 
     def fall_behind(self, listener: Listener) -> None:
-        """Have a listener read the next messages from the state."""
+        """Make a subscriber read its next messages from the state machine."""
         if listener.is_live:
             self._fallen_behind += 1
             self._forget(listener)
             listener.drop()
 
     def remove(self, listener: Listener) -> None:
-        """The listener is closed; closing twice is harmless."""
+        """Unregister a closed subscriber. Idempotent."""
         self._listeners.pop(listener, None)
         self.presence.remove(listener)
         if listener.is_live:
@@ -309,11 +304,11 @@ class Feed:
         _take_out(self._in_chat, chat_id, listener)
 
     def users(self) -> set[int]:
-        """The users who listen."""
+        """Return the ids of the subscribed users."""
         return {listener.user_id for listener in self._listeners}
 
     def live_in(self, chat_id: int) -> Iterable[Listener]:
-        """The live listeners that follow a chat."""
+        """Return the live subscribers of a chat."""
         return self._in_chat.get(chat_id, ())
 
     def statistics(self) -> FeedStatistics:

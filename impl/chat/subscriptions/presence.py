@@ -1,16 +1,12 @@
-"""Presence: the users who are there, and those who are typing. Listeners are told, and nothing is stored.
+"""Tracks which users are online or typing, and notifies subscribers. Nothing is persisted.
 
-Theory of operation
--------------------
-A user *is there* while it has a stream open at any node, and *is typing* for a few seconds after its client has said
-so. Each node knows its own streams, and the typing users whose clients told it. While anybody listens to presence, each
-node reports what it knows to all others (``Present``): once a second if it has changed, and every ``REPEAT_S`` if not,
-so that a lost message does no harm. The report of a node that falls silent is dropped.
+A user is *online* while it has a stream open on any node, and *typing* for a few seconds after its client reports it.
+While anyone subscribes to presence, each node broadcasts its local view (``Present``): once a second if changed, or
+else every ``REPEAT_S`` to tolerate loss. A silent node's report expires.
 
-A listener that wants presence gets an ``InChat`` for each of its chats: the *members* who are there, and those who are
-typing. A new ``InChat`` replaces the last one of the same chat, so a slow reader has at most one of each to read.
-Members are looked up when something may have changed for a chat, for a bounded number of chats in each round. With
-5,000 such listeners at a node, a round without news takes some 5 ms. While nobody listens, none of this is done.
+A subscriber gets an ``InChat`` per chat, listing the members who are online or typing. A new one replaces the previous,
+so a slow reader has at most one per chat. Members are looked up only for chats that may have changed, a bounded number
+per round. With 5,000 subscribers on a node, a round without changes takes about 5 ms.
 """
 
 from __future__ import annotations
@@ -29,7 +25,7 @@ from impl.chat.subscriptions.subscriber import Listener, Subscriptions
 from impl.node.service import NotDone
 
 ROUND_S: Final = 1.0
-"""Time between two rounds: no listener gets news of a chat more often."""
+"""Interval between rounds, and so the minimum interval between updates of a chat."""
 
 REPEAT_S: Final = 10.0
 """Time after which a node repeats an unchanged report."""
@@ -38,26 +34,26 @@ FORGOTTEN_S: Final = 25.0
 """Silence after which the report of another node is dropped: two of its messages were lost."""
 
 GRACE_S: Final = 5.0
-"""Time for which a user is still there after its last stream has ended: clients move between nodes."""
+"""How long a user stays online after its last stream closes, since clients move between nodes."""
 
 TYPING_S: Final = 6.0
-"""Time for which a user is typing after its client has said so. Clients say it again every three seconds."""
+"""Lifetime of a typing notification. Clients repeat it every three seconds."""
 
 MAX_TYPING: Final = 1000
-"""Users who are typing, at one node. More are left out."""
+"""Limit on typing users per node; further ones are ignored."""
 
 LARGE_CHAT: Final = 100
-"""Members up to which a chat has presence news: in a larger one, each member would be told of every other."""
+"""Larger chats get no presence updates, whose cost is quadratic in the number of members."""
 
 CHATS_AT_ONCE: Final = 100
-"""Chats whose members are looked up in one round, for some 20 ms. The others have their turn in the next rounds."""
+"""Member lookups per round: about 20 ms. Other chats wait for later rounds."""
 
 
 class Present(msgspec.Struct, frozen=True, array_like=True):
     """The report of one node to the others."""
 
-    is_wanted: bool  # whether somebody listens to presence at that node
-    here: tuple[int, ...]  # users; no more than the node has room for streams
+    is_wanted: bool  # the node has presence subscribers
+    here: tuple[int, ...]  # online users; bounded by the node's stream limit
     typing: tuple[tuple[int, int], ...]  # (chat, user)
 
 
@@ -71,23 +67,23 @@ class Presence:
 
     def __init__(self, feed: Subscriptions) -> None:
         self.tell: Callable[[bytes], None] = _to_nobody
-        """Sends ``Present`` to all other nodes, as far as they can be reached."""
+        """Broadcasts an encoded ``Present`` to the other nodes, best effort."""
         self._feed = feed
         self._audience: dict[Listener, None] = {}
         self._is_wanted = trio.Event()
         self._of_others: dict[int, _Heard] = {}
-        self._seen: dict[int, float] = {}  # users of this node -> until when they are there
-        self._typing: dict[tuple[int, int], float] = {}  # (chat, user) -> until when, as told by clients of this node
+        self._seen: dict[int, float] = {}  # local user -> expiry time
+        self._typing: dict[tuple[int, int], float] = {}  # local (chat, user) -> expiry time
         self._told = _Heard(0.0, Present(False, (), ()))
-        self._here: frozenset[int] = frozenset()  # users at any node, as listeners know them
+        self._here: frozenset[int] = frozenset()  # online users on all nodes, as last published
         self._typing_now: frozenset[tuple[int, int]] = frozenset()
-        self._last: dict[int, InChat] = {}  # the last news of each chat
-        self._to_look_at: dict[int, bool] = {}  # chats for which something may have changed; True: a listener is new
+        self._last: dict[int, InChat] = {}  # the last update of each chat
+        self._to_look_at: dict[int, bool] = {}  # chats that may have changed; True forces an update
 
-    # --- what this node learns ---------------------------------------------------------------------------------------
+    # --- inputs ------------------------------------------------------------------------------------------------------
 
     def add(self, listener: Listener) -> None:
-        """This listener wants presence news."""
+        """Subscribe to presence updates."""
         self._audience[listener] = None
         self._is_wanted.set()
 
@@ -97,19 +93,19 @@ class Presence:
             self._may_differ(listener.chats)
 
     def follows(self, listener: Listener, chat_id: int) -> None:
-        """A listener gets news of this chat from now on."""
+        """Start sending a chat's presence updates to a subscriber."""
         if listener in self._audience:
             self._to_look_at[chat_id] = True
 
     def leaves(self, listener: Listener, chat_id: int) -> bool:
-        """Give a listener an empty ``InChat`` for a chat that it no longer follows: no message tells of a deleted chat.
-        False if the listener does not want presence news."""
+        """Send an empty ``InChat`` for a chat that a subscriber has lost, since no message announces a deleted chat.
+        Return False if it does not subscribe to presence."""
         if listener in self._audience:
             listener.in_chats[chat_id] = InChat(chat_id, (), ())
         return listener in self._audience
 
     def changed(self, change: Change) -> None:
-        """An entry has changed the members of a chat, or brings the message that a user was typing."""
+        """Handle an applied change: a message ends its author's typing, and membership changes trigger an update."""
         if self._typing:
             for event in change.events:
                 self._typing.pop((event.chat_id, event.message.author), None)
@@ -121,12 +117,12 @@ class Presence:
             self._to_look_at.setdefault(chat_id, False)
 
     def types(self, chat_id: int, user_id: int) -> None:
-        """A member of the chat is typing."""
+        """Record that a member is typing in a chat."""
         if len(self._typing) < MAX_TYPING or (chat_id, user_id) in self._typing:
             self._typing[chat_id, user_id] = trio.current_time() + TYPING_S
 
     def hear(self, node_id: int, said: bytes) -> None:
-        """Take the report of another node. Invalid ones are ignored."""
+        """Record another node's report. Invalid reports are ignored."""
         try:
             present = msgspec.msgpack.decode(said, type=Present)
         except (msgspec.MsgspecError, RecursionError):
@@ -138,7 +134,7 @@ class Presence:
     # --- rounds ------------------------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Do the rounds, for ever."""
+        """Background task: broadcast and publish presence while any node has subscribers to it."""
         while True:
             await self._is_wanted.wait()
             now = trio.current_time()
@@ -184,7 +180,7 @@ class Presence:
             members = await self._feed.ask(query, asks.session_id, False)
         except NotDone:
             members = None
-        if not isinstance(members, Members):  # it may be that this listener has lost the right to ask
+        if not isinstance(members, Members):  # this subscriber may have lost access
             self._to_look_at[chat_id] = True
         elif len(members.user_ids) <= LARGE_CHAT:
             here = tuple([user_id for user_id in members.user_ids if user_id in self._here])
@@ -198,4 +194,4 @@ class Presence:
 
 
 def _to_nobody(_: bytes) -> None:
-    """There is no other node."""
+    """Discard a broadcast; the default when there are no peers."""

@@ -1,4 +1,4 @@
-"""One listener: its position, and the messages that it has not read yet."""
+"""A subscriber: its position and its queue of unread messages."""
 
 from __future__ import annotations
 
@@ -12,35 +12,34 @@ import trio
 from impl.chat.commands import CatchUp, ListMembers, Message, Missed, Rejected, Reply
 
 QUEUE_EVENTS: Final = 1024
-"""Messages in the queue of a live listener: more than clients send in one request. Each takes a few bytes here."""
+"""Queue capacity of a live subscriber: more than clients send in one request. Each item is only a reference."""
 
 READ_EVENTS: Final = 100
 """Messages in one read."""
 
 QUIET_S: Final = 10.0
-"""Silence after which a client gets a sign of life: proxies cut a silent connection after 60 s, and clients want to
-know soon that a node is gone."""
+"""Keep-alive interval. Proxies close idle connections after 60 s, and clients need to detect a dead node quickly."""
 
 SKIP_EVENTS: Final = 1000
-"""Messages that a listener with ``skips`` reads from the state before it is told of a gap: what a person may scroll."""
+"""Messages that a subscriber with ``skips`` catches up on before it gets a gap: about what a person would scroll."""
 
 Ask = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
-"""Answers a query in a session (0: in none), from the state as it is or, for True, by a linearizable read."""
+"""Runs a query, given a session id (0 for none) and whether the read must be linearizable."""
 
 
 class Live:
-    """A message on its way to the listeners of its chat."""
+    """A message shared by the queues of its chat's subscribers."""
 
     __slots__ = ("chat_id", "message_id", "message", "_texts")
 
     def __init__(self, chat_id: int, message: Message) -> None:
         self.chat_id = chat_id
         self.message_id = message.message_id
-        self.message: Message | None = message  # None: not kept any more
+        self.message: Message | None = message  # None once evicted
         self._texts: dict[Callable[[int, Message], bytes], bytes] = {}
 
     def encoded(self, encode: Callable[[int, Message], bytes]) -> bytes:
-        """The message in the encoding of ``encode``, which is called once."""
+        """Return the message as encoded by ``encode``, caching the result."""
         text = self._texts.get(encode)
         if text is None:
             assert self.message is not None
@@ -48,14 +47,14 @@ class Live:
         return text
 
     def forget(self) -> None:
-        """Free the memory of the message. Only listeners that are far behind still have it in their queues."""
+        """Evict the message's contents. Only subscribers that are far behind still reference it."""
         self.message = None
         self._texts = {}
 
 
 class InChat(msgspec.Struct, frozen=True):
-    """The members of a chat who are there, and those who are typing, as user ids in ascending order. The listener's own
-    user is there, too: if nobody is, the chat was deleted, or the user is no member any more."""
+    """A chat's online and typing members, as ascending user ids. ``here`` includes the subscriber's own user; it is
+    empty if the chat was deleted or the user is no longer a member."""
 
     chat_id: int
     here: tuple[int, ...]
@@ -63,14 +62,14 @@ class InChat(msgspec.Struct, frozen=True):
 
 
 class Gap(NamedTuple):
-    """The listener has not been told of the messages after one position, up to another."""
+    """The messages after ``after``, up to ``position``, were skipped."""
 
     after: int
     position: int
 
 
 class Ended(Exception):
-    """The listener gets nothing more. ``reason`` is a short stable word."""
+    """The subscription has ended. ``reason`` is a stable code."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -93,7 +92,7 @@ class Subscriptions(Protocol):
 
 
 class Listener:
-    """One listener, made by ``Feed.listen``. Close it after use."""
+    """A subscriber, created by ``Feed.listen``. Close it after use."""
 
     def __init__(
         self, feed: Subscriptions, user_id: int, session_id: int, position: int, only_chat: int, *, skips: bool
@@ -101,16 +100,16 @@ class Listener:
         self.user_id = user_id
         self.session_id = session_id
         self.only_chat = only_chat
-        self.is_out = False  # it listens to one chat, of which the user is no member any more
+        self.is_out = False  # the user is no longer a member of ``only_chat``
         self.position = position
-        """The id of the last message read. A listener that continues from there misses nothing."""
+        """The id of the last message read. Resuming from it misses nothing."""
         self.why_ended = ""
-        """The reason, a short stable word, if the node has ended the listener; otherwise empty."""
+        """A stable reason code if the node has ended the subscription; otherwise empty."""
         self.may_have_ended = False
-        """Whether it may have lost its right to read: the next read tells, and so does ``check``."""
+        """Whether access may have been revoked. The next ``read`` or ``check`` finds out."""
         self.is_live = False
         self.chats: set[int] = set()  # the chats that it follows while it is live
-        self.index = 0  # of the log: the changes up to there were read from the state
+        self.index = 0  # log index up to which it caught up from the state
         self.wake: Callable[[], object] = _nobody
         """Called when there may be something to read."""
         self.asked_at = trio.current_time()
@@ -118,22 +117,22 @@ class Listener:
         self.quiet_since = self.asked_at
         """The time at which something was last written to the client, if its connection is kept alive."""
         self.in_chats: dict[int, InChat] = {}
-        """Presence news by chat, for a listener that wants them. The reader takes them out."""
+        """Pending presence updates by chat. The reader removes them."""
         self._feed = feed
         self._has_begun = False
         self._skips = skips
-        self._behind = 0  # messages that were read from the state since it was live
+        self._behind = 0  # messages read from the state since it was last live
         self._queue: deque[Live] = deque()
 
     async def read(self, limit: int = READ_EVENTS) -> Sequence[Live] | Gap:
-        """The next messages, ``limit`` at most; none if there are none yet. Raises ``Ended`` and ``NotDone``."""
+        """Return up to ``limit`` messages, possibly none, or a ``Gap``. Raises ``Ended`` or ``NotDone``."""
         if self.why_ended:
             raise Ended(self.why_ended)
         if self.is_live:
             events = [self._queue.popleft() for _ in range(min(len(self._queue), limit, READ_EVENTS))]
             if not events:
                 return events
-            if events[0].message is not None:  # the oldest are forgotten first
+            if events[0].message is not None:  # the oldest are evicted first
                 self.position = events[-1].message_id
                 return events
             self._feed.fall_behind(self)
@@ -155,7 +154,7 @@ class Listener:
         return [Live(event.chat_id, event.message) for event in reply.events]
 
     async def check(self) -> None:
-        """Check the right to read without reading anything. Raises ``Ended`` and ``NotDone``."""
+        """Check authorization without consuming messages. Raises ``Ended`` or ``NotDone``."""
         await self._ask(1)
 
     async def _ask(self, limit: int) -> Missed:
@@ -175,7 +174,7 @@ class Listener:
 
     @property
     def is_quiet(self) -> bool:
-        """Whether the client has heard nothing for a while."""
+        """Whether a keep-alive is due."""
         return trio.current_time() - self.quiet_since >= QUIET_S
 
     async def wait(self) -> None:
@@ -185,10 +184,10 @@ class Listener:
             self.wake = arrived.set
             await arrived.wait()
 
-    # --- for the feed ------------------------------------------------------------------------------------------------
+    # --- called by the dispatcher ------------------------------------------------------------------------------------
 
     def put(self, events: Sequence[Live]) -> bool:
-        """Put messages into the queue. False if it is full."""
+        """Queue messages. Return False if the queue overflows."""
         if events[0].message_id > self.position:
             self._queue.extend(events)
         else:  # some were read from the state
@@ -196,7 +195,7 @@ class Listener:
         return len(self._queue) <= QUEUE_EVENTS
 
     def drop(self, chat_id: int | None = None) -> None:
-        """Drop the news that were not read, of one chat or of all."""
+        """Discard unread messages and presence updates, for one chat or for all."""
         self._queue = deque(event for event in self._queue if chat_id not in (None, event.chat_id))
         self.in_chats = {} if chat_id is None else {one: told for one, told in self.in_chats.items() if one != chat_id}
 
@@ -205,4 +204,4 @@ class Listener:
 
 
 def _nobody() -> None:
-    """Nobody waits."""
+    """Do nothing; the default ``wake`` callback."""

@@ -1,6 +1,4 @@
-"""A deterministic service of your own, replicated by Telegraft. The guide is docs/your_own_state_machine.md.
-
-    from telegraft.state_machine import Refused, State, run
+"""Replicate your own deterministic state machine with Telegraft. See docs/your_own_state_machine.md.
 
     def apply(state: State, command):
         state["count"] = state.get("count", 0) + command["add"]
@@ -11,7 +9,7 @@
 
     run(apply, query)
 
-A command has all of its effects, or none if it raises. This file needs nothing but Python.
+Commands are atomic: one that raises has no effect. This module needs only the standard library.
 """
 
 from __future__ import annotations
@@ -27,24 +25,24 @@ from typing import Any
 __all__ = ["Refused", "State", "run"]
 
 ALONE_S = 60
-"""After which a command ends this process, if the node has not done so: it may have been killed."""
+"""Seconds after which a running command terminates this process, in case the node was killed and cannot do so."""
 
 
 class Refused(Exception):
-    """Raise it to refuse a command or query: the client is told its text."""
+    """Raise this to reject a command or query. The client receives the message."""
 
 
 class State:
-    """The replicated rows: texts as keys, and anything that JSON has as values. Used like a dictionary."""
+    """The replicated rows: a dictionary-like mapping from strings to JSON values."""
 
     def __init__(self, node: _Node, asked: dict[str, Any]) -> None:
         self._node = node
         self.index: int = asked["index"]
-        """Of the command in the log: another one for each. Of a query: of the last entry that it sees."""
+        """The command's unique log index; for a query, the index of the last entry that it sees."""
         self.time_ms: int = asked["time_ms"]
-        """Unix time, the same at all nodes; it never goes back."""
+        """Unix time in milliseconds. The same on all nodes, and never decreases."""
         self.user: str | None = asked["user"]
-        """The id of the user that asks; None: nobody has said."""
+        """The id of the calling user, or None if the request names none."""
 
     def get(self, key: str, default: Any = None) -> Any:
         return self._node.ask({"get": key}).get("value", default)
@@ -66,7 +64,7 @@ class State:
         self._node.say({"delete": key})
 
     def items(self, prefix: str = "", after: str | None = None) -> Iterator[tuple[str, Any]]:
-        """The rows whose keys begin with ``prefix`` and come after the key ``after``, in the order of their keys."""
+        """Yield the rows whose keys start with ``prefix`` and follow ``after``, in key order."""
         while rows := self._node.ask({"scan": prefix, "after": after})["rows"]:
             yield from map(tuple, rows)
             after = rows[-1][0]
@@ -76,10 +74,10 @@ Carry = Callable[[State, Any], Any]
 
 
 def run(apply: Carry, query: Carry) -> None:
-    """Carry out what the node asks, to its end. ``apply`` gets each command and may change the state, ``query`` gets
-    each query. What they return goes to the client: anything that JSON has.
+    """Serve the node until it exits.
 
-    What the program prints goes to the node's log.
+    ``apply`` is called for each command and may change the state; ``query`` is called for each query. Their return
+    values must be JSON-serializable and are sent to the client. Anything printed goes to the node's log.
     """
     node = _Node()
     node.say({"ready": 1})
@@ -93,15 +91,15 @@ def run(apply: Carry, query: Carry) -> None:
         except Refused as error:
             node.say({"error": str(error).encode("utf-8", "replace").decode()})
         except MemoryError:
-            raise  # other nodes may have more
+            raise  # not deterministic: other nodes may have more memory
         except Exception as error:
             traceback.print_exc()
-            node.say({"error": type(error).__name__})  # its text may name places in memory
+            node.say({"error": type(error).__name__})  # the message may contain memory addresses
         signal.alarm(0)
 
 
 class _Node:
-    """The node, on the other side of standard input and output."""
+    """The connection to the node over standard input and output."""
 
     def __init__(self) -> None:
         self._input = sys.stdin.buffer
@@ -112,7 +110,7 @@ class _Node:
         self._output.write(json.dumps(line, ensure_ascii=False, allow_nan=False).encode() + b"\n")
 
     def hear(self) -> bytes:
-        """The node's next line. Ends this process when the node has ended."""
+        """Read the next line from the node, or exit if the node has gone."""
         self._output.flush()
         return self._input.readline() or sys.exit()
 
