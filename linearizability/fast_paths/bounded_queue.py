@@ -1,10 +1,10 @@
-"""A bounded queue with refusals, in which no value is enqueued twice: a guided search for an order.
+"""Guided search for a linearization of a bounded queue with rejected enqueues and unique values.
 
-The general search is slow here for two reasons. It follows a wrong guess at the capacity to its end before it tries
-another; and it tries every order of concurrent enqueues, although only later dequeues tell which is right. Here one
-search runs for each possible capacity, in turns, and no value is enqueued behind one whose dequeue was called after its
-own had returned. Nor behind one whose calls and returns are all later: the two could as well change places. These rules
-only guide the search. If no order is found within the budget, the general search decides.
+The general search is slow here: it exhausts one guess of the capacity before trying the next, and it tries every order
+of concurrent enqueues although only later dequeues reveal the right one. This module interleaves one search per
+possible capacity. It never enqueues a value behind one whose dequeue was called after its own returned, or behind one
+whose calls and returns are all later (the two could be swapped). These rules are only heuristics: if the budget runs
+out, the general search decides.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ CONFIGURATIONS_PER_OPERATION, MAX_CONFIGURATIONS = 1_000, 1_000_000
 TURN_MOVES = 500
 
 MAX_CAPACITIES = 32
-"""The most searches beside the first. The capacity is uncertain by about the number of concurrent calls."""
+"""Maximum number of searches after the first. The capacity is uncertain by about the number of concurrent calls."""
 
 
 class _Times(NamedTuple):
@@ -46,7 +46,7 @@ class _Times(NamedTuple):
 
 
 class _Guided(ModelWrapper):
-    """The model from a state with a known capacity, without the enqueues that the dequeues rule out."""
+    """Model wrapper that starts with a known capacity and prunes enqueues that the dequeues rule out."""
 
     def __init__(self, model: Model[Any], start: Any, times: dict[Any, _Times]) -> None:
         super().__init__(model)
@@ -67,7 +67,7 @@ class _Guided(ModelWrapper):
 def check(
     model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None], empty: Callable[[int], Any]
 ) -> FastResult | None:
-    """The verdict valid, or None. ``empty`` gives the state of an empty queue with a capacity."""
+    """Return a valid verdict, or None if undecided. ``empty(capacity)`` returns the state of an empty queue."""
     puts = [op for op in operations if op.input[0] == "enqueue"]
     takes = [op for op in operations if op.input[0] == "dequeue"]
     if len({op.input[1] for op in puts}) < len(puts):
@@ -102,7 +102,7 @@ def check(
 
 
 def _capacities(operations: Sequence[Operation], puts: Sequence[Operation], takes: Sequence[Operation]) -> range:
-    """From the greatest length that the queue certainly had to the least at which it may have refused a value."""
+    """Return the capacities to try: from the greatest certain length to the least upper bound at a rejection."""
     certain = [op for op in operations if op.outcome is OK]
     for op in certain:
         if op.input[0] == "capacity" and op.output is not UNKNOWN:

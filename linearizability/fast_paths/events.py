@@ -1,4 +1,4 @@
-"""The instants at which something may have to happen in a collection, for checks that go through them in one pass."""
+"""Event stream of a collection's history, for single-pass checks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ PUT_CALLED, TAKE_CALLED, EMPTY_CALLED, UNANSWERED_CALLED, PUT_RETURNED = range(5
 
 
 def events_of(gathered: Gathered) -> list[tuple[int, int, int]]:
-    """In their order: each with its instant, its kind, and the number of its value or of its operation."""
+    """Return the sorted events as (instant, kind, index of the value or operation)."""
     events = [(op.call, EMPTY_CALLED, number) for number, op in enumerate(gathered.empty)]
     events += [(op.call, UNANSWERED_CALLED, number) for number, op in enumerate(gathered.unanswered)]
     for number, passage in enumerate(gathered.passages):

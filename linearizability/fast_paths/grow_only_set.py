@@ -1,19 +1,16 @@
-"""A set that only grows: each element is added by one operation, and reads return the whole set.
+"""Fast path for a grow-only set: each element is added once, and reads return the whole set.
 
-Theory of operation
--------------------
-The set only grows, so the replies of reads form a chain: of any two, one contains the other. The *level* of a reply is
-its place in that chain; the level of an element is that of the smallest reply that holds it. The elements of a level
-are added after every read of a lower level and before every read of this level or a higher one. So if the additions of
-level *i* happen between the instants ``opens[i]`` and ``closed[i]``,
+The read results form a chain under inclusion. The *level* of a result is its position in the chain; the level of an
+element is that of the smallest result containing it. The elements of a level are added after every read of a lower
+level and before every other read. So if the additions of level *i* happen between ``opens[i]`` and ``closed[i]``,
 
     opens[1] <= closed[1] <= opens[2] <= closed[2] <= ...
 
 where opens[i] is not before the call of any read of a lower level and not after the return of any addition of this
 level, and closed[i] is not before the call of any addition of this level and not after the return of any read of this
-level. Bounds on a chain can be met exactly if no lower bound exceeds an upper bound at the same or a later place; then
-the least values that the lower bounds allow meet all bounds. Elements that were certainly added, but that no read
-holds, form one more level after all others.
+level. The bounds are satisfiable if and only if no lower bound exceeds an upper bound at the same or a later position;
+the least values that the lower bounds allow are then a solution. Elements that were certainly added but never read form
+a final level.
 """
 
 from __future__ import annotations
@@ -50,12 +47,12 @@ LATEST = Bound(NEVER, None)
 
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """The verdict, or None if something is removed, looked up or added twice."""
+    """Return the verdict, or None if an element is removed, looked up, or added twice."""
     return decided(METHOD, operations, lambda some: decide(some, tick), is_read)
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
-    """An order, or why there is none; None if the assumptions do not hold."""
+    """Return a linearization or a contradiction, or None if the assumptions do not hold."""
     adds: dict[Hashable, Operation] = {}
     reads: list[Operation] = []
     silent: list[Operation] = []
@@ -98,7 +95,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 
 
 def _told_apart(adds: dict[Hashable, Operation], one: Operation, other: Operation) -> list[Operation]:
-    """Two reads, each with an element that the other lacks, and the additions of these elements."""
+    """Return two incomparable reads and, for each, the addition of an element that the other lacks."""
     elements = [min(one.output - other.output, key=repr), min(other.output - one.output, key=repr)]
     return [one, other, *(adds[element] for element in elements if element in adds)]
 
@@ -106,7 +103,7 @@ def _told_apart(adds: dict[Hashable, Operation], one: Operation, other: Operatio
 def _scheduled(
     levels: list[tuple[list[Operation], list[Operation]]], silent: list[Operation]
 ) -> list[Operation] | Refused:
-    """An order that keeps all bounds, or two operations whose bounds contradict each other."""
+    """Return a linearization that satisfies all bounds, or two operations whose bounds conflict."""
     lower: list[Bound] = []
     upper: list[Bound] = []
     below: list[Operation] = []  # the reads of the level before
@@ -138,7 +135,7 @@ def _scheduled(
 def _with_witnesses(
     levels: list[tuple[list[Operation], list[Operation]]], suspects: list[Operation]
 ) -> list[Operation]:
-    """The two operations, and for each addition a read that shows its level."""
+    """Return the suspects and, for each addition among them, a read that establishes its level."""
     return suspects + [read[0] for op in suspects for added, read in levels if read and op in added]
 
 

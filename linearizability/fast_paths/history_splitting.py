@@ -1,19 +1,15 @@
-"""Cuts a history of a collection where the collection was certainly empty, if some value is put in twice.
+"""Split a collection's history at instants where the collection was certainly empty.
 
-Theory of operation
--------------------
-The fast checks need values that are put in once. If one is repeated, the general search has to decide, and that of a
-long history may take for ever. But mostly the repeated value touches a small part of the history.
+The fast paths require unique values. A repeated value needs the general search, which may not finish on a long history,
+but it usually affects only a small part.
 
-Take all operations on one value together. They are *balanced* if the value was certainly taken as often as it was put
-in, certainly or perhaps. Let an instant be such that each value is balanced and has all its calls by then, or has all
-its returns from then on. Take any order that explains the history, and move the operations on values of the first kind
-to the front. The order still explains every reply, because leaving out a value with all its operations never makes an
-order wrong; it respects the recorded times; and the collection is empty in between. So the history has an order if and
-only if the two parts have one each. An operation that found the collection empty, and whose interval contains the
-instant, has its place between the parts.
+A value is *balanced* if its certain takes are as many as its certain and possible puts. Split at an instant where each
+value either is balanced and has had all its calls, or has all its returns still ahead. In any linearization, the
+operations on values of the first kind can move to the front: removing a value with all its operations never invalidates
+a response, real time is respected, and the collection is empty in between. So the history is linearizable if and only
+if both parts are. An operation that found the collection empty and spans the instant goes between the parts.
 
-A take whose value is not known may have taken any value from its call on. So there is no cut from such a call on.
+A take of unknown value may have removed any value, so there are no splits from its call on.
 """
 
 from __future__ import annotations
@@ -26,7 +22,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome
 
 
 class Span:
-    """The operations on one value: the first return, the last call, and how often it was put in but not taken."""
+    """Summary of one value's operations: first return, last call, and puts minus takes."""
 
     __slots__ = ("called", "inside", "returned")
 
@@ -37,13 +33,13 @@ class Span:
 
 
 def repeats(operations: Sequence[Operation], puts: str) -> bool:
-    """Whether a value is put in twice."""
+    """Return whether any value is put twice."""
     values = [op.input[1] for op in operations if op.input[0] == puts]
     return len(set(values)) < len(values)
 
 
 def parts(operations: Sequence[Operation], puts: str, takes: str) -> list[list[Operation]]:
-    """The parts of a history, one after the other. ``operations`` are in the order of their calls."""
+    """Split a history into consecutive parts. ``operations`` must be sorted by call time."""
     spans: dict[Hashable, Span] = {}
     values: list[Hashable] = []  # by operation; None if it belongs to no value
     open_from: float = NEVER

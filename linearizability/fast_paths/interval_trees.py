@@ -1,10 +1,8 @@
-"""A history in levels, and the trees that tell which levels no value covers.
+"""Compress a history into levels, and query them with segment trees.
 
-Theory of operation
--------------------
-Only the moments between a run of calls and the next return matter. These *levels* are numbered, and an operation is an
-interval of levels. A value covers the levels at which it is inside in every order. The trees find, in logarithmic time,
-a level that the fewest values cover, the only value that covers it, and the operations whose interval contains it.
+Only the moments between a run of calls and the next return matter. These *levels* are numbered, which makes each
+operation an interval of levels. A value *covers* the levels at which it is present in every linearization. In
+logarithmic time, the trees find a least-covered level, the only value that covers it, and the operations that span it.
 """
 
 from __future__ import annotations
@@ -19,22 +17,22 @@ from linearizability.history import OK, Operation
 
 
 class Need(NamedTuple):
-    """An operation has to find its value alone at one of the levels ``first`` to ``last``."""
+    """Requirement that an operation finds its value alone at a level from ``first`` to ``last``."""
 
     first: int
     last: int
-    value: int  # the number of its passage
+    value: int  # index of its ``Passage``
     operation: Operation
 
 
 class Shape:
-    """A history in levels.
+    """A history expressed in levels.
 
-    ``covers``  by value: the first level that it covers, and the one after the last; equal if it covers none.
-    ``last_calls``  by value: the level of the last call of its operations; after all levels if it stays.
-    ``needs``   of all operations with a value that certainly happened, by their first level. A pop of unknown outcome
-                needs nothing: from its call on the value may be gone.
-    ``found_empty``  the levels of the operations that found the stack empty.
+    - ``covers``: per value, the half-open range of levels that it covers.
+    - ``last_calls``: per value, the level of its last call; past the last level if it is never taken.
+    - ``needs``: those of all certain operations with a value, sorted by first level. A pop of unknown outcome has none,
+      since the value may be gone from its call on.
+    - ``found_empty``: the levels of the operations that found the collection empty.
     """
 
     def __init__(self, passages: Sequence[Passage], empty: Sequence[Operation]) -> None:
@@ -71,14 +69,14 @@ class Shape:
 
 
 class Stabbed:
-    """Needs in a given order; finds and removes those that contain a given level."""
+    """Stabbing-query tree that finds and removes the needs that contain a given level."""
 
     def __init__(self, needs: Sequence[Need]) -> None:
         self._needs = needs
         self._places = {(need.operation.index, need.value): place for place, need in enumerate(needs)}
         self._firsts = [need.first for need in needs]
         self._size = 1 << max(len(needs) - 1, 1).bit_length()
-        self._last = [-1] * (2 * self._size)  # the greatest last level below each node of a tree
+        self._last = [-1] * (2 * self._size)  # maximum last level in each subtree
         self._last[self._size : self._size + len(needs)] = [need.last for need in needs]
         for node in range(self._size - 1, 0, -1):
             self._last[node] = max(self._last[2 * node], self._last[2 * node + 1])
@@ -87,12 +85,12 @@ class Stabbed:
             self._begins.setdefault(need.value, place)
 
     def of(self, value: int) -> tuple[int, int]:
-        """The range of places with the needs of one value, if the needs are sorted by value."""
+        """Return the index range of one value's needs. The needs must be sorted by value."""
         begin = self._begins[value]
         return begin, self._begins.get(value + 1, len(self._needs))
 
     def take(self, level: int, begin: int, after: int) -> Iterator[Need]:
-        """Remove the needs that contain the level from a range of places that is sorted by first level."""
+        """Remove and yield the needs that contain ``level``, from an index range sorted by first level."""
         after = bisect_right(self._firsts, level, begin, after)
         while (place := self._next(level, begin, after)) is not None:
             self._remove(place)
@@ -103,7 +101,7 @@ class Stabbed:
         self._remove(self._places[need.operation.index, need.value])
 
     def _next(self, level: int, begin: int, after: int) -> int | None:
-        """The first place from ``begin`` on, and before ``after``, whose last level is not below this one."""
+        """Return the first index in [begin, after) whose last level is at least ``level``."""
         node, last = begin + self._size, self._last
         if begin >= after:
             return None
@@ -130,7 +128,7 @@ class Stabbed:
 
 
 class Levels:
-    """The number of values that cover each level, and the value if it is only one."""
+    """Segment tree that counts the values covering each level and identifies the value if there is only one."""
 
     NONE = 1 << 60
     """Greater than any count: marks a level that was processed."""
@@ -143,7 +141,7 @@ class Levels:
             if first < after:
                 steps[first] += 1
                 steps[after] -= 1
-        # A tree: the least count below each node, without the additions of the nodes above it.
+        # Minimum count in each subtree, excluding the lazy additions of its ancestors.
         self._least = [self.NONE] * (2 * self._size)
         self._added = [0] * (2 * self._size)
         count = 0
@@ -152,13 +150,13 @@ class Levels:
             self._least[self._size + level] = count
         for node in range(self._size - 1, 0, -1):
             self._least[node] = min(self._least[2 * node], self._least[2 * node + 1])
-        # Added up on the way to the root: the numbers of the values that cover a level.
+        # The sum along a leaf's path to the root is the sum of the indices of the values that cover its level.
         self._numbers = [0] * (2 * self._size)
         for value in range(len(shape.covers)):
             self._add(self._numbers, value, value)
 
     def least(self) -> tuple[int, int]:
-        """The least count of a level that was not yet processed, and the first level that has it."""
+        """Return the minimum count among unprocessed levels, and the first level with that count."""
         wanted = least = self._least[1]
         node = 1
         while node < self._size:
@@ -178,7 +176,7 @@ class Levels:
             least[node] = now
 
     def next_bare(self, level: int) -> int:
-        """The first level from this one on that no value covers."""
+        """Return the first uncovered level at or after ``level``."""
         leaf, above = level + self._size, [0]
         for height in range(self._size.bit_length() - 1, 0, -1):
             above.append(above[-1] + self._added[leaf >> height])
@@ -195,7 +193,7 @@ class Levels:
         return node - self._size
 
     def owner(self, level: int) -> int:
-        """The number of the only value that covers this level."""
+        """Return the index of the only value that covers ``level``."""
         node, found = level + self._size, 0
         while node:
             found += self._numbers[node]
@@ -203,7 +201,7 @@ class Levels:
         return found
 
     def uncover(self, value: int) -> None:
-        """Remove a value that was struck out."""
+        """Remove the cover of an eliminated value."""
         first, after = self._covers[value]
         if first == after:
             return
@@ -238,7 +236,7 @@ class Levels:
             numbers[node] += number
 
     def _nodes(self, first: int, after: int) -> Iterator[int]:
-        """The nodes of the tree that together stand for the levels from ``first`` to before ``after``."""
+        """Yield the tree nodes that together span the levels [first, after)."""
         first, after = first + self._size, after + self._size
         while first < after:
             if first & 1:

@@ -1,4 +1,4 @@
-"""Shared by the fast checks: intervals, orders by instants, and the reduction of contradictions."""
+"""Helpers shared by the fast paths: intervals, sorting by instant, and minimizing contradictions."""
 
 from __future__ import annotations
 
@@ -13,29 +13,29 @@ from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.verdict import Verdict
 
 NEVER = math.inf
-"""The return of an operation that has none. It is only compared."""
+"""Return time of an operation that never returned. Used only in comparisons."""
 
 Placed = tuple[float, int, int, Operation]
 """An operation with its sort key: its instant, then two numbers that break ties."""
 
 
 def end(op: Operation) -> float:
-    """The last instant at which the operation can take effect."""
+    """Return the last instant at which the operation can take effect."""
     return NEVER if op.ret is None else op.ret
 
 
 def tells(op: Operation) -> bool:
-    """Whether a read gives information: it happened, and its reply is known."""
+    """Return whether a read is informative: it happened and its response is known."""
     return op.outcome is Outcome.OK and op.output is not UNKNOWN
 
 
 def is_read(op: Operation) -> bool:
-    """Whether an operation is a read by its name, which holds for most models."""
+    """Return whether the operation is named ``read``, as reads are in most models."""
     return bool(op.input[0] == "read")
 
 
 def by_instants(placed: list[Placed], silent: Sequence[Operation]) -> list[Operation]:
-    """All operations by their instants. ``silent``: reads without information, legal anywhere if they happened."""
+    """Sort operations by instant. ``silent`` holds uninformative reads, which are legal anywhere."""
     placed.extend((op.call, -1, 0, op) for op in silent if op.outcome is Outcome.OK)
     placed.sort(key=lambda each: (*each[:3], each[3].index))
     return [op for *_, op in placed]
@@ -43,33 +43,34 @@ def by_instants(placed: list[Placed], silent: Sequence[Operation]) -> list[Opera
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """The result if there is no order: some operations that contradict each other, and why. ``suspects`` is empty if
-    too many take part to name them."""
+    """Proof that no linearization exists: conflicting operations (none if too many to list) and the reason."""
 
     suspects: list[Operation]
     words: str
 
 
 Decide: TypeAlias = Callable[[Sequence[Operation]], "list[Operation] | Refused | None"]
-"""A check: an order, or why there is none; None if its assumptions do not hold, or if it cannot tell."""
+"""A check that returns a linearization or a contradiction, or None if it does not apply or is undecided."""
 
 
 def decided(
     method: str, operations: Sequence[Operation], decide: Decide, is_read: Callable[[Operation], bool] | None
 ) -> FastResult | None:
-    """The verdict of ``decide``. If there is no order, the result names the earliest return that no order explains, and
-    the contradiction up to there; no return if the check cannot tell of all. The suspects are reduced to the necessary
-    ones if ``is_read`` tells which operations only read."""
+    """Run ``decide`` and build the verdict.
+
+    An invalid verdict names the earliest return that cannot be linearized (unless a prefix is undecided) and the
+    contradiction up to that return. If ``is_read`` is given, the contradiction is minimized.
+    """
     found = decide(operations)
     if found is None:
         return None
     if not isinstance(found, Refused):
         return FastResult(Verdict.VALID, method, found)
     returns = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (end(op), op.call))
-    good, bad = 0, len(returns)  # the first ``good`` returns have an order, the first ``bad`` have none
+    good, bad = 0, len(returns)  # the first ``good`` returns are linearizable, the first ``bad`` are not
     past, is_earliest = operations, True
     last = max((end(op) for op in found.suspects if op.outcome is Outcome.OK), default=-NEVER)
-    likely = bisect_right(returns, last, key=end)  # mostly the last return of the suspects is the one
+    likely = bisect_right(returns, last, key=end)  # usually the last return of the suspects
     guesses = [likely - 1, likely]
     while bad - good > 1:
         guesses = [guess for guess in guesses if good < guess < bad]
@@ -95,8 +96,8 @@ def decided(
 
 
 def until(operations: Sequence[Operation], instant: float, later: Sequence[Operation] = ()) -> list[Operation]:
-    """The history as of ``instant``: without later calls, and without the outcome of later returns. ``later``: those
-    that count as later although they come at that instant."""
+    """Return the history as of ``instant``: later calls are dropped, and later returns become unknown outcomes.
+    Operations in ``later`` count as returning later even if they return at ``instant``."""
     tied = {op.index for op in later}
     return [
         op if end(op) <= instant and op.index not in tied else replace(op, ret=None, outcome=Outcome.UNKNOWN)
@@ -108,10 +109,10 @@ def until(operations: Sequence[Operation], instant: float, later: Sequence[Opera
 def needed(
     operations: Sequence[Operation], refused: Refused, is_read: Callable[[Operation], bool], decide: Decide
 ) -> tuple[list[Operation], str, bool]:
-    """The suspects that the contradiction needs, the reason in words, and whether each was shown to be needed.
+    """Minimize a contradiction; return its operations, its explanation, and whether it is proven minimal.
 
-    Of all other operations the reads are left out, and the updates get an unknown outcome. Each suspect in turn is
-    treated in the same way, and stays so if the rest still is a contradiction.
+    All other operations are weakened: reads are dropped and updates get an unknown outcome. Each suspect is then
+    weakened in turn, and stays weakened if the contradiction remains.
     """
     certain = [op for op in refused.suspects if op.outcome is Outcome.OK]
     trial = {op.index: replace(op, outcome=Outcome.UNKNOWN) for op in operations if not is_read(op)}

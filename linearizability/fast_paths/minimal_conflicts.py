@@ -1,14 +1,10 @@
-"""Contradictions between a few values of a collection, of which some stay inside.
+"""Minimize contradictions among a few values of a collection, some of which are never taken.
 
-Theory of operation
--------------------
-Leaving out a value with all its operations never makes an order wrong. So if the operations on a few values have no
-order by themselves, the history has none. Such a contradiction may rest on what is *not* there: a value came in, and no
-operation took it. The operations to name are then those that are still a contradiction if less is claimed of all others
-on these values: that a value was put in or taken *perhaps*, and nothing of what was seen without being taken.
-
-In a short history it is better to name all operations that the contradiction needs, whatever the others did: that is
-left to the general explanation.
+Removing a value with all its operations never invalidates a linearization, so a contradiction among a few values holds
+for the whole history. It may rest on an absence: a value was put and no operation took it. The operations reported are
+those that still conflict when the others on these values are weakened: puts and takes get an unknown outcome, and peeks
+are dropped. Short histories are left to the general explanation, which lists every operation that the contradiction
+needs.
 """
 
 from __future__ import annotations
@@ -29,15 +25,14 @@ from linearizability.search.minimal_core import irreducible_core
 from linearizability.values import literal, shorten
 
 SHORT = 30
-"""The most operations of a history that is explained by the general means: their number is that of the operations to be
-read, at worst."""
+"""Maximum length of a history left to the general explanation, which may list all its operations."""
 
 ARRIVALS_NAMED = 3
-"""The most values of which a sentence tells where they were put in."""
+"""Maximum number of puts that an explanation cites."""
 
 
 class NoOrder(NamedTuple):
-    """Values that have no order by themselves, or with operations that found the collection empty."""
+    """Values that cannot be linearized, alone or with operations that found the collection empty."""
 
     passages: Sequence[Passage]
     empty: Sequence[Operation]
@@ -45,7 +40,7 @@ class NoOrder(NamedTuple):
 
 
 def too_late(gathered: Gathered, late: TooLate, name: str, verbs: Verbs) -> NoOrder:
-    """A value was still there when another one was next, or when the collection was empty."""
+    """Describe a value that was still present when another was returned or the collection was found empty."""
     passage, shown = gathered.passages[late.number], late.demand.operation
     words = f"nothing can have {verbs.was_taken} {literal(passage.value)} before operation {shown.index}"
     if shown.input[0] == "empty":
@@ -55,8 +50,7 @@ def too_late(gathered: Gathered, late: TooLate, name: str, verbs: Verbs) -> NoOr
 
 
 def with_arrivals(found: Contradiction, history: Sequence[Operation], verbs: Verbs) -> Contradiction:
-    """The same, and its sentence tells where each value was put in if that operation is not among those named: an order
-    is wrong only by when the values came."""
+    """Extend an explanation with the puts of its values that it omits, since their timing causes the conflict."""
     values = {value_of(op, verbs) for op in found.operations if op.input[0] != "empty"}
     drawn = {op.index for op in found.operations}
     puts = [op for op in history if op.input[0] == verbs.puts and op.input[1] in values and op.index not in drawn]
@@ -67,19 +61,19 @@ def with_arrivals(found: Contradiction, history: Sequence[Operation], verbs: Ver
 
 
 def is_short(history: Sequence[Operation]) -> bool:
-    """Whether the general explanation is the better one."""
+    """Return whether the history should be left to the general explanation."""
     return len(history) <= SHORT
 
 
 def reduced(
     model: Model[Any], history: Sequence[Operation], suspects: Iterable[Operation], verbs: Verbs
 ) -> tuple[tuple[Operation, ...], bool]:
-    """The operations that contradict each other, of all on the values of the ``suspects``, and whether each is needed.
-    The general search finds them, because it can handle an operation of unknown value."""
+    """Return a conflicting core of the operations on the suspects' values, and whether it is minimal. Uses the general
+    search, which can handle operations of unknown value."""
     values = {value_of(op, verbs) for op in suspects}
     related = [op for op in history if op.input[0] != "empty" and value_of(op, verbs) in values]
     last = max((op for op in related if op.outcome is Outcome.OK), key=end)
-    # Takes without an answer may excuse a value: then the take that really got it has to be named, too.
+    # A take without a response may account for a value; the take that really returned it must then be reported too.
     lost = [op for op in history if op.input[0] == verbs.takes and op.output is UNKNOWN and op.call <= end(last)]
     if UNKNOWN not in values:
         related = sorted([*related, *[op for op in lost if op.ret is None][: len(values)]], key=by_call)
@@ -94,15 +88,14 @@ def named(
     verbs: Verbs,
     is_invalid: Callable[[list[Operation]], bool],
 ) -> tuple[Operation, ...]:
-    """The operations to name, of those on a ``few`` values that contradict each other, or some that found the
-    collection empty; none if the history is short. ``is_invalid`` tells whether operations are certain to have no
-    order."""
+    """Return the operations to report for a contradiction among ``few`` and ``empty``, or none if the history is short.
+    ``is_invalid`` returns whether operations are certainly not linearizable."""
     if is_short(history):
         return ()
     trial = {op.index: op for op in empty}
     for passage in few:
         looks = passage.looks
-        if len(looks) > 1:  # mostly it is enough to know from when to when the value was seen
+        if len(looks) > 1:  # the earliest and the latest peek usually suffice
             looks = (min(looks, key=end), max(looks, key=by_call))
         trial.update((op.index, op) for op in (passage.put, *looks))
         if passage.take is not None and passage.take.outcome is Outcome.OK:

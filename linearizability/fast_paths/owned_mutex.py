@@ -1,20 +1,15 @@
-"""A mutex that every process releases only after it has acquired it.
+"""Fast path for a mutex on which every process alternates acquire and release.
 
-Theory of operation
--------------------
-If every process acquires and releases in turn, then in every order that the model allows the releasing process holds
-the mutex: this is true of the first release, and so of each that follows. So a process holds the mutex at least from
-the return of its acquire to the call of its release. No two such spans may overlap; they may touch. This condition
-suffices: let every process hold the mutex for its span only. A process that gets the mutex within the span of another
-process contradicts that process, whatever else happened.
+By induction over the releases, the releasing process is the holder in every legal order. So a process holds the mutex
+at least from the return of its acquire to the call of its release. These spans may touch but must not overlap. The
+condition is also sufficient: let every process hold the mutex for exactly its span.
 
-*Refused acquires* found the mutex held. So let every process hold it as long as possible: it releases the mutex when
-the next one acquires it, if the release can wait for that, and otherwise at the return of its release. In between, the
-mutex is free in every order, and no acquire may be refused.
+*Refused acquires* need the mutex to be held, so each hold is extended as far as possible: to the next acquire or the
+return of its release, whichever comes first. In the gaps the mutex is free in every linearization, and no acquire may
+be refused.
 
-*An acquire of unknown outcome* never helps to explain another acquire, so it is left out of the order. But after the
-last release it may have taken the mutex, and others may have been refused for that reason. It cannot have done so
-earlier: its process made no more calls, and so did not release the mutex.
+*An acquire of unknown outcome* never helps to explain another acquire, so it is omitted, except that it may explain
+refusals after the last release. It cannot have succeeded earlier, because its process never released the mutex.
 """
 
 from __future__ import annotations
@@ -33,9 +28,8 @@ METHOD = "owned-mutex"
 
 
 class Turns(NamedTuple):
-    """A history of a mutex. ``held``: each acquire with the release that ended it, if one did. ``refused``: the
-    acquires that found it held. ``silent``: operations that are possible at any time. ``lost``: acquires of unknown
-    outcome."""
+    """A mutex history by kind of operation. ``held``: acquires with their releases, if any. ``refused``: acquires that
+    found the mutex held. ``silent``: operations legal at any time. ``lost``: acquires of unknown outcome."""
 
     held: list[tuple[Operation, Operation | None]]
     refused: list[Operation]
@@ -44,7 +38,7 @@ class Turns(NamedTuple):
 
 
 class Hold(NamedTuple):
-    """One process has the mutex from ``begins`` to ``ends``: as long as possible."""
+    """The longest possible span during which one process holds the mutex."""
 
     begins: float
     ends: float
@@ -53,7 +47,7 @@ class Hold(NamedTuple):
 
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """The verdict, or None if a process releases what it did not acquire."""
+    """Return the verdict, or None if the assumptions do not hold, as when a process releases without acquiring."""
     turns = _turns(operations, tick)
     if turns is None:
         return None
@@ -66,7 +60,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
                 f"operations {core[0].index} and {core[1].index} both got the mutex, and neither process had begun to "
                 "release it when the other one had it"
             )
-            offending = None if turns.refused else acquire  # a refusal may be the first that has no explanation
+            offending = None if turns.refused else acquire  # a refusal may be an earlier violation
             return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(core, words, offending=offending))
         _take_over(holds, acquire, release)
     if turns.refused and turns.lost and not (holds and holds[-1].release is None):
@@ -90,7 +84,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
 
 
 def _take_over(holds: list[Hold], acquire: Operation, release: Operation | None) -> None:
-    """Add the next hold; the one before it ends when this one begins, or at the return of its release."""
+    """Append a hold, and end the previous one when this one begins or its release returns, whichever is first."""
     begins: float = acquire.call
     if holds:
         before = holds[-1]
@@ -101,7 +95,7 @@ def _take_over(holds: list[Hold], acquire: Operation, release: Operation | None)
 
 
 def _free(op: Operation, before: Hold | None) -> FastResult:
-    """The contradiction of an acquire that was refused while nobody had the mutex."""
+    """Build the verdict for an acquire that was refused while the mutex was free."""
     core = [op]
     why = "nobody had acquired it by then"
     if before is not None and before.release is not None:
@@ -112,7 +106,7 @@ def _free(op: Operation, before: Hold | None) -> FastResult:
 
 
 def _turns(operations: Sequence[Operation], tick: Callable[[], None]) -> Turns | None:
-    """The operations by what they say; None if the assumptions do not hold."""
+    """Classify the operations; return None if the assumptions do not hold."""
     turns = Turns([], [], [], [])
     holding: dict[Process, Operation] = {}
     ended: dict[Process, float] = {}

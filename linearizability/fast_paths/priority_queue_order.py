@@ -1,15 +1,9 @@
-"""An order of the operations on a priority queue or a bag, found in one pass. If none is found, there may be one all
-the same.
+"""Single-pass heuristic that finds a linearization for a priority queue or bag. Failure proves nothing.
 
-Theory of operation
--------------------
-A value is put in as late as possible, and taken as soon as possible, so that it is in the way of few others. It is
-*inside* from the return of its put on. A take waits while a value of a lesser rank is inside, and an operation that
-found the collection empty while any is.
-
-If a value is in the way that no answer shows to be taken, a take without an answer gets it, once one has been called.
-
-Whether a take has waited beyond its return is not looked at here: the order has to be ``carried_out``.
+Each value is put as late and taken as early as possible, so that it blocks few others. It is *inside* from the return
+of its put. A take waits while a value of lower rank is inside, and an operation that found the collection empty waits
+while any value is. A blocking value that no response reports as taken is assigned to a take without a response, once
+one has been called. The result must be validated by ``replay``, because a take may have waited past its return.
 """
 
 from __future__ import annotations
@@ -27,8 +21,7 @@ NOT_YET, INSIDE, GONE = range(3)
 
 
 def in_order(gathered: Gathered, ranks: Sequence[int], tick: Callable[[], None]) -> list[Operation] | None:
-    """All operations that ``carried_out`` wants, or None: if a value was peeked at, or a take waits for ever.
-    ``ranks``: those of the values."""
+    """Return a candidate order for replay, or None if there are peeks or a take stays blocked."""
     passages = gathered.passages
     if any(passage.looks for passage in passages):
         return None
@@ -37,7 +30,7 @@ def in_order(gathered: Gathered, ranks: Sequence[int], tick: Callable[[], None])
     inside: list[tuple[int, int]] = []  # a heap by rank; may hold values that are gone
     waiting: list[tuple[int, int]] = []  # a heap by rank
     waiting_empty: list[Operation] = []
-    spare = 0  # takes without an answer
+    spare = 0  # takes without a response
     for _, kind, number in ticking(events_of(gathered), tick):
         if kind == PUT_RETURNED:
             if where[number] == NOT_YET:

@@ -1,15 +1,11 @@
-"""Values that left a collection although no answer says so: by when, and which calls can have taken them.
+"""Assign takes without a response to the values that they must have removed.
 
-Theory of operation
--------------------
-A take of unknown outcome and value took any value that no answer shows to be taken, at any time from its call on. Some
-of these values had to be gone by a certain instant, their *deadline*: they would have come out before a value that was
-seen or taken, and they had certainly been put in by then.
+Such a take may have removed any value not reported as taken, at any time from its call on. A value has a *deadline* if
+it was certainly present and would have come out before another value that was peeked or taken.
 
-A take called after the deadline of a value is too late for it. So give the takes, in the order of their calls, to the
-values in the order of their deadlines. If one is too late or missing, there is no way to explain the answers.
-Otherwise each value may be gone from the call of its take on. This explains nearly all histories that are explained at
-all, but not all of them: when a value had to be gone may also depend on several others together.
+Takes in call order are assigned to values in deadline order. If a take is missing or was called after the deadline, the
+history is not linearizable. Otherwise each value may be gone from the call of its take on. This finds nearly all
+linearizations, but not all: a deadline may also depend on several values together.
 """
 
 from __future__ import annotations
@@ -25,8 +21,8 @@ from linearizability.history import OK, Operation
 
 
 class Demand(NamedTuple):
-    """An operation that needs its value to be next, at some instant between ``after`` and ``by``. All values with a
-    greater ``rank`` have to be gone by then."""
+    """Requirement that an operation's value is next at an instant between ``after`` and ``by``. All values of greater
+    ``rank`` must be gone by then."""
 
     rank: float
     after: float
@@ -35,15 +31,15 @@ class Demand(NamedTuple):
 
 
 class Remaining(NamedTuple):
-    """A value that no answer shows to be taken."""
+    """A value that no response reports as taken."""
 
     rank: float
     known: float
-    number: int  # of its passage
+    number: int  # index of its ``Passage``
 
 
 class TooLate(NamedTuple):
-    """A value that had to be gone by a ``demand``, and no take can have taken it."""
+    """A value that no take can have removed in time for ``demand``."""
 
     number: int
     demand: Demand
@@ -52,11 +48,10 @@ class TooLate(NamedTuple):
 def completions(
     gathered: Gathered, rank_below: Sequence[float], rank_above: Sequence[float]
 ) -> Iterator[tuple[Sequence[Passage] | TooLate, bool]]:
-    """The values with takes for those that no answer shows to be taken, in several ways; and whether there is no order
-    at all if there is none for these.
+    """Yield alternative assignments of takes to the remaining values, each with whether its failure is conclusive.
 
-    A value has to be taken before another one if its ``rank_above`` is greater than the other's ``rank_below``. Both
-    are given by the number of the passage.
+    A value must be taken before another if its ``rank_above`` exceeds the other's ``rank_below``. Both are indexed by
+    passage.
     """
     passages, unanswered = gathered.passages, gathered.unanswered
     if not unanswered and all(p.take is None or p.take.outcome is OK for p in passages):
@@ -67,7 +62,7 @@ def completions(
 
 
 def due(gathered: Gathered, rank_below: Sequence[float], rank_above: Sequence[float]) -> dict[int, Demand]:
-    """The deadlines of the values that no answer shows to be taken; see ``completions``."""
+    """Return the deadlines of the values not reported as taken. See ``completions`` for the ranks."""
     remaining = [
         Remaining(rank_above[number], passage.known, number)
         for number, passage in enumerate(gathered.passages)
@@ -89,7 +84,7 @@ def _demands(gathered: Gathered, ranks: Sequence[float]) -> list[Demand]:
 
 
 def deadlines(demands: Sequence[Demand], remaining: Sequence[Remaining]) -> dict[int, Demand]:
-    """For each remaining value, by its number, the demand by which it had to be gone. Some have none."""
+    """Map the index of each remaining value that has a deadline to the demand that sets it."""
     if not remaining:
         return {}
     starts = sorted(demand.after for demand in demands)
@@ -122,7 +117,7 @@ def deadlines(demands: Sequence[Demand], remaining: Sequence[Remaining]) -> dict
 def completed(
     passages: Sequence[Passage], unanswered: Sequence[Operation], deadlines: dict[int, Demand]
 ) -> list[Passage] | TooLate:
-    """The passages with a take for each value that has a deadline, and for others while there are any left."""
+    """Assign a take to each value with a deadline, then any spare takes to the other values."""
     found = list(passages)
     needy: list[int] = []
     others: list[int] = []
@@ -145,7 +140,7 @@ def completed(
 
 
 def soonest(passages: Sequence[Passage], unanswered: Sequence[Operation]) -> list[Passage]:
-    """The passages with every value gone as soon as any take can have taken it. If these have no order, nothing has."""
+    """Remove every value as early as any take could have. If this is not linearizable, no assignment is."""
     found = list(passages)
     for number, passage in enumerate(passages):
         take = passage.take

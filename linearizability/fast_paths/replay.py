@@ -1,14 +1,8 @@
-"""Carries out an order on the collection itself: the proof that it explains every reply.
+"""Validate a candidate order by replaying it on a sequential collection.
 
-Theory of operation
--------------------
-The checks of collections look for an order of the operations that certainly happened. Here the order is carried out,
-value by value, on a sequential collection. Some values are in the way of a reply: they would have to come out first,
-and no answer says that they did. Each of these was taken by an operation of unknown outcome, which is put into the
-order at the last moment. Such operations have no return, so all that were called by then are equally good, and the one
-that was called first is used first.
-
-An operation may stand before others in an order only if none of them had returned when it was called.
+The order must respect real time. If a value blocks a response and is not reported as taken, a take of unknown outcome
+is inserted at the last moment to remove it. Such takes have no return, so all that have been called by then are
+interchangeable, and the earliest is used first.
 """
 
 from __future__ import annotations
@@ -27,17 +21,17 @@ class Collection(Protocol):
     """A sequential collection. None stands for no value."""
 
     def put(self, value: Hashable) -> None:
-        """Put a value in."""
+        """Insert a value."""
 
     def first(self, wanted: Hashable) -> Hashable:
-        """A value that has to be taken before the wanted one; any value if none is wanted, because the collection
-        should be empty. None if nothing is in the way."""
+        """Return a value that must be taken before ``wanted`` (any value if ``wanted`` is None), or None if none
+        blocks."""
 
     def holds(self, value: Hashable) -> bool:
-        """Whether the value is inside; asked only if nothing is in its way."""
+        """Return whether the value is present. Called only if nothing blocks it."""
 
     def take(self, value: Hashable) -> None:
-        """Take out a value that is inside, with nothing in its way."""
+        """Remove a value that is present and not blocked."""
 
 
 class Fifo:
@@ -75,7 +69,7 @@ class Lifo:
 
 
 class ByRank:
-    """The value of the least rank first, and any of those that share it. If all ranks are equal: a bag."""
+    """Priority queue: lowest rank first, ties in any order. With equal ranks it is a bag."""
 
     def __init__(self, rank: Callable[[Hashable], Any]) -> None:
         self._rank = rank
@@ -105,11 +99,11 @@ class ByRank:
 def carried_out(
     order: Sequence[Operation], collection: Collection, verbs: Verbs, gathered: Gathered
 ) -> list[Operation] | None:
-    """The order with the takes of unknown outcome that it needs; None if it does not explain all replies.
+    """Replay ``order`` and return it with the takes of unknown outcome that it needs, or None if it is invalid.
 
-    ``order``  all operations that certainly happened, and those of unknown outcome that put in values that were seen.
+    ``order`` holds all operations that certainly happened, and the puts of unknown outcome whose values were observed.
     """
-    latest: list[float] = [NEVER]  # the first return from this place on
+    latest: list[float] = [NEVER]  # earliest return from each position on
     for op in reversed(order):
         latest.append(latest[-1] if op.ret is None or latest[-1] < op.ret else op.ret)
     latest.reverse()

@@ -1,19 +1,14 @@
-"""One element of a set, added at most once and removed at most once.
+"""Fast path for one element of a set that is added at most once and removed at most once.
 
-Theory of operation
--------------------
-The element was *there* for one span of time, or never. By ``known``, the first return of the add and of all replies
-that the element is there, it had come. Before ``until``, the last call among these, it had not gone. So there is an
-order in two cases:
+The element is present during at most one span. It was added by ``known``, the first return among the add and the
+lookups that found it, and not removed before ``until``, the last call among them. There are two valid cases:
 
-* The remove took effect before the add, and changed nothing, or it never took effect. Then no reply that the element is
-  missing may belong to a call after ``known``.
-* The remove took effect after the add: it had not returned before ``until``. Now its return counts for ``known`` too,
-  and its call for ``until``; and each reply that the element is missing has its call by ``known`` or its return from
-  ``until`` on.
+* The remove took effect before the add, or never. Then no lookup called after ``known`` may miss the element.
+* The remove took effect after the add, so it did not return before ``until``. Its return then also counts for ``known``
+  and its call for ``until``. Each lookup that misses must be called by ``known`` or return from ``until`` on.
 
-No reply that the element is there may return before the add is called. An add of unknown outcome that nobody saw is
-left out, and so is a remove of unknown outcome if that explains the replies.
+No lookup that finds the element may return before the add is called. An unobserved add of unknown outcome is omitted,
+and so is a remove of unknown outcome if that explains the responses.
 """
 
 from __future__ import annotations
@@ -38,7 +33,7 @@ METHOD = "set-element"
 
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """The verdict, or None if the element is added or removed twice, or it is about more than one element."""
+    """Return the verdict, or None if the element is added or removed twice, or several elements are involved."""
     order = _plain_order(operations) if 0 < len(operations) <= OPERATIONS_PER_TICK else None
     if order is not None and _explains(order):
         return FastResult(Verdict.VALID, METHOD, order, True)
@@ -46,7 +41,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
 
 
 def _plain_order(operations: Sequence[Operation]) -> list[Operation] | None:
-    """The order that most elements have: missing, added, there, removed, missing. None if it is another story."""
+    """Guess the common order (absent, add, present, remove, absent); return None if the history has another form."""
     there: list[Operation] = []
     missing: list[Operation] = []
     add = remove = None
@@ -79,7 +74,7 @@ def _plain_order(operations: Sequence[Operation]) -> list[Operation] | None:
 
 
 def _explains(order: Sequence[Operation]) -> bool:
-    """Replay an order of operations that all returned."""
+    """Return whether an order of completed operations respects real time and explains every response."""
     is_there, called = False, -NEVER
     for op in order:
         if op.call > called:
@@ -95,7 +90,7 @@ def _explains(order: Sequence[Operation]) -> bool:
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
-    """An order, or why there is none; None if the assumptions do not hold."""
+    """Return a linearization or a contradiction, or None if the assumptions do not hold."""
     add: Operation | None = None
     remove: Operation | None = None
     there: list[Operation] = []
@@ -139,7 +134,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 def _placed(
     add: Operation | None, remove: Operation | None, there: Sequence[Operation], missing: Sequence[Operation]
 ) -> list[Placed] | Refused:
-    """The operations with their instants, or why there are none."""
+    """Assign an instant to each operation, or return a contradiction."""
     if add is None:
         return [(op.call, 0, 0, op) for op in ([remove, *missing] if remove is not None else missing)]
     shown = [add, *there]
@@ -155,7 +150,7 @@ def _placed(
         assert late is not None
         words = f"{literal(element)} was missing after it had been added, and nobody removed it"
         return Refused([add, *there[:1], comes, late], words)
-    # A reply that the element was there shows that the add happened, if its own outcome is unknown.
+    # If the outcome of the add is unknown, a lookup that found the element proves that it happened.
     suspects = [add, remove, *there[:1], comes, goes, *([late] if late is not None else [])]
     if end(remove) < until:
         if late is None or late.call <= known:

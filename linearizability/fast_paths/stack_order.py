@@ -1,20 +1,13 @@
-"""An order of the operations on a stack, found in one pass. If none is found, there may be one all the same.
+"""Single-pass heuristic that finds a linearization for a stack. Failure proves nothing.
 
-Theory of operation
--------------------
-In every order the spans from the push to the pop of two values are apart, or one lies within the other. The pass goes
-through the calls and returns, and keeps each span as short as it can, so that it is in the way of few others: a value
-is pushed as late as possible, and popped as soon as possible.
+In a linearization, the push-to-pop spans of two values are disjoint or nested. The sweep keeps each span as short as
+possible, so that it blocks few others. A value whose pop is called before its push returns is pushed and popped at
+once. Any other value is *inside* from the return of its push. When a value is popped, all others inside must lie below
+it: their pushes move to the start of its span, and the pop waits while one of them was called after that. Among waiting
+pops, that of the latest value proceeds first. An operation that found the stack empty waits until nothing is inside.
 
-A value whose pop is called before its push returns is pushed and popped at once. Any other one is *inside* from the
-return of its push on. When a value is popped, all that are inside have to lie below it. So their pushes move to the
-beginning of its span, and the pop waits while one of them was called only after that. Of the pops that wait, that of
-the last value to come is the first that can go on. An operation that found the stack empty waits until nothing is
-inside.
-
-If a value is in the way that no answer shows to be taken, a pop without an answer takes it, once one has been called.
-
-Whether a pop has waited beyond its return is not looked at here: the order has to be ``carried_out``.
+A blocking value that no response reports as popped is assigned to a pop without a response, once one has been called.
+The result must be validated by ``replay``, because a pop may have waited past its return.
 """
 
 from __future__ import annotations
@@ -30,11 +23,11 @@ from linearizability.history import OK, Operation
 from linearizability.limits import ticking
 
 NOTHING = -1
-"""In the place of a value, or of an event: before all."""
+"""Placeholder for a value or an event index; sorts first."""
 
 
 def in_order(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | None:
-    """All operations that ``carried_out`` wants, or None: if a value was peeked at, or a pop waits for ever."""
+    """Return a candidate order for replay, or None if there are peeks or a pop stays blocked."""
     if any(passage.looks for passage in gathered.passages):
         return None
     sweep = _Sweep(gathered)
@@ -44,7 +37,7 @@ def in_order(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | 
 
 
 class _Sweep:
-    """Times are the places of events. Heaps hold negative times, so that the latest comes first."""
+    """State of the sweep. Times are event indices; heaps hold negated times, so the latest comes first."""
 
     def __init__(self, gathered: Gathered) -> None:
         self._passages, self._empty = gathered.passages, gathered.empty
@@ -54,13 +47,13 @@ class _Sweep:
         self._inside: list[tuple[int, int]] = []  # a heap by the call of the push; may hold values that are gone
         self._waiting: list[tuple[int, int]] = []  # a heap by the return of the push
         self._waiting_empty: list[Operation] = []
-        self._spare = 0  # pops without an answer
-        self._begins: list[int] = []  # of the spans that lie within no other one
+        self._spare = 0  # pops without a response
+        self._begins: list[int] = []  # of the outermost spans
         self._ends: list[int] = []
         self._placed: list[tuple[int, int, Operation]] = []  # by time; then the outer push first, the outer pop last
 
     def take(self, now: int, kind: int, number: int) -> None:
-        """The next event."""
+        """Process the next event."""
         if kind == PUT_CALLED:
             self._called[number] = now
         elif kind == PUT_RETURNED:
@@ -79,7 +72,7 @@ class _Sweep:
             self._go_on(now)
 
     def _go_on(self, now: int) -> None:
-        """Let all that waits take effect, as far as it can."""
+        """Apply every waiting operation that is no longer blocked."""
         inside, waiting = self._inside, self._waiting
         while waiting or self._waiting_empty:
             while inside and self._is_gone[inside[0][1]]:
@@ -98,7 +91,7 @@ class _Sweep:
                 return
 
     def _pushed(self, value: int) -> int:
-        """The last time at which a value that is inside can have been pushed: not within the span of another one."""
+        """Return the latest push time of a value that is inside, excluding the spans of other values."""
         time = self._returned[value]
         span = bisect_right(self._begins, time) - 1
         return self._begins[span] if span >= 0 and time < self._ends[span] else time
@@ -119,7 +112,7 @@ class _Sweep:
             placed.append((popped, len(placed), passage.take))
 
     def order(self) -> list[Operation] | None:
-        """After the last event."""
+        """Return the order after the last event, or None if an operation is still blocked."""
         staying = [value for value, is_gone in enumerate(self._is_gone) if not is_gone]
         takes = [self._passages[value].take for value in staying]
         if self._waiting_empty or any(take is not None and take.outcome is OK for take in takes):

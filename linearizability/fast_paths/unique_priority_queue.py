@@ -1,23 +1,16 @@
-"""A priority queue or a bag into which no value is put twice, and the value of every take that was answered is known.
+"""Fast path for a priority queue or bag with unique values, where every take that returned has a known value.
 
-Theory of operation
--------------------
-The order of most valid histories is found in one pass (``least_first``). The others are decided as follows.
+``priority_queue_order`` linearizes most valid histories in one pass. The rest are decided as follows.
 
-Of the values inside, one with the least *rank* comes out next; in a bag all ranks are equal. A value *covers* the
-instants at which it is inside in every order (``passages``). An operation that saw or took a value needs an instant in
-its interval that no value of a lesser rank covers. This suffices, too: let each value come as late as possible, and go
-as soon as nothing covers its take. Then it is inside beyond its cover only while values of lesser ranks cover the same
-instants, and there it is in nobody's way.
+A value of lowest *rank* comes out next; in a bag all ranks are equal. A value *covers* the instants at which it is
+present in every linearization (``value_lifetimes``). A peek or take needs an instant in its interval that no value of
+lower rank covers. This is also sufficient: put each value as late as possible and take it as soon as its take is
+uncovered. Outside its cover it is then present only while lower ranks cover the same instants, so it blocks nothing.
 
-So the check takes the values by their ranks, the least one first. It finds the next level (``levels``) that no value
-taken before covers, for each operation on the value, and then marks the levels that the value itself covers.
-
-*The order* goes level by level. Of the operations on a level those come first whose values were put in before or leave
-at once, the least rank first; then those that found the collection empty; then the values that come and stay, the
-greatest rank first.
-
-*Takes without an answer* took values that no answer shows: see ``deadlines``.
+The check processes values by increasing rank. For each operation on a value it finds an uncovered level
+(``interval_trees``), then it marks the levels that the value covers. Within a level, the order is: values that were put
+earlier or leave at once, by increasing rank; operations that found the collection empty; values that arrive and stay,
+by decreasing rank. For takes without a response, see ``removal_deadlines``.
 """
 
 from __future__ import annotations
@@ -44,7 +37,7 @@ VERBS = Verbs("enqueue", "dequeue", "enqueued", "dequeued")
 
 
 class Ranked(NamedTuple):
-    """A kind of collection. ``name`` stands in messages; ``rank`` gives values that can be compared."""
+    """A kind of collection. ``name`` is used in messages; ``rank`` maps a value to its sort key."""
 
     method: str
     name: str
@@ -54,8 +47,8 @@ class Ranked(NamedTuple):
 def check(
     model: Model[Any], ranked: Ranked, operations: Sequence[Operation], tick: Callable[[], None]
 ) -> FastResult | None:
-    """The verdict, or None if a value is put in twice, if one that was certainly taken is not known, or if takes
-    without an answer leave it open. ``model`` is that of the collection; it serves to reduce a contradiction."""
+    """Return the verdict, or None if a value is put twice, a certain take has an unknown value, or takes without a
+    response leave the history undecided. ``model`` is used to minimize a contradiction."""
     gathered = gather(operations, VERBS, tick)
     if gathered is None:
         return None
@@ -92,7 +85,7 @@ def check(
 
 @collector_paused()
 def decide(ranked: Ranked, gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
-    """An order, or why there is none; None if it is not found."""
+    """Return a linearization or a contradiction, or None if undecided."""
     ranks = [ranked.rank(passage.value) for passage in gathered.passages]
     numbers = {rank: number for number, rank in enumerate(sorted(set(ranks)))}
     places = [numbers[rank] for rank in ranks]
@@ -124,19 +117,19 @@ def _level_by_level(
 
 
 class Uncovered:
-    """The levels that no value covers so far."""
+    """Union-find over the levels that no value covers yet."""
 
     def __init__(self, levels: int) -> None:
-        # A level that is covered refers to a neighbour that may be bare; one that is bare refers to itself.
+        # A covered level links to a neighbor; an uncovered level links to itself.
         self._next = list(range(levels + 2))
-        self._previous = list(range(levels + 2))  # shifted by one: place 0 stands for "none"
+        self._previous = list(range(levels + 2))  # shifted by one: index 0 means "none"
 
     def next(self, level: int) -> int:
-        """The first bare level from this one on; after all levels if there is none."""
+        """Return the first uncovered level at or after ``level``, or an index past the last level."""
         return _followed(self._next, level)
 
     def previous(self, level: int) -> int:
-        """The last bare level up to this one; -1 if there is none."""
+        """Return the last uncovered level at or before ``level``, or -1."""
         return _followed(self._previous, level + 1) - 1
 
     def cover(self, first: int, after: int) -> None:
@@ -157,7 +150,7 @@ def _followed(links: list[int], start: int) -> int:
 
 
 def in_order(shape: Shape, ranks: Sequence[int], tick: Callable[[], None]) -> list[Operation] | Need:
-    """All operations in an order that the collection allows, or one that cannot be placed."""
+    """Return a legal order of all operations, or the need of one that cannot be placed."""
     bare = Uncovered(shape.levels)
     own: list[list[Need]] = [[] for _ in ranks]
     for need in shape.needs:
@@ -196,7 +189,7 @@ def in_order(shape: Shape, ranks: Sequence[int], tick: Callable[[], None]) -> li
 
 
 def _all_covered(shape: Shape, bare: Uncovered) -> Sequence[Need]:
-    """The operations that found the collection empty, once every value is marked."""
+    """Mark the covers of all values and return the needs of the operations that found the collection empty."""
     if shape.found_empty:
         for cover in shape.covers:
             bare.cover(*cover)
@@ -204,7 +197,7 @@ def _all_covered(shape: Shape, bare: Uncovered) -> Sequence[Need]:
 
 
 def _in_the_way(name: str, passages: Sequence[Passage], ranks: Sequence[int], need: Need) -> NoOrder:
-    """The value of an operation that cannot be placed, and as few values as possible that were in its way."""
+    """Return the value of an operation that cannot be placed, with the fewest values that block it."""
     passage = passages[need.value]
     op = need.operation
     better = [other for other, rank in zip(passages, ranks, strict=True) if rank < ranks[need.value]]

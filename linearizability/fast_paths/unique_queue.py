@@ -1,31 +1,25 @@
-"""A queue in which no value is enqueued twice, and the value of every dequeue that was answered is known.
+"""Fast path for a FIFO queue with unique values, where every dequeue that returned has a known value.
 
-Theory of operation
--------------------
-Values are dequeued in the order in which they were enqueued. So the check looks for one order of the values. Value *a*
-has to come before *b* if
+The check looks for one order of the values. Value *a* must precede *b* if
 
-* the enqueue of *a* had returned when that of *b* was called, or
-* the dequeue of *a* had returned when that of *b* was called, or
-* the dequeue of *a* had returned when the enqueue of *b* was called.
+* the enqueue of *a* returned before that of *b* was called, or
+* the dequeue of *a* returned before that of *b* was called, or
+* the dequeue of *a* returned before the enqueue of *b* was called.
 
-A peek counts like the dequeue of its value: the first return and the last call of these matter. A value that was never
-dequeued counts as dequeued at the end of time, and one whose dequeue has no return, at any time from its call on. Every
-order of the values that keeps these rules is possible: let enqueues and dequeues happen in it as early as their calls
-and the operations before them allow, a dequeue not before its enqueue. Then none happens after its return, because
-otherwise a later value would have had to come first. (Compare Henzinger, Sezgin and Vafeiadis 2013.)
+A peek counts as a dequeue of its value; the first return and the last call among them matter. A value that was never
+dequeued counts as dequeued at the end of time, and a dequeue without a return may happen at any time from its call on.
+Every order that obeys these rules is feasible: schedule each operation as early as its call and its predecessors allow,
+and no dequeue before its enqueue. None then falls after its return, or a later value would have had to come first.
+(Compare Henzinger, Sezgin and Vafeiadis 2013.) The order is built greedily by picking a value with no remaining
+predecessor; if there is none, the constraints form a cycle.
 
-Such an order is found greedily: the next value is one that no other remaining value has to precede. If there is none,
-some of the remaining values form a cycle: each has to come before the next, and the last before the first.
+Operations that found the queue empty are checked separately (``value_lifetimes``). The values on each side of such an
+instant keep their order.
 
-*The empty queue* is checked separately (``passages``). The values before an instant at which it was empty keep the
-order that was found, and so do those after it.
-
-*Dequeues without an answer* took values that no answer shows. The first one called took the first value that was
-certainly in the queue, the second one the second, and so on: values leave in the order in which they came. If one of
-these values was peeked at, this may be another order. Then all of them are taken to be gone as soon as possible. If
-that has no order either, nothing has. If its order needs no more dequeues than had been called (``carried_out``), it
-explains the history. Otherwise the general search decides.
+Dequeues without a response are assigned, in call order, to the values not reported as dequeued, in the order in which
+those were certainly enqueued. Peeks can make this assignment wrong. The fallback removes all such values as early as
+possible: if that fails, the history is invalid; if it needs no more dequeues than were called (``replay``), it is
+valid. Otherwise the general search decides.
 """
 
 from __future__ import annotations
@@ -72,10 +66,9 @@ VERBS = Verbs("enqueue", "dequeue", "enqueued", "dequeued")
 
 
 def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """The verdict, or None if a value is enqueued twice, or one that was certainly dequeued is not known.
+    """Return the verdict, or None if a value is enqueued twice or a certain dequeue has an unknown value.
 
-    ``model`` is that of the queue. With it the general search reduces the contradiction, because it can handle a
-    dequeue of unknown value. Only the operations of one or two values are left then.
+    ``model`` is used to minimize a contradiction with the general search, which can handle dequeues of unknown value.
     """
     found = decided(METHOD, operations, lambda some: decide(some, tick), None)
     if found is None or found.verdict is Verdict.VALID:
@@ -85,7 +78,7 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
         assert contradiction is not None
         suspects = contradiction.operations
         return replace(found, contradiction=_reduced(model, operations, suspects, contradiction))
-    # At the offending return some value had not left yet; later returns may show more.
+    # Some value had not left by the offending return; later returns may give a better explanation.
     contradiction = _explained(model, operations, found.offending, tick)
     if contradiction is None and found.offending is not None:
         contradiction = _explained(model, until(operations, end(found.offending)), found.offending, tick)
@@ -101,7 +94,7 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
 def _explained(
     model: Model[Any], operations: Sequence[Operation], offending: Operation | None, tick: Callable[[], None]
 ) -> Contradiction | None:
-    """A contradiction between two values, or with an operation that found the queue empty; None if there is none."""
+    """Find a contradiction between two values or with an operation that found the queue empty, or return None."""
     gathered = gather(operations, VERBS, tick)
     assert gathered is not None
     told = Contradiction((), IN_ANOTHER_ORDER, offending=offending)
@@ -125,7 +118,7 @@ def _explained(
 def _reduced(
     model: Model[Any], operations: Sequence[Operation], suspects: Sequence[Operation], told: Contradiction
 ) -> Contradiction:
-    """The contradiction among all operations on the values of the ``suspects``, reduced to the necessary ones."""
+    """Minimize the contradiction among the operations on the suspects' values."""
     core, is_minimal = reduced(model, operations, suspects, VERBS)
     found = replace(told, operations=core, is_minimal=is_minimal)
     if told.words != IN_ANOTHER_ORDER:
@@ -143,7 +136,7 @@ def _is_invalid(operations: list[Operation]) -> bool:
 
 
 def _still_there(operations: Sequence[Operation], pair: Sequence[Passage], told: Contradiction) -> Contradiction:
-    """The contradiction between a value that came first and was not dequeued in time, and one that was seen."""
+    """Build the contradiction between an earlier value that was not dequeued in time and a later, observed one."""
     first, later = pair
     core = named(operations, pair, [], VERBS, _is_invalid)
     order = f"{literal(first.value)} came before {literal(later.value)}"
@@ -152,11 +145,10 @@ def _still_there(operations: Sequence[Operation], pair: Sequence[Passage], told:
 
 
 def pair_of(passages: Sequence[Passage]) -> tuple[Passage, Passage] | None:
-    """Two values that each have to come before the other, the one that came first in front; None if there is no such
-    pair."""
+    """Return two values that must each precede the other, the earlier one first, or None."""
     by_known = sorted(passages, key=lambda passage: passage.known)
     before = 0
-    latest: Passage | None = None  # the one with the last ``asked``, of those known to be put in before
+    latest: Passage | None = None  # greatest ``asked`` among the values certainly enqueued earlier
     for passage in sorted(passages, key=lambda passage: passage.put.call):
         while by_known[before].known < passage.put.call:
             if latest is None or by_known[before].asked > latest.asked:
@@ -164,7 +156,7 @@ def pair_of(passages: Sequence[Passage]) -> tuple[Passage, Passage] | None:
             before += 1
         if latest is not None and latest.asked > passage.gone:
             return latest, passage
-    latest = None  # of the values that were the next one for a while, the last
+    latest = None  # the last value that stayed at the head for some time
     stays = sorted((each for each in passages if each.gone < each.asked), key=lambda passage: passage.gone)
     for passage in stays:
         if latest is not None and latest.asked > passage.gone:
@@ -181,7 +173,7 @@ def pair_of(passages: Sequence[Passage]) -> tuple[Passage, Passage] | None:
 
 @collector_paused()
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
-    """An order, or why there is none; None if the assumptions do not hold, or if it is not found."""
+    """Return a linearization or a contradiction, or None if the assumptions do not hold or the check is undecided."""
     gathered = gather(operations, VERBS, tick)
     if gathered is None or gathered.fault is not None:
         return gathered and gathered.fault
@@ -203,8 +195,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 
 
 def _completions(gathered: Gathered) -> Iterator[tuple[Sequence[Passage], bool]]:
-    """The values with dequeues for those that no answer shows to be taken, in several ways; and whether there is no
-    order at all if there is none for these."""
+    """Yield alternative assignments of the dequeues without a response, each with whether its failure is conclusive."""
     passages, unanswered = gathered.passages, gathered.unanswered
     open_ones = [n for n, p in enumerate(passages) if p.take is None or p.take.outcome is not OK]
     open_ones.sort(key=lambda number: passages[number].known)
@@ -219,7 +210,7 @@ def _completions(gathered: Gathered) -> Iterator[tuple[Sequence[Passage], bool]]
 
 
 def _in_order(passages: Sequence[Passage], tick: Callable[[], None]) -> tuple[list[Passage], list[Passage]]:
-    """Values in an order that keeps the rules above, and the remaining ones: each has to come after another."""
+    """Order the values greedily; return that order and the leftover values, each of which must follow another."""
     left = set(range(len(passages)))
     by_known = sorted(left, key=lambda n: passages[n].known, reverse=True)
     by_gone = sorted(left, key=lambda n: passages[n].gone, reverse=True)
@@ -255,7 +246,7 @@ def _in_order(passages: Sequence[Passage], tick: Callable[[], None]) -> tuple[li
 
 
 def _circle(left: list[Passage]) -> list[Operation]:
-    """The operations on a cycle of values: each has to come before the next, and the last before the first."""
+    """Return the operations on a cycle of values, each of which must precede the next."""
     path: list[Passage] = []
     at = left[0]
     while at not in path:
@@ -270,7 +261,7 @@ def _circle(left: list[Passage]) -> list[Operation]:
 
 
 def _before(passage: Passage, left: list[Passage]) -> Passage | None:
-    """A value that has to come before this one; None if there is none."""
+    """Return a value that must precede ``passage``, or None."""
     first = min(left, key=lambda other: other.known)
     if first.known < passage.put.call:
         return first
@@ -280,7 +271,7 @@ def _before(passage: Passage, left: list[Passage]) -> Passage | None:
 
 
 def _placed(order: list[Passage], empty: list[tuple[float, Operation]]) -> list[Placed]:
-    """All operations with their instants, but for the dequeues of unknown outcome."""
+    """Assign an instant to every operation except dequeues of unknown outcome."""
     placed: list[Placed] = []
     came = went = -NEVER
     instants = [instant for instant, _ in empty]

@@ -1,19 +1,16 @@
-"""A register to which no value is written twice.
+"""Fast path for a register to which no value is written twice.
 
-Theory of operation
--------------------
-Every read tells which write it saw, so the register holds each value during one span of time, and the spans follow one
-another. Take the write of a value and all reads of it: let *F* be the least of their returns and *S* the greatest of
-their calls (Gibbons and Korach 1997; Golab, Li and Shah 2011 call the two ends a zone).
+Every read identifies its write, so the register holds each value during one span. For the write of a value and all its
+reads, let *F* be the earliest return and *S* the latest call (Gibbons and Korach 1997; Golab, Li and Shah 2011 call
+this a zone).
 
-* If F < S, the register holds the value at least from F to S: something had taken effect by F, and something else
-  not before S. Two such *forward* zones must not overlap; they may touch.
-* If not, all of them can take effect at one instant, any from S to F. That instant must not be within a forward zone.
-* No read may return before the write that it saw was called.
+* If F < S, the register holds the value at least from F to S. Two such *forward* zones may touch but must not overlap.
+* Otherwise all these operations can take effect at one instant from S to F, which must not be inside a forward zone.
+* No read may return before its write is called.
 
 The initial value counts as written before everything. These conditions suffice: place each operation of a forward zone
 at the later of its call and F, and each other operation at the S of its zone, or at the end of the forward zone that
-covers S. Sorted by these instants the zones follow one another, and the write comes first in each.
+covers S. The zones then follow one another, each starting with its write.
 """
 
 from __future__ import annotations
@@ -56,7 +53,7 @@ class Zone(NamedTuple):
         return self.reads[0].output if self.write is None else self.write.input[1]
 
     def bounds(self) -> list[Operation]:
-        """The write, a read that shows that it happened, and the operations with the first return and the last call."""
+        """Return the write, a read that proves it, and the operations with the first return and the last call."""
         all_of_it = [*([self.write] if self.write is not None else []), *self.reads]
         ends = min(all_of_it, key=end)
         calls = max(all_of_it, key=lambda op: op.call)
@@ -66,14 +63,14 @@ class Zone(NamedTuple):
 def check(
     operations: Sequence[Operation], initial: Hashable, as_value: Callable[[Any], Hashable], tick: Callable[[], None]
 ) -> FastResult | None:
-    """The verdict, or None if a value is written twice, or the ``initial`` one is written."""
+    """Return the verdict, or None if a value is written twice or the initial value is written."""
     return decided(METHOD, operations, lambda some: decide(some, initial, as_value, tick), is_read)
 
 
 def decide(
     operations: Sequence[Operation], initial: Hashable, as_value: Callable[[Any], Hashable], tick: Callable[[], None]
 ) -> list[Operation] | Refused | None:
-    """An order, or why there is none; None if the assumptions do not hold."""
+    """Return a linearization or a contradiction, or None if the assumptions do not hold."""
     writes: dict[Hashable, Operation] = {}
     reads: dict[Hashable, list[Operation]] = {}
     silent: list[Operation] = []
@@ -134,7 +131,7 @@ def decide(
 
 
 def _ranked(placed: list[tuple[float, float, Zone]]) -> list[Placed]:
-    """Each operation with its instant: zone after zone, the write before its reads."""
+    """Assign an instant to each operation, zone by zone, with each write before its reads."""
     placed.sort(key=lambda each: each[:2])
     found: list[Placed] = []
     for rank, (begins, _, zone) in enumerate(placed):

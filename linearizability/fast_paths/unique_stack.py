@@ -1,32 +1,25 @@
-"""A stack onto which no value is pushed twice, and the value of every pop that was answered is known.
+"""Fast path for a stack with unique values, where every pop that returned has a known value.
 
-Theory of operation
--------------------
-The order of most valid histories is found in one pass (``nested``). The others are decided as follows.
+``stack_order`` linearizes most valid histories in one pass. The rest are decided by elimination.
 
-A value *covers* the instants at which it is inside in every order (``passages``). The value at the bottom of a stack is
-alone there when it is pushed, seen and popped. So each of its operations has an instant in its interval that no other
-value covers. Conversely, a value with such instants may be placed below all others: each of these instants divides the
-others into those that come before it and those that come after it. So the check strikes out such a value, then another
-one among the rest, and so on. Which one comes first does not matter, since fewer values never cover more. There is an
-order if no value is left. (The condition is that of Lee and Mathur, 2025, in another form.)
+A value *covers* the instants at which it is present in every linearization (``value_lifetimes``). The bottom value is
+alone when it is pushed, peeked and popped, so each of its operations has an instant that no other value covers.
+Conversely, a value with such instants can be placed below all others, because each instant splits the others into
+earlier and later ones. The check strikes out such values repeatedly, in any order, since fewer values never cover more.
+The history is linearizable if none is left. (This is the condition of Lee and Mathur, 2025, in another form.) Testing
+pairs is not enough: three values may conflict although any two agree.
 
-It is not enough to test pairs: three values may contradict each other although any two of them agree.
+*Near-linear time.* Levels (``interval_trees``) are processed least-covered first, each at most twice. An uncovered
+level satisfies all operations that span it. A level covered by one value satisfies only that value's operations, and is
+revisited when the value is struck out. If every remaining level is covered twice or more, the history is invalid.
 
-*Striking out in near-linear time.* Only some moments matter, the *levels* (``levels``). They are taken one by one,
-those that the fewest values cover first. If no value covers a level, all operations whose interval contains it have
-found their instant. If one value does, only its own operations have, and the level waits until that value is struck
-out. If two or more values cover every remaining level, there is no order. Each level is processed at most twice.
+*The order.* Each operation gets a level not covered by the values struck out later. Those with all their calls by that
+level precede the operation; the others follow it and get no earlier levels.
 
-*The order.* Each operation gets a level that none of the values struck out later covers. This level divides those
-values: the ones with all their calls by then come before the operation; the others come after it, and get no earlier
-levels.
-
-*Pops without an answer* took values that no answer shows. By when such a value had to be gone is told by those that
-were pushed before it and popped or seen later (``deadlines``). This explains nearly all histories that have an
-explanation. If it does not, all such values are taken to be gone as soon as possible: if that has no order, nothing
-has. Otherwise the values that are in the way of several others get earlier deadlines, some times. What remains is left
-to the general search.
+*Pops without a response* are assigned by ``removal_deadlines``, which linearizes nearly all valid histories. If that
+fails, all values not reported as popped are removed as early as possible; if this fails too, the history is invalid.
+Otherwise values that block several others get earlier deadlines, up to ``TRIALS`` times, and then the general search
+decides.
 """
 
 from __future__ import annotations
@@ -55,22 +48,17 @@ METHOD = "unique-stack"
 VERBS = Verbs("push", "pop", "pushed", "popped")
 
 STARTS = 8
-"""The number of values from which the search for a contradiction starts; the smallest one found is taken."""
+"""Number of starting values in the search for a contradiction; the smallest contradiction is reported."""
 
 TRIALS = 20
-"""The most times that deadlines are changed. Each time solves some of the knots, of which a history of 10^5 calls has a
-handful."""
+"""Maximum rounds of deadline changes. Each resolves some conflicts; a history of 10^5 calls has only a few."""
 
 WORDS = "values left the stack in an order in which no stack gives them back"
 
 
 def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """The verdict, or None if a value is pushed twice, if one that was certainly popped is not known, or if pops
-    without an answer leave it open.
-
-    ``model`` is that of the stack. With it the general search reduces the contradiction, which is among the operations
-    on a few values.
-    """
+    """Return the verdict, or None if a value is pushed twice, a certain pop has an unknown value, or pops without a
+    response leave the history undecided. ``model`` is used to minimize a contradiction."""
     gathered = gather(operations, VERBS, tick)
     if gathered is None:
         return None
@@ -99,7 +87,7 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
 
 @collector_paused()
 def decide(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
-    """An order, or why there is none; None if it is not found."""
+    """Return a linearization or a contradiction, or None if undecided."""
     at_once = stack_order.in_order(gathered, tick)
     order = None if at_once is None else carried_out(at_once, Lifo(), VERBS, gathered)
     return _by_striking_out(gathered, tick) if order is None else order
@@ -130,7 +118,7 @@ def _by_striking_out(gathered: Gathered, tick: Callable[[], None]) -> list[Opera
 def _with_earlier_deadlines(
     gathered: Gathered, deadlines: dict[int, Demand], tick: Callable[[], None]
 ) -> list[Operation] | None:
-    """An order, if one is found by giving a value that is in the way of several others an earlier deadline."""
+    """Try to find a linearization by advancing the deadlines of values that block several others."""
     for _ in range(TRIALS):
         passages = completed(gathered.passages, gathered.unanswered, deadlines)
         if isinstance(passages, TooLate):
@@ -159,8 +147,7 @@ def _with_earlier_deadlines(
 def _advanced(
     gathered: Gathered, passages: Sequence[Passage], few: Sequence[int], deadlines: dict[int, Demand]
 ) -> list[int]:
-    """Give one of a ``few`` values that contradict each other an earlier deadline. Returns its number, if there is one
-    for which the pops suffice."""
+    """Advance the deadline of one conflicting value. Return its index in a list, empty if the pops suffice for none."""
     ends = [end(op) for number in few for op in passages[number].operations() if op.input[0] != VERBS.puts]
     earlier: list[tuple[float, int]] = []
     for number in few:
@@ -180,7 +167,7 @@ def _advanced(
 
 
 def is_open(passage: Passage) -> bool:
-    """Whether no answer shows that the value was taken."""
+    """Return whether no response reports the value as taken."""
     return passage.take is None or passage.take.outcome is not OK
 
 
@@ -192,15 +179,15 @@ def _is_invalid(operations: list[Operation]) -> bool:
 def _reduced(
     model: Model[Any], operations: Sequence[Operation], suspects: Sequence[Operation], words: str
 ) -> Contradiction:
-    """The contradiction among all operations on the values of the ``suspects``, reduced to the necessary ones."""
+    """Minimize the contradiction among the operations on the suspects' values."""
     core, is_minimal = reduced(model, operations, suspects, VERBS)
     # An earlier return may be in another contradiction: to find the first one would take many more checks.
     return Contradiction(core, words, is_minimal=is_minimal)
 
 
 class AtLevel(NamedTuple):
-    """An operation in the order that was found. ``place`` tells when its value was struck out (-1: it has no value);
-    ``kind`` is 0 for the push, 1 for a look, 2 for the pop."""
+    """A placed operation. ``place`` is its value's position in the elimination order (-1 if it has no value); ``kind``
+    is 0 for a push, 1 for a peek and 2 for a pop."""
 
     place: int
     level: int
@@ -209,7 +196,7 @@ class AtLevel(NamedTuple):
 
 
 def strike_out(shape: Shape, tick: Callable[[], None]) -> tuple[list[int], list[int]]:
-    """The values in the order in which they are struck out, and those that are left."""
+    """Return the eliminated values, in order, and the remaining ones."""
     levels = Levels(shape)
     open_needs = Stabbed(shape.needs)
     by_value = Stabbed(sorted(shape.needs, key=lambda need: (need.value, need.first)))
@@ -248,7 +235,7 @@ def strike_out(shape: Shape, tick: Callable[[], None]) -> tuple[list[int], list[
 
 
 def in_order(shape: Shape, struck: Sequence[int], tick: Callable[[], None]) -> list[Operation]:
-    """All operations in an order that a stack allows, if every value could be struck out."""
+    """Build a legal stack order, given that every value was eliminated."""
     levels = Levels(shape)
     own: list[list[Need]] = [[] for _ in struck]
     for need in shape.needs:
@@ -281,7 +268,7 @@ def in_order(shape: Shape, struck: Sequence[int], tick: Callable[[], None]) -> l
 
 
 def few_of(shape: Shape, left: Sequence[int]) -> list[int]:
-    """A few of the remaining values that contradict each other by themselves."""
+    """Return a small conflicting subset of the remaining values."""
     starts = sorted(left, key=lambda value: shape.passages[value].gone)[:STARTS]
     best = min(closures(shape, left, starts), key=len)
     for value in tuple(best):
@@ -292,8 +279,8 @@ def few_of(shape: Shape, left: Sequence[int]) -> list[int]:
 
 
 def closures(shape: Shape, left: Sequence[int], starts: Sequence[int]) -> list[list[int]]:
-    """For each value to start from: this one, values that cover one of its operations, values that cover one of theirs,
-    and so on. Such values contradict each other. ``left``: the values that could not be struck out."""
+    """Return a conflicting set for each start value: its closure under "covers one of the operations of". ``left``
+    holds the values that could not be eliminated."""
     values = set(left)
     blocked: dict[int, list[Need]] = {}
     for need in shape.needs:
@@ -302,7 +289,7 @@ def closures(shape: Shape, left: Sequence[int], starts: Sequence[int]) -> list[l
     covers = sorted((*shape.covers[value], value) for value in left if shape.covers[value][0] < shape.covers[value][1])
 
     def chain(need: Need) -> list[int] | None:
-        """As few values as possible that cover all levels of the need; None if there are none."""
+        """Return the fewest values that cover all levels of the need, or None."""
         found: list[int] = []
         level = need.first
         while level <= need.last:
@@ -328,5 +315,5 @@ def closures(shape: Shape, left: Sequence[int], starts: Sequence[int]) -> list[l
 
 
 def _agree(passages: Sequence[Passage]) -> bool:
-    """Whether these values have an order by themselves."""
+    """Return whether these values alone are linearizable."""
     return not strike_out(Shape(passages, []), lambda: None)[1]

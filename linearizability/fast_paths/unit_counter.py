@@ -1,20 +1,17 @@
-"""A counter to which every addition adds the same positive amount.
+"""Fast path for a counter whose additions all have the same positive amount.
 
-Theory of operation
--------------------
-A reply tells how many additions had happened. Number the additions by the order in which they happen: the *p*-th is not
-before the call of any read that saw fewer than *p*, and not after the return of any that saw *p* or more. Call these
-bounds ``after[p]`` and ``by[p]``; neither decreases as *p* grows. Which addition is the *p*-th is not known, so this is
-a matching of additions with places 1 to *N*, the largest reply. An addition fits place *p* if it was called by
-``by[p]`` and had not returned before ``after[p]``. The history is valid if and only if
+A read reveals how many additions have happened. The *p*-th addition is not before the call of any read that saw fewer
+than *p*, and not after the return of any that saw *p* or more. These bounds, ``after[p]`` and ``by[p]``, are
+nondecreasing. The problem is to match additions to positions 1 to *N*, the largest count read. An addition fits
+position *p* if it was called by ``by[p]`` and did not return before ``after[p]``. The history is valid if and only if
 
 * no ``after[p]`` exceeds ``by[p]``,
-* some matching fills all places, and
-* some matching has room for all additions that certainly happened, in the places and after them. After the places there
-  is room for any number of additions that returned after every read was called.
+* some matching fills all positions, and
+* some matching places all certain additions, in the positions or after them. Any number of additions that returned
+  after every read was called fit after the positions.
 
-If both matchings exist, one matching does both (Mendelsohn and Dulmage 1958). Its additions then fill the places by the
-earliest return first, so the order of no two of them contradicts the recorded times.
+If both matchings exist, one matching does both (Mendelsohn and Dulmage 1958). Its additions then fill the positions
+earliest return first, which respects real time.
 """
 
 from __future__ import annotations
@@ -39,12 +36,12 @@ METHOD = "unit-counter"
 
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """The verdict, or None if amounts differ or are not positive."""
+    """Return the verdict, or None if the amounts differ or are not positive."""
     return decided(METHOD, operations, lambda some: decide(some, tick), is_read)
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
-    """An order, or why there is none; None if the assumptions do not hold."""
+    """Return a linearization or a contradiction, or None if the assumptions do not hold."""
     adds: list[Operation] = []
     reads: list[Operation] = []
     silent: list[Operation] = []
@@ -95,7 +92,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 
 
 def _matched(jobs: Sequence[Operation], after: list[float], by: list[float]) -> dict[int, Operation]:
-    """The additions by place, as many as possible: each place in turn gets the earliest return that fits."""
+    """Return a maximum matching of positions to additions: each position gets the earliest return that fits."""
     waiting = sorted(jobs, key=lambda op: (op.call, op.index))
     ready: list[tuple[float, int, Operation]] = []
     found: dict[int, Operation] = {}
@@ -113,10 +110,10 @@ def _matched(jobs: Sequence[Operation], after: list[float], by: list[float]) -> 
 
 
 def _chosen(adds: Sequence[Operation], after: list[float], by: list[float]) -> list[Operation] | None:
-    """Additions that fill all places, and the remaining certain ones after them; None if that is impossible."""
+    """Return additions that fill all positions, followed by the remaining certain ones, or None if impossible."""
     places = len(by) - 1
     certain = [op for op in adds if op.outcome is Outcome.OK]
-    # After the places there is room for all.
+    # Any number of additions fit after the last position.
     roomy_after, roomy_by = (bounds[:-1] + bounds[-1:] * (len(certain) + 1) for bounds in (after, by))
     with_certain = _matched(certain, roomy_after, roomy_by)
     if len(with_certain) < len(certain):
@@ -147,7 +144,7 @@ def _ordered(
     by: list[float],
     silent: Sequence[Operation],
 ) -> list[Operation]:
-    """The additions in places by their returns, and the reads between them."""
+    """Order the additions by earliest return and interleave the reads."""
     places = len(by) - 1
     behind = len(chosen) - places
     final = _matched(chosen, after[:-1] + after[-1:] * behind, by[:-1] + by[-1:] * behind)

@@ -1,17 +1,15 @@
-"""Shared by queues and stacks: the operations on each value, and those that found the collection empty.
+"""Group a collection's operations by value, and check the operations that found it empty.
 
-Theory of operation
--------------------
-In every order a value is inside between the first return and the last call of its operations (``Passage.known``,
-``Passage.until``). An operation that found the collection empty needs an instant of its interval at which no value is
-certainly inside. One such instant for each of them is enough: every value then has either all its calls by that
-instant, or all its returns from it on. The values of the first kind go before the operation, the others after it.
+In every linearization a value is present between the first return and the last call of its operations
+(``Passage.known``, ``Passage.until``). An operation that found the collection empty needs an instant at which no value
+is certainly present. One such instant is enough: values with all their calls by then precede the operation, and the
+others, whose returns are all still ahead, follow it.
 
-A value may be put in again, if it had certainly been taken before the second call: then each operation on it belongs to
-one of the two for certain. That does not hold after a take of this value with an unknown outcome, which may get either.
+A value may be put again if it was certainly taken before the second put was called, because each operation then belongs
+to exactly one lifetime. This does not hold after a take of that value with an unknown outcome.
 
-An operation that took something and whose answer nobody saw may have taken any value that no answer shows to be taken
-(``unanswered``), or nothing, or it never happened. Each collection has its own way to tell which.
+A take without a response (``unanswered``) may have removed any value not reported as taken, or nothing. Each
+collection's check resolves this in its own way.
 """
 
 from __future__ import annotations
@@ -38,14 +36,14 @@ class Verbs(NamedTuple):
 
 
 class Passage:
-    """The operations on one value of a collection.
+    """The lifetime of one value in a collection.
 
-    ``take``   None if no operation took it.
-    ``looks``  the peeks that returned it.
-    ``asked``  the last call among the take and the looks; never if nothing took the value.
-    ``gone``   the first return among the take and the looks.
-    ``known``  the instant by which the value had certainly been put in.
-    ``until``  the instant before which the value had certainly not been taken out.
+    - ``take``: the operation that removed it, if any.
+    - ``looks``: the peeks that returned it.
+    - ``asked``: the last call among the take and the peeks; ``NEVER`` without a take.
+    - ``gone``: the first return among the take and the peeks.
+    - ``known``: the instant by which the value had certainly been put.
+    - ``until``: the instant before which it had certainly not been taken.
     """
 
     __slots__ = ("asked", "gone", "known", "looks", "put", "take", "until", "value")
@@ -63,7 +61,7 @@ class Passage:
         self.until: float = asked if asked > put.call else put.call
 
     def taken_by(self, take: Operation) -> Passage:
-        """The same with another take."""
+        """Return a copy with a different take."""
         return Passage(self.put, take, self.looks)
 
     def operations(self) -> list[Operation]:
@@ -71,15 +69,14 @@ class Passage:
 
 
 def value_of(op: Operation, verbs: Verbs) -> Hashable:
-    """The value that an operation put in, took or saw."""
+    """Return the value that an operation put, took or peeked."""
     value: Hashable = op.input[1] if op.input[0] == verbs.puts else op.output
     return value
 
 
 class Gathered(NamedTuple):
-    """The values of a history, and the operations that found the collection empty. ``fault`` is a contradiction about
-    one value alone; such values are left out. ``unanswered``: the takes of unknown outcome and value, by their calls.
-    """
+    """A history grouped by value. ``empty``: operations that found the collection empty. ``fault``: a contradiction
+    within one value; such values are omitted. ``unanswered``: takes of unknown outcome and value, in call order."""
 
     passages: list[Passage]
     empty: list[Operation]
@@ -89,8 +86,8 @@ class Gathered(NamedTuple):
 
 @collector_paused()
 def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], None]) -> Gathered | None:
-    """The operations on each value; None if a value is put in twice, if a take certainly happened and its value is not
-    known, or if one of unknown outcome has a return."""
+    """Group operations by value. Return None if a value is put while it may be present, a certain take or peek has an
+    unknown value, or a take of unknown outcome has a return."""
     puts: dict[Hashable, Operation] = {}
     takes: dict[Hashable, Operation] = {}
     looks: dict[Hashable, list[Operation]] = defaultdict(list)
@@ -156,7 +153,7 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
 def _passage(
     value: Hashable, put: Operation | None, take: Operation | None, looks: list[Operation], verbs: Verbs
 ) -> Passage | Refused | None:
-    """The operations on one value, or their contradiction; None if nothing shows that it was ever inside."""
+    """Return one value's lifetime or its contradiction, or None if nothing shows that it was ever present."""
     is_taken = take is not None and take.outcome is OK
     if is_taken and not looks and put is not None and take is not None and put.call <= end(take):  # most values
         return Passage(put, take)
@@ -176,10 +173,10 @@ def _passage(
 
 
 def bare_instants(passages: Iterable[Passage], empty: list[Operation]) -> list[tuple[float, Operation]] | Refused:
-    """For each operation that found the collection empty a possible instant, sorted by these instants."""
+    """Find an instant for each operation that found the collection empty; return them sorted, or a contradiction."""
     if not empty:
         return []
-    spans: list[tuple[float, float]] = []  # when some value was certainly inside, without the ends
+    spans: list[tuple[float, float]] = []  # open intervals in which some value was certainly present
     for passage in sorted((p for p in passages if p.known < p.until), key=lambda p: p.known):
         if spans and passage.known < spans[-1][1]:
             spans[-1] = (spans[-1][0], max(spans[-1][1], passage.until))
@@ -197,8 +194,8 @@ def bare_instants(passages: Iterable[Passage], empty: list[Operation]) -> list[t
 
 
 class _Shown(NamedTuple):
-    """A value that was inside from ``known`` to ``until``, as the operations in ``by`` show. ``stays``: no answer shows
-    that it was taken."""
+    """A value that the operations in ``by`` prove present from ``known`` to ``until``. ``stays``: not reported as
+    taken."""
 
     passage: Passage
     known: float
@@ -212,7 +209,7 @@ def _shown(passage: Passage) -> _Shown:
         return _Shown(passage, passage.known, passage.until, frozenset(), True)
     told = [*passage.looks, passage.take]
     first, last = min(told, key=end), max(told, key=by_call)
-    # A reply with the value already shows that it was put in: the core does not need that operation.
+    # A response with the value already proves the put, so the core can omit it.
     by = frozenset((first, last) if end(first) < end(passage.put) else (last,))
     return _Shown(passage, min(end(passage.put), end(first)), last.call, by, False)
 
@@ -223,9 +220,9 @@ def not_empty(
     name: str,
     by_themselves: Callable[[list[Passage], Operation], tuple[Operation, ...]],
 ) -> Contradiction | None:
-    """The contradiction between ``op``, which found the collection empty, and as few values as possible that were
-    inside at that time; None if there are no such values. ``by_themselves`` names the operations if one of the values
-    was not taken."""
+    """Build the contradiction between ``op``, which found the collection empty, and the fewest values present
+    throughout it, or return None. ``by_themselves`` selects the operations to report if one of the values was never
+    taken."""
     inside = [_shown(passage) for passage in passages]
     chain: list[_Shown] = []
     instant: float = op.call
@@ -233,7 +230,7 @@ def not_empty(
         covering = [shown for shown in inside if shown.known < instant < shown.until]
         if not covering:
             return None
-        # A value that was taken is the better proof: that one stays depends on what all the others took.
+        # Prefer a value that was taken: proving that one stayed depends on all other takes.
         chain.append(max(covering, key=lambda shown: (min(shown.until, end(op) + 1), not shown.stays)))
         instant = chain[-1].until
     values = ", then ".join(f"{literal(shown.passage.value)} of operation {shown.passage.put.index}" for shown in chain)

@@ -1,22 +1,15 @@
-"""The staircase of a log: its length over time, as far as the operations tell it.
+"""Compute the report's step plot of a log's length over time.
 
-Theory of operation
--------------------
-A log only grows, so its history is one rising line of steps: position p is written at some instant. Operations bound
-that instant from both sides (``linearizability.log.bounds``): it cannot have been written before ``earliest[p]``, and
-certainly was by ``latest[p]``. Drawn over time, the log is *possibly* as long as the last p with earliest[p] <= t and
-*certainly* as long as the last p with latest[p] <= t, and the true line runs between the two. If several operations
-asked for the same entry, as when a client repeats a transaction, it was written for the first.
+Position p is written between ``earliest[p]`` and ``latest[p]`` (``linearizability.log.bounds``). At time t the log is
+*possibly* as long as the last p with earliest[p] <= t, and *certainly* as long as the last p with latest[p] <= t; the
+true length lies between these two lines. Reads are marks at the length they observed, and a mark outside the band is
+impossible. If several operations requested the same entry, as in a retried transaction, the first counts.
 
-*The verdict is the checker's.* Two bounds that contradict each other would make the lines cross: the log is then
-certainly longer than is possible. But the picture is less exact than the check: it ignores what a model allows beyond
-lengths, and the check may have found nothing, or not have ended. So the lines cross only where the operations that the
-verdict names contradict each other by themselves; everywhere else they meet.
+Conflicting bounds would make the lines cross. The plot is less exact than the checker, which may also have found
+nothing or not finished, so the lines cross only where the operations named by the verdict conflict, and otherwise just
+meet.
 
-Reads are marks at the length that they saw. A mark above or below the band cannot be true.
-
-``Stairs`` holds this for one log. The claims about logs come from the model (``Model.logs``). If their contents
-contradict each other, the first position of each message counts: the picture is about time.
+The claims come from ``Model.logs``. If they disagree on a message's position, the first is used.
 """
 
 from __future__ import annotations
@@ -31,23 +24,23 @@ from linearizability.log.content import shown_messages
 from linearizability.report.formatting import shortened, visible
 
 LOGS_MAX = 24
-"""Logs that a page offers: those of the contradiction, and then the longest."""
+"""Maximum logs per page: those in the contradiction first, then the longest."""
 
 POINTS_MAX = 1_000_000
-"""Positions and marks on one page: beyond, no further log is added."""
+"""Maximum positions and marks per page; logs that exceed it are skipped, except the first."""
 
 TOLD_MAX = 2_000_000
-"""If reads show more messages than this, only the positions in the replies of appends are used."""
+"""If reads return more messages than this, only the positions returned by appends are used."""
 
 BEYOND = 20
-"""The most positions drawn beyond the number of appends, for claims of a greater length."""
+"""Maximum positions drawn beyond the number of appends, for claims of a greater length."""
 
 NAME_COLUMNS = 60
 
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """An operation that met a log of ``least`` to ``most`` entries; ``most`` None: no upper bound."""
+    """An operation that observed a length from ``least`` to ``most`` (None if unbounded)."""
 
     index: int
     least: int
@@ -56,9 +49,8 @@ class Look:
 
 @dataclass(frozen=True, slots=True)
 class Stairs:
-    """One log. Entry p - 1 of ``earliest`` and ``latest`` is about position p; None: not bounded on that side.
-
-    ``appends``: operation and position of those whose position is known."""
+    """The plot of one log. Entry p - 1 of ``earliest`` and ``latest`` bounds position p (None if unbounded).
+    ``appends`` holds (operation index, position) for each append whose position is known."""
 
     name: str
     earliest: tuple[int | None, ...]
@@ -72,7 +64,7 @@ class Stairs:
 
     @property
     def crosses(self) -> bool:
-        """Whether there is a stretch of time at which no length is possible."""
+        """Whether no length is possible at some time."""
         both = zip(self.earliest, self.latest, strict=True)
         return any(early is not None and late is not None and early > late for early, late in both)
 
@@ -82,8 +74,8 @@ class Stairs:
 
 
 def stairs_of(name: str, claims: Claims, core: Collection[int] | None = None) -> Stairs:
-    """The staircase of one log. ``core``: indices of the operations that the verdict names: the lines cross where these
-    contradict each other, and nowhere else. None: the lines cross wherever any two operations do."""
+    """Build the plot of one log. The lines cross only where the operations with indices in ``core`` conflict, or, if
+    ``core`` is None, wherever any operations do."""
     position_of = _positions(claims)
     claimed = max([*position_of.values(), *(look.least for look in claims.observations)], default=0)
     size = min(claimed, len(claims.appends) + BEYOND)
@@ -111,11 +103,11 @@ def stairs_of(name: str, claims: Claims, core: Collection[int] | None = None) ->
 
 
 _Lines: TypeAlias = tuple[Sequence[int], Sequence[int]]
-"""For each position the earliest and the latest instant at which it can have been written; both rise."""
+"""The earliest and latest write time of each position; both are nondecreasing."""
 
 
 def _lines(size: int, appends: Sequence[tuple[Append, int]], looks: Sequence[Observation]) -> _Lines:
-    """The lines for positions 1 to ``size`` that follow from these operations."""
+    """Compute the lines for positions 1 to ``size`` from these operations."""
     bounds = Bounds(size)
     called: dict[int, int] = {}
     for append, position in appends:
@@ -134,8 +126,8 @@ def _lines(size: int, appends: Sequence[tuple[Append, int]], looks: Sequence[Obs
 
 
 def _crossing_only_as(named: _Lines, earliest: Sequence[int], latest: Sequence[int]) -> _Lines:
-    """The two lines, brought together where they cross and those of ``named`` do not. Both still rise, because the
-    greater and the smaller of two rising lines rise."""
+    """Make the lines meet where they cross and those of ``named`` do not. Pointwise minima and maxima keep them
+    nondecreasing."""
     possible = [min(early, max(late, own)) for early, late, own in zip(earliest, latest, named[0], strict=True)]
     certain = [max(late, min(early, own)) for early, late, own in zip(possible, latest, named[1], strict=True)]
     return possible, certain
@@ -151,9 +143,8 @@ def _positions(claims: Claims) -> dict[Hashable, int]:
 
 
 def chosen(logs: Mapping[str, Claims], core: Iterable[int]) -> list[Stairs]:
-    """The staircases that a page shows: first of the logs with operations of the core, then of the longest.
-
-    ``core``: the indices of the operations that the verdict names; none if it is not ``invalid``."""
+    """Select the plots for a page: logs with operations in ``core`` first, then the longest. ``core`` holds the indices
+    of the operations named by an invalid verdict."""
     named = set(core)
 
     def is_of_core(claims: Claims) -> bool:
@@ -177,11 +168,10 @@ def chosen(logs: Mapping[str, Claims], core: Iterable[int]) -> list[Stairs]:
 def packed(
     found: Sequence[Stairs], position_of: Mapping[int, int], ticks: Callable[[int], int]
 ) -> list[dict[str, Any]]:
-    """The staircases as the scripts read them. ``position_of`` is the position of an operation on the page, by its
-    index.
+    """Encode plots for the page's scripts. ``position_of`` maps an operation's index to its position on the page.
 
-    ``earliest`` and ``latest`` are differences; ``free`` positions at the beginning have no earliest instant, those
-    after the end of ``latest`` no latest one. Times rise from position to position. In ``most`` -1 is no bound.
+    ``earliest`` and ``latest`` are nondecreasing times, delta-encoded. The first ``free`` positions have no earliest
+    time, and those past the end of ``latest`` have no latest time. In ``most``, -1 means unbounded.
     """
     return [
         {
