@@ -1,22 +1,17 @@
-"""The words in which a specification is written: actions that name their guards, and kinds of properties.
+"""Building blocks shared by all specifications: disabled actions and the kinds of properties.
 
-Theory of operation
--------------------
-A specification is five functions over plain values, the same five in each of its modules:
+A specification is a module with five functions over plain values:
 
-    initial(constants)                the states in which everything may begin
-    actions(constants, state)         every action that is enabled there, in an order that is always the same
-    step(constants, state, action)    the one state that follows; raises ``Disabled``, naming the guard
+    initial(constants)                the initial states
+    actions(constants, state)         every enabled action, in a deterministic order
+    step(constants, state, action)    the successor state; raises ``Disabled``, naming the guard
     properties(constants)             what must hold, each with a name and its source
-    within(constants, state)          None within the bounds; else the name of a bound that this state is beyond
+    within(constants, state)          None within the bounds; else the name of a bound that the state exceeds
 
-``constants`` say how many servers there are, which features are on and where the bounds lie. An action has a name, and
-its arguments hold everything that is left to chance, such as which message arrives. So ``step`` is a function: the same
-state and action always give the same next state. States and actions are hashable, compare by value, and have the same
-``repr`` in every process. (NamedTuples of different classes are equal if their fields are. Values of different classes
-that can occur in the same place therefore need a field that tells them apart.)
-
-This module holds what all specifications share. It explores nothing.
+``constants`` set the number of servers, the enabled features and the bounds. An action has a name, and its arguments
+hold every nondeterministic choice, such as which message arrives, so ``step`` is deterministic. States and actions are
+hashable, compare by value, and have the same ``repr`` in every process. NamedTuples of different classes are equal if
+their fields are, so classes that can occur in the same place need a field that distinguishes them.
 """
 
 from __future__ import annotations
@@ -26,7 +21,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 
 class Disabled(Exception):
-    """The action cannot be taken in this state; the message is the guard that failed, in words."""
+    """The action is not enabled in this state. The message describes the guard that failed."""
 
 
 class Always(NamedTuple):
@@ -112,7 +107,7 @@ Property: TypeAlias = (
 
 
 def orders_of(kinds: Sequence[Hashable]) -> Iterator[tuple[int, ...]]:
-    """All ways to rename 1, 2, ... in which each number gets the name of one of its own kind; the identity first."""
+    """Yield every permutation of 1, 2, ... that maps each number to one of the same kind, the identity first."""
 
     def extended(names: tuple[int, ...]) -> Iterator[tuple[int, ...]]:
         if len(names) == len(kinds):

@@ -1,51 +1,44 @@
-"""The chat service as one sequential object: what every client may see, and nothing about how.
+"""Sequential specification of the chat service: the behavior that clients may observe.
 
-Theory of operation
--------------------
-The service is a *directory* of users and a set of *chats*. A chat is an append-only log of messages with dense sequence
-numbers 1, 2, 3 ... Everything that changes a chat is a message of that log: message 1 is its creation (kind
-``create``), joining and leaving are messages (``join``, ``leave``), and what people write is a message (``text``). A
-reply, an edit, a deletion or a reaction is a message *about* another one: its text begins with the number of that
-message. Whatever is done to a user of the chat is also a message: its text is the id of the user. The state of a chat
-is therefore a function of the length of its log, and that length is what every reply about the chat carries as
-``as_of``, rejections included. A client finds gaps by comparing integers, and a checker knows at which instant of the
-log each reply was decided.
+The service is a *directory* of users and a set of *chats*. A chat is an append-only log of messages numbered 1, 2, 3
+... without gaps. Every change to a chat is a message: its creation (``create``, message 1), ``join``, ``leave`` and
+``text``. A reply, edit, deletion or reaction is a message *about* another, and its text begins with that message's
+number. An action on a user is a message whose text is the user's id. A chat's state is therefore a function of its log
+length, which every response about the chat carries as ``as_of``, rejections included. Clients use it to detect gaps,
+and checkers to locate each response in the log.
 
-*Roles.* A chat has one owner, at first its creator, and any number of moderators. They may remove people, take
-invitations back, delete messages of others, give the chat another name or a topic, and make it private. ``Manage``
-works only on users with a lower role than the actor's, and only the owner gives roles. A moderator who leaves loses the
-role. The owner stays the owner, and may always come back.
+``apply(state, command)`` is the whole specification. It is total: a command that cannot be executed returns
+``Rejected(reason, as_of)`` and changes nothing but the stored responses and log time. Values are NamedTuples, tuples
+and frozensets, so they are hashable, comparable and suitable for symbolic execution.
 
-*Deletions* empty the text of a message, and of its edits, from then on: in the state, and so in everything that is made
-of it. A deleted message cannot be edited.
+*Roles.* A chat has one owner, initially its creator, and any number of moderators. They may remove members, revoke
+invitations, delete others' messages, change the name or topic, and make the chat private. ``Manage`` applies only to
+users with a lower role than the actor's, and only the owner assigns roles. A moderator who leaves loses the role. The
+owner keeps the role and may always rejoin.
 
-*Direct chats* are those of two people, or of one with itself. There is one for each pair, whichever of the two opens
-it. Nobody joins it or leaves it, and as it has no owner, nothing can be changed in it.
+*Deletion* erases the text of a message and its edits from the state, and so from everything derived from it afterward.
+A deleted message cannot be edited.
 
-``apply(state, command)`` is the whole specification. It is total: a command that cannot be carried out is answered
-``Rejected(reason, as_of)`` and changes nothing but the table of answers.
+*Direct chats* are between two users, or a user and themselves. There is one per pair, whichever user opens it. Nobody
+can join or leave it, and it has no owner, so its settings cannot change.
 
-*Lengths are for members.* A reply is decided, and kept, with the length of the chat, but a caller that may not read the
-chat must not learn it. ``told(state, command, reply)`` is the reply as the caller gets it. It depends on nothing but
-the log up to ``as_of``, so that a repeated command gets the same reply however much has happened since.
+*Only members learn the length.* A response is computed and stored with the chat's length, which a caller without read
+access must not learn. ``told(state, command, reply)`` returns the response that the caller sees. It depends only on the
+log up to ``as_of``, so a retry gets the same response whatever has happened since.
 
-*Transactions.* Each writing command carries a transaction id chosen by the client. The first answer to it is kept,
-and the same command with the same id gets that answer again without any effect: a client whose reply was lost may
-retry for as long as it likes. The same id with another body is rejected (``transaction-reused``). Ids are scoped: by
-actor and chat for commands on a chat, by actor for the creation of a chat, by username for the creation of a user.
-Answers expire by log time, ``RETENTION_MS`` after they were given.
+*Transactions.* Each write carries a transaction id chosen by the client. Its first response is stored, and a retry with
+the same id and body returns that response with no further effect. The same id with another body is rejected
+(``transaction-reused``). Ids are scoped by actor and chat for commands on a chat, by actor for creating a chat, and by
+username for creating a user. Stored responses expire after ``RETENTION_MS`` of log time.
 
-*Log time* counts what has passed between the stamps of successive commands, and no command moves it by more than
-``LOG_TIME_STEP_MS``. Any time beyond that is never counted: the log cannot tell a long silence from a leader whose
-clock is ahead, and an answer that is kept longer does no harm. So a leader whose clock is a day, or a century, ahead
-shortens the retention of an answer by one step at most. Time that a stamp has shown is not counted again: only a clock
-that is further ahead still can take the next step.
+*Log time* advances by the time between the stamps of successive commands, but at most ``LOG_TIME_STEP_MS`` per command.
+The excess is never counted: the log cannot distinguish a long idle period from a leader whose clock is ahead, and
+keeping a response longer is harmless. A clock that is ahead by any amount thus shortens retention by at most one step;
+only a still later stamp advances log time again.
 
-*Stamps.* The service's only sources of non-determinism, the clock and the generation of ids, enter as data: the
-leader stamps each writing command with ``proposed_id``, a Snowflake id whose upper bits are milliseconds. The id
-given out is ``max(last id + 1, proposed_id)``, so that ids grow in the order of the log whatever the clocks do.
-
-Values are NamedTuples, tuples and frozensets: hashable, comparable, and open to symbolic execution.
+*Stamps.* The only sources of nondeterminism, the clock and id generation, enter as data: the leader stamps each write
+with ``proposed_id``, a Snowflake id whose upper bits are milliseconds. The assigned id is ``max(last id + 1,
+proposed_id)``, so ids increase in log order regardless of clocks.
 """
 
 from __future__ import annotations
@@ -151,28 +144,28 @@ ID_MAX = 2**63 - 1
 """No user, chat or message has a greater id."""
 
 TIME_SHIFT = 22
-"""Snowflake ids: the milliseconds stand above 10 bits of group and 12 bits of sequence."""
+"""Position of the milliseconds in a Snowflake id, above 10 bits of group and 12 bits of sequence."""
 
 RETENTION_MS = 24 * 60 * 60 * 1000
-"""How long, in log time, the first answer to a transaction is remembered: longer than any client retries."""
+"""How long a stored response is kept, in log time; longer than any client retries."""
 
 LOG_TIME_STEP_MS = 60 * 60 * 1000
-"""The most by which one command moves log time: far below the retention, and longer than a busy service is silent."""
+"""Maximum advance of log time per command; far below the retention, and above a busy service's idle periods."""
 
 NEW_CHATS = "chats"
-"""The scope of transactions that create a chat: no chat id, whatever ids clients make up."""
+"""Scope of transactions that create a chat. It cannot collide with any chat id that a client sends."""
 
 
 # --- the specification -----------------------------------------------------------------------------------------
 
 
 def initial() -> State:
-    """No users, no chats."""
+    """Return the state with no users and no chats."""
     return State()
 
 
 def apply(state: State, command: Command) -> tuple[State, Reply]:
-    """Carry out one command. Total and pure; a query returns the state it was given."""
+    """Apply one command. Total and pure; a query returns the state unchanged."""
     if isinstance(command, Query):
         return state, query(state, command)
 
@@ -191,7 +184,7 @@ def apply(state: State, command: Command) -> tuple[State, Reply]:
 
 
 def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
-    """Carry out a writing command that was not answered before."""
+    """Apply a write that has no stored response."""
     if isinstance(command, CreateUser):
         if command.username in state.closed_names or any(u.username == command.username for u in state.users):
             return state, Rejected("username-taken", len(state.users))
@@ -278,7 +271,7 @@ def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
 
 
 def manage(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
-    """Do something to a user of a chat, for one of its members."""
+    """Apply a member's ``Manage`` command to another user."""
     kind, user = command.kind, command.user_id
     rank, is_member = rank_of(chat, command.actor), user in chat.members
     if rank <= rank_of(chat, user) or (kind in ROLES and rank < 2):
@@ -320,7 +313,7 @@ def post(
 
 
 def empty(state: State, chat_id: int, seq: int) -> State:
-    """The state without the text of one message, and without those of its edits. All keep their places."""
+    """Erase the text of a message and its edits. The messages keep their positions."""
     chat = chat_of(state, chat_id)
     messages = tuple(
         m._replace(text=without_text(m.kind, m.text))
@@ -333,17 +326,17 @@ def empty(state: State, chat_id: int, seq: int) -> State:
 
 
 def is_deleted(message: Message) -> bool:
-    """Whether nothing is left of the text."""
+    """Return whether the message's text has been erased."""
     return message.text == without_text(message.kind, message.text)
 
 
 def without_text(kind: str, text: str) -> str:
-    """What is left of the text of a deleted message: the number of the one that it is about, if there is one."""
+    """Return the text that remains after deletion: the number of the referenced message, if any."""
     return text[: text.index(" ") + 1] if kind in ABOUT else ""
 
 
 def told(state: State, command: Command, reply: Reply) -> Reply:
-    """The reply as its caller gets it: ``as_of`` counts only messages of a chat that the caller may know of."""
+    """Return the response as the caller sees it, with ``as_of`` limited to the messages the caller may know of."""
     if not isinstance(command, OnChat):
         return reply
     if not isinstance(reply, Rejected | Unchanged):
@@ -352,8 +345,8 @@ def told(state: State, command: Command, reply: Reply) -> Reply:
 
 
 def known_length(chat: Chat, user_id: int, length: int) -> int:
-    """The part of a chat's ``length`` that a user may know: a member all of it, a former member the messages up to its
-    leave or removal, any other user none."""
+    """Return how much of a chat's ``length`` a user may know: all for a member, up to the leave or removal for a former
+    member, and 0 for anyone else."""
     for message in reversed(chat.messages[:length]):
         if leaver(message) == user_id:
             return message.seq
@@ -364,19 +357,19 @@ def known_length(chat: Chat, user_id: int, length: int) -> int:
 
 
 def leaver(message: Message) -> int | None:
-    """The user who is no member any more because of this message."""
+    """Return the user whose membership this message ends, or None."""
     return moved_by(message)[0] if message.kind in ("leave", "remove") else None
 
 
 def moved_by(message: Message) -> tuple[int, ...]:
-    """The users who became members of the chat, or ceased to be, by this message."""
+    """Return the users whose membership this message begins or ends."""
     if message.kind in ("create", "direct", "join", "leave"):
         return (message.author, int(message.text)) if message.kind == "direct" else (message.author,)
     return (int(message.text),) if message.kind == "remove" else ()
 
 
 def query(state: State, command: Query) -> Reply:
-    """Answer a question; nothing changes."""
+    """Answer a query."""
     if isinstance(command, FindUser):
         return Users(tuple(u for u in state.users if u.username == command.username), len(state.users))
     if isinstance(command, LookUpUsers | ListChats) and not user_exists(state, command.actor):
@@ -407,7 +400,7 @@ def user_exists(state: State, user_id: int) -> bool:
 
 
 def chat_of(state: State, chat_id: int) -> Chat:
-    """The chat with this id, or an empty one that stands for a chat that does not exist (``as_of`` 0)."""
+    """Return the chat with this id, or an empty placeholder (``as_of`` 0) if there is none."""
     for chat in state.chats:
         if chat.chat_id == chat_id:
             return chat
@@ -415,28 +408,28 @@ def chat_of(state: State, chat_id: int) -> Chat:
 
 
 def summary_for(user_id: int, chat: Chat) -> ChatSummary:
-    """The chat as one of its members sees it in a list."""
+    """Return the chat's entry in a member's chat list."""
     return ChatSummary(chat.chat_id, chat.name, chat.as_of, chat.topic, other_in(chat, user_id))
 
 
 def other_in(chat: Chat, user_id: int) -> int:
-    """The other user of a direct chat, or the user itself if it is alone there; 0 for any other chat."""
+    """Return the other user of a direct chat (the same user in a chat with oneself), or 0 for any other chat."""
     return 0 if chat.owner else next(iter(chat.members - {user_id}), user_id)
 
 
 def rank_of(chat: Chat, user_id: int) -> int:
-    """The rank of a user in a chat: the owner has 2, a moderator 1, anybody else 0."""
+    """Return a user's rank in a chat: 2 for the owner, 1 for a moderator, otherwise 0."""
     return 2 if user_id == chat.owner else int(user_id in chat.moderators)
 
 
 def page_of(ids: Iterable[int], page: Page | None) -> tuple[int, ...]:
-    """The ids in ascending order, as far as they are on the page."""
+    """Return the ids on the page, in ascending order."""
     ordered = tuple(sorted(ids))
     return ordered if page is None else tuple(i for i in ordered if i > page.after)[: max(page.limit, 0)]
 
 
 def refuse(state: State, actor: int, chat_id: int) -> Rejected | None:
-    """Why a command on a chat cannot even be considered, or None."""
+    """Return a rejection if the actor or the chat does not exist, otherwise None."""
     chat = chat_of(state, chat_id)
     if not user_exists(state, actor):
         return Rejected("unknown-user", chat.as_of)
@@ -446,7 +439,7 @@ def refuse(state: State, actor: int, chat_id: int) -> Rejected | None:
 
 
 def scope_of(command: Write) -> tuple[int | str, ...]:
-    """The scope of the command's transaction id: the same id in another scope is another transaction."""
+    """Return the command's transaction id with its scope. The same id in another scope is another transaction."""
     if isinstance(command, CreateUser):
         return ("user", command.username, command.txn_id)
     if isinstance(command, CreateChat | OpenDirect):
@@ -455,19 +448,19 @@ def scope_of(command: Write) -> tuple[int | str, ...]:
 
 
 def body_of(command: Write) -> Write:
-    """The command as the client meant it: without the stamp, which differs between attempts."""
+    """Return the command without its stamp, which differs between retries."""
     return command._replace(proposed_id=0)
 
 
 def as_of_subject(state: State, command: Write) -> int:
-    """The sequence number of what the command is about: its chat, or the directory."""
+    """Return the ``as_of`` of the command's subject: its chat or the directory."""
     if isinstance(command, CreateUser | CreateChat | OpenDirect):
         return len(state.users)
     return chat_of(state, command.chat_id).as_of
 
 
 def advance(state: State, stamp_ms: int) -> State:
-    """Move log time on, by a step at most and never back, and drop the answers that it leaves too far behind."""
+    """Advance log time by at most one step, never backward, and drop expired stored responses."""
     passed_ms = max(stamp_ms - state.stamp_ms, 0)
     now_ms = state.time_ms + min(passed_ms, LOG_TIME_STEP_MS)
     kept = tuple(a for a in state.answers if a.time_ms >= now_ms - RETENTION_MS)

@@ -1,7 +1,5 @@
-"""The vocabulary of accounts: what the state holds of them, the commands and queries of clients, and the replies.
-
-``spec.chat.accounts`` says what each command means, and has all these names, too.
-"""
+"""State, commands, queries and responses for accounts. ``spec.chat.accounts`` defines their meaning and re-exports
+them."""
 
 from __future__ import annotations
 
@@ -23,12 +21,12 @@ class Session(NamedTuple):
     session_id: int
     user_id: int
     secret: str  # a digest
-    label: str  # by which the user recognises it: a device, a program
+    label: str  # identifies the device or program to the user
     opened_ms: int  # log time
-    used_ms: int  # log time, of the last use that was noted
-    scope: str = ""  # of a program's token: "read", or "write", which reads, too
-    only_chat: int = 0  # where a program's token counts; 0: in all chats of the user
-    ends_ms: int = 0  # log time at which a program's token ends; 0: never
+    used_ms: int  # log time of the last recorded use
+    scope: str = ""  # API tokens only: "read", or "write", which includes read
+    only_chat: int = 0  # the chat that an API token is limited to; 0: all of the user's chats
+    ends_ms: int = 0  # log time at which an API token expires; 0: never
 
 
 class State(NamedTuple):
@@ -36,7 +34,7 @@ class State(NamedTuple):
     passwords: tuple[Password, ...] = ()
     sessions: tuple[Session, ...] = ()  # in the order of their ids
     administrators: frozenset[int] = frozenset()  # user ids
-    claim: str = ""  # a digest of the secret that makes the first administrator; empty: there is none to be made
+    claim: str = ""  # digest of the secret that makes the first administrator; empty: no claim is pending
     personal: personal.State = personal.State()
     is_registration_closed: bool = False  # for all but administrators
 
@@ -50,7 +48,7 @@ class State(NamedTuple):
 
 
 class Register(NamedTuple):
-    """Create a user that has a password. A repetition does not set another one."""
+    """Create a user with a password. A retry does not change the password."""
 
     txn_id: str
     username: str
@@ -69,26 +67,26 @@ class LogIn(NamedTuple):
 
 
 class MakeToken(NamedTuple):
-    """Open a session for a program of the actor."""
+    """Create an API token: a session for one of the actor's programs."""
 
     actor: int
     secret: str
     label: str
     may_write: bool
     only_chat: int  # 0: all chats of the actor
-    lasts_ms: int  # 0: until somebody ends it
+    lasts_ms: int  # 0: until revoked
     proposed_id: int = 0
 
 
 class UseSession(NamedTuple):
-    """Note that a session is in use, though it asks for nothing that changes the state."""
+    """Record a use of a session whose requests do not otherwise change the state."""
 
     session_id: int
     proposed_id: int = 0
 
 
 class SetPassword(NamedTuple):
-    """Set a password in place of another. All other sessions of the user end."""
+    """Change the actor's password and end the actor's other sessions."""
 
     actor: int
     before: str  # the hash that the old one was checked against; empty: there is none yet
@@ -97,7 +95,7 @@ class SetPassword(NamedTuple):
 
 
 class ResetPassword(NamedTuple):
-    """Set a new password for a user who has forgotten the old one. All sessions of the user end. For administrators."""
+    """Set a user's password without the old one, and end all of the user's sessions. For administrators."""
 
     actor: int
     user_id: int
@@ -106,11 +104,11 @@ class ResetPassword(NamedTuple):
 
 
 class CloseAccount(NamedTuple):
-    """Close the actor's account. Administrators close that of anybody."""
+    """Close the actor's account. Administrators may close any account."""
 
     actor: int
     user_id: int
-    password: str  # the hash that the actor's password was checked against; of no meaning for the account of another
+    password: str  # the hash that the actor's password was checked against; ignored for another user's account
     proposed_id: int = 0
 
 
@@ -123,8 +121,8 @@ class DeleteChat(NamedTuple):
 
 
 class ForgetTexts(NamedTuple):
-    """Empty what a user has written, as far as it comes soon after the message ``after``. For the user itself, and for
-    administrators, also when the account is closed."""
+    """Erase a user's texts in the next batch of messages after the id ``after``. Allowed for that user and for
+    administrators, who may also do it after the account is closed."""
 
     actor: int
     user_id: int
@@ -141,14 +139,14 @@ class EndSession(NamedTuple):
 
 
 class EndOtherSessions(NamedTuple):
-    """End all sessions of the actor but the one in which this is asked."""
+    """End all of the actor's sessions except the current one."""
 
     actor: int
     proposed_id: int = 0
 
 
 class SetAdministrator(NamedTuple):
-    """Make a user an administrator, or end that."""
+    """Grant or revoke the administrator role."""
 
     actor: int  # anybody as long as there is no administrator, then one of them
     user_id: int
@@ -157,7 +155,7 @@ class SetAdministrator(NamedTuple):
 
 
 class SetRegistration(NamedTuple):
-    """Close registration, or open it again. For administrators, who may register users all the time."""
+    """Close or reopen registration. For administrators, who can always register users."""
 
     actor: int
     is_open: bool
@@ -165,7 +163,7 @@ class SetRegistration(NamedTuple):
 
 
 class AskForSessions(NamedTuple):
-    """The first command of a new group that others can reach."""
+    """Require sessions. The first command of a new cluster that others can reach."""
 
     claim: str
     proposed_id: int = 0
@@ -198,7 +196,7 @@ class ListSessions(NamedTuple):
 
 
 class MayOperate(NamedTuple):
-    """Whether the actor may change the group of servers, and copy what it has stored."""
+    """Whether the actor may change the cluster's membership and copy its data."""
 
     actor: int
 
@@ -224,7 +222,7 @@ AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | MayOperate
 
 
 class InSession(NamedTuple):
-    """A command that is carried out only if the session is open and belongs to the command's actor."""
+    """A command that is applied only if the session is open and belongs to the command's actor."""
 
     session_id: int
     command: chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery
@@ -244,11 +242,11 @@ class SessionOpened(NamedTuple):
 
 
 class Done(NamedTuple):
-    """The state is as the command wants it, whether that changed anything or not."""
+    """The state is as the command requested, whether or not anything changed."""
 
 
 class DoneInPart(NamedTuple):
-    """Ask again for the rest. ``next`` is the ``after`` for the next ``ForgetTexts``."""
+    """Partial completion: repeat the command for the rest. ``next`` is the ``after`` of the next ``ForgetTexts``."""
 
     next: int
 

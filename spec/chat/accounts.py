@@ -1,45 +1,42 @@
-"""Accounts, sessions and administrators: which commands the chat service accepts from a client.
+"""Specification of accounts, sessions and administrators: which commands the chat service accepts.
 
-Theory of operation
--------------------
-An *account* is a user with a password. Logging in with the password opens a *session*. A command that names a session
-(``InSession``) is carried out only while that session is open. ``apply(state, command)`` is the whole specification;
-``spec.chat`` says what an accepted command does.
+An *account* is a user with a password. Logging in opens a *session*, and an ``InSession`` command is applied only while
+its session is open. ``apply(state, command)`` is the whole specification; ``spec.chat`` defines what an accepted
+command does.
 
-*A session ends at all nodes at once.* Sessions are part of the replicated state. Each command is judged on the state at
-its own place in the log, and each query on the state that it reads. So every request after the end of a session is
-refused, at every node.
+*A session ends on all nodes at once.* Sessions are replicated state. Each command is checked against the state at its
+log position and each query against the state it reads, so every node rejects every request after a session ends.
 
-*Secrets.* The state holds no password and no token, only values to check them against: ``password`` is the hash of a
-password, ``secret`` a digest of the secret in a token. Hashes are slow and salted, so a node checks the password before
-it proposes the command, and the command names the hash that was used. It is refused if the hash has changed since.
+*Secrets.* The state holds no passwords or tokens: ``password`` is a password hash and ``secret`` a digest of a token's
+secret. Hashes are slow and salted, so a node verifies the password before proposing the command, which names the hash
+that was used. The command is rejected if the hash has changed since.
 
-*Administrators.* Trial groups, and groups older than accounts, trust the user id that a command names. That ends with
-the first administrator, for good, since the last one cannot be removed. Any other new group begins with
-``AskForSessions`` and needs sessions from then on. Its first administrator is the user that presents the *claim*, a
-secret that the node which founded the group has written down.
+*Administrators.* Development clusters, and clusters that predate accounts, trust the user id in a command. This ends
+permanently with the first administrator, since the last one cannot be removed. Any other new cluster begins with
+``AskForSessions`` and requires sessions from then on. Its first administrator is the user who presents the *claim*, a
+secret written down by the node that bootstrapped the cluster.
 
-*Registration* is open to everybody who reaches a node, until an administrator closes it. From then on only
-administrators register users, in their sessions. A repeated registration gets its first answer all the same.
+*Registration* is open to anyone who can reach a node until an administrator closes it. Then only administrators can
+register users, from their sessions. A retried registration still gets its stored response.
 
-*Tokens of programs.* ``MakeToken`` opens a session that may do a part of what its user may: read, or read and write,
-in all of the user's chats or in one. Nothing that is asked in it changes passwords, sessions or administrators. It does
-not end when idle, since a program may have nothing to say for months.
+*API tokens.* ``MakeToken`` opens a session with limited rights: read, or read and write, in one or all of the user's
+chats. It cannot change passwords, sessions or administrators. It has no idle timeout, since a program may be silent for
+months.
 
-*Closed accounts.* Closing an account removes all that the state holds of the user: name, password, sessions, and the
-answers to the creation of a user of this name. The user leaves its chats, and those that it owns get another owner. Its
-messages stay there, with an id that no user has any more. Nobody gets the name again, because people would take the new
-user for the old one, and old texts mention it. The service keeps a digest of the name for that.
+*Closing an account* removes everything stored about the user: name, password, sessions, and the stored responses for
+creating a user of that name. The user leaves its chats, and those it owns get a new owner. Its messages remain, with an
+id that no longer belongs to a user. The name is never reused, because people would mistake the new user for the old one
+and old texts mention it; the service keeps a digest of the name for this purpose.
 
-*Deletions.* A chat is deleted with all its messages, and a user may delete all that it has written. Both are done in
-parts of a bounded size, one command for each, so that no chat is too long: the caller repeats the command until the
-reply is ``Done``. The first part removes all members from the chat, and nobody can join it any more.
+*Deletion.* A chat is deleted with all its messages, and users may erase everything they wrote. Both proceed in bounded
+batches, one per command, so they work for chats of any length: the caller repeats the command until it returns
+``Done``. The first batch of a chat deletion removes all members and prevents joining.
 
-*Repetitions.* These commands have no transaction ids, because carrying one out twice does no harm: the secret tells
-whether a log-in was carried out before, the hash whether a password was set.
+*Retries.* These commands are idempotent and have no transaction ids: the secret identifies a repeated login, and the
+hash a repeated password change.
 
-*Expiry* is by log time. A session ends ``IDLE_MS`` after its last use or ``LIFETIME_MS`` after it began. A use is noted
-once in ``USE_STEP_MS``, so most commands leave the session as it is.
+*Expiry* uses log time. A session ends ``IDLE_MS`` after its last use or ``LIFETIME_MS`` after it began. Use is recorded
+at most once per ``USE_STEP_MS``, so most commands leave the session unchanged.
 """
 
 from __future__ import annotations
@@ -178,12 +175,12 @@ __all__ = [
 
 
 def initial() -> State:
-    """No users, and no need for sessions."""
+    """Return the state with no users, in which sessions are not required."""
     return State()
 
 
 def apply(state: State, command: Command) -> tuple[State, Reply]:
-    """Carry out one command. Total and pure; a query returns the state it was given."""
+    """Apply one command. Total and pure; a query returns the state unchanged."""
     asked = command.command if isinstance(command, InSession) else command
     if isinstance(asked, chat.Write | AccountWrite | PersonalWrite):
         state = state._replace(chat=chat.advance(state.chat, asked.proposed_id >> chat.TIME_SHIFT))
@@ -219,7 +216,7 @@ def apply(state: State, command: Command) -> tuple[State, Reply]:
 
 
 def told(state: State, command: Command, reply: Reply) -> Reply:
-    """The reply as its caller gets it; see ``chat.told``."""
+    """Return the response as the caller sees it; see ``chat.told``."""
     asked = command.command if isinstance(command, InSession) else command
     if isinstance(asked, AccountWrite | AccountQuery | PersonalWrite | PersonalQuery):
         return reply
@@ -229,11 +226,11 @@ def told(state: State, command: Command, reply: Reply) -> Reply:
 
 
 def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, Reply]:
-    """Carry out a writing command that is allowed; ``session_id`` 0: it is not asked in a session."""
+    """Apply a write that passed the session checks. ``session_id`` is 0 outside a session."""
     if isinstance(command, Register):
         create = chat.CreateUser(command.txn_id, command.username, command.proposed_id)
         changed, reply = chat.apply(state.chat, create)
-        if isinstance(reply, UserCreated) and changed.last_id > state.chat.last_id:  # no repetition
+        if isinstance(reply, UserCreated) and changed.last_id > state.chat.last_id:  # not a retry
             state = with_password(state, reply.user_id, command.password)
         return state._replace(chat=changed), reply
 
@@ -262,7 +259,7 @@ def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, 
             return state, Rejected("unknown-user", 0)
         return without_others(with_password(state, command.user_id, command.password), command.user_id, 0), Done()
 
-    if isinstance(command, AskForSessions):  # only a group in which nothing has happened yet
+    if isinstance(command, AskForSessions):  # only in a cluster where nothing has happened yet
         if not state.chat.last_id and not state.needs_sessions:
             state = state._replace(claim=command.claim)
         return state, Done() if state.claim == command.claim else Rejected("wrong-claim", 0)
@@ -294,7 +291,7 @@ def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, 
 
 
 def query(state: State, command: AccountQuery) -> Reply:
-    """Answer a question that is allowed."""
+    """Answer a query that passed the session checks."""
     if isinstance(command, FindAccount):
         user_id = next((u.user_id for u in state.chat.users if u.username == command.username), 0)
         return Account(user_id, password_of(state, user_id)) if user_id else Rejected("unknown-user", 0)
@@ -309,14 +306,14 @@ def query(state: State, command: AccountQuery) -> Reply:
 
 
 def may_register(state: State, command: Register | chat.CreateUser, user_id: int) -> bool:
-    """Whether a user may be created now; ``user_id`` is that of the session, 0 without one."""
+    """Return whether a user may be created now. ``user_id`` is the session's user, or 0 without a session."""
     scope = chat.scope_of(chat.CreateUser(command.txn_id, command.username))
     was_answered = any(answer.scope == scope for answer in state.chat.answers)
     return not state.is_registration_closed or user_id in state.administrators or was_answered
 
 
 def set_administrator(state: State, command: SetAdministrator) -> tuple[State, Reply]:
-    """Make a user an administrator, or end that. Only a user that has a password, and so can log in, becomes one."""
+    """Grant or revoke the administrator role. Only a user with a password, who can log in, may receive it."""
     if state.needs_sessions and command.actor not in state.administrators:
         return state, Rejected("not-an-administrator", 0)
     if command.is_one:

@@ -1,4 +1,4 @@
-"""What is done when an account is closed, a chat is deleted, or a user's texts are. See ``spec.chat.accounts``."""
+"""Closing accounts, deleting chats and erasing a user's texts. See ``spec.chat.accounts``."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, 
 from spec.chat.sessions import password_of, without_others
 
 DELETED_AT_ONCE = 1000
-"""The most messages of a chat that one ``DeleteChat`` deletes."""
+"""Maximum number of messages that one ``DeleteChat`` deletes."""
 
 LOOKED_THROUGH = 10_000
-"""The messages that one ``ForgetTexts`` searches for those of the user."""
+"""Maximum number of messages that one ``ForgetTexts`` scans."""
 
 
 def close_account(state: State, command: CloseAccount) -> tuple[State, Reply]:
-    """Forget a user, who leaves its chats."""
+    """Remove a user from its chats and delete its data."""
     user_id = command.user_id
     if command.actor != user_id and state.needs_sessions and command.actor not in state.administrators:
         return state, Rejected("not-an-administrator", 0)
@@ -46,8 +46,9 @@ def close_account(state: State, command: CloseAccount) -> tuple[State, Reply]:
 
 
 def way_out(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
-    """The commands by which a member who closes its account leaves a chat. An owner first hands the chat over: to a
-    moderator if there is one, else to the oldest account. Nobody leaves a direct chat: the other user keeps it."""
+    """Return the commands by which a closing account leaves a chat. An owner first transfers the chat to the oldest
+    account among the moderators or, if there are none, the members. Nobody leaves a direct chat: the other user keeps
+    it."""
     if user_id not in subject.members or not subject.owner:
         return ()
     leave = chat.Leave(user_id, subject.chat_id, "")
@@ -78,7 +79,7 @@ def delete_chat(state: State, command: DeleteChat) -> tuple[State, Reply]:
 
 
 def forget_texts(state: State, command: ForgetTexts) -> tuple[State, Reply]:
-    """Empty what the user wrote among the next messages. They keep their places."""
+    """Erase the user's texts in the next batch of messages. The messages keep their positions."""
     if command.actor != command.user_id and command.actor not in state.administrators:
         return state, Rejected("not-an-administrator", 0)
     following = sorted(

@@ -1,17 +1,12 @@
-"""A custom service that is replicated beside the chat: the answers that its clients may get.
+"""Specification of a custom state machine that is replicated alongside the chat.
 
-Theory of operation
--------------------
-The service is a function (``Program``). It gets the rows and what is asked, may change the rows, and answers. This
-module says what the cluster adds:
+The service is a function (``Program``) that takes the rows and a request, may modify the rows, and returns a response.
+It must depend only on its arguments, because each replica calls it independently. The cluster guarantees:
 
-- a command that ends in an error changes nothing;
-- a command that is repeated under the same transaction id has no effect and gets the first answer, errors included.
-  Another command under that id is rejected. The first answers expire as those of the chat do (``spec.chat``), which is
-  left out here;
-- a query changes nothing.
-
-The program must depend on nothing but its arguments: each replica calls it by itself.
+- A command that returns an error changes nothing.
+- A retry with the same transaction id has no effect and returns the stored response, errors included. A different
+  command with that id is rejected. Stored responses expire as in ``spec.chat``, which is not modeled here.
+- A query changes nothing.
 """
 
 from __future__ import annotations
@@ -41,7 +36,7 @@ Program: TypeAlias = Callable[[Rows, str], Reply | Error]
 
 
 class Answer(NamedTuple):
-    """The first answer to a transaction."""
+    """The stored response of a transaction."""
 
     command: Command
     reply: Reply | Error
@@ -53,7 +48,7 @@ class State(NamedTuple):
 
 
 def apply(state: State, command: Command, program: Program) -> tuple[State, Reply | Error | Rejected]:
-    """Carry out a command, and answer it."""
+    """Apply a command and return the new state and the response."""
     for first, reply in state.answers:
         if first[:2] == command[:2]:
             return state, reply if first == command else Rejected("transaction-reused", 0)

@@ -1,16 +1,13 @@
-"""Search in one's own chats: what the words of a text are, and which messages a search finds.
+"""Specification of full-text search: tokenization and matching.
 
-Theory of operation
--------------------
-A search finds the texts and replies that have *all* words of the question, in any order, in chats of which the searcher
-is a member at that moment. A text that was edited has the words of its last edit, and one that was deleted has none.
+A search finds the texts and replies that contain *all* words of the query, in any order, in chats of which the user is
+currently a member. An edited text has the words of its last edit, and a deleted one has none.
 
-*Words* are what stands between spaces, punctuation and symbols. Capitals do not matter, nor do accents on Latin, Greek
-and Cyrillic letters, nor do forms that Unicode has for compatibility alone, full-width letters say. Some scripts put no
-spaces between words: Chinese, Japanese, Thai, Lao, Khmer, Burmese. There each character counts as a word. So any part
-of such a text finds it, and so does another text that has the same characters.
+Words are separated by spaces, punctuation and symbols. Matching ignores case, accents on Latin, Greek and Cyrillic
+letters, and Unicode compatibility forms such as full-width letters. In scripts without spaces (Chinese, Japanese, Thai,
+Lao, Khmer, Burmese) each character is a word, so a text matches any query made of its characters.
 
-This is a plain search that reads everything. The implementation has an index, and has to find the same.
+This module scans every message. The implementation uses an index and must return the same results.
 """
 
 from __future__ import annotations
@@ -39,7 +36,7 @@ class Hit(NamedTuple):
 
 
 def words_in(text: str) -> frozenset[str]:
-    """The words of a text, each in the one form in which it is compared."""
+    """Return the normalized words of a text."""
     plain = ACCENTS.sub("", unicodedata.normalize("NFKD", text))
     folded = unicodedata.normalize("NFC", ACCENTS.sub("", unicodedata.normalize("NFKD", plain.casefold())))
     spaced = WITHOUT_SPACES.sub(lambda found: f" {found[0]} ", folded)
@@ -47,19 +44,19 @@ def words_in(text: str) -> frozenset[str]:
 
 
 def is_part_of_a_word(character: str) -> bool:
-    """Letters, digits, and the signs that are written around letters, as vowels in Hindi."""
+    """Return whether the character is a letter, a digit or a combining mark, such as a Hindi vowel sign."""
     return character.isalnum() or unicodedata.category(character)[0] == "M"
 
 
 def search(service: chat.State, actor: int, question: str) -> tuple[Hit, ...]:
-    """All messages that the question finds, the newest first."""
+    """Return all matching messages, newest first."""
     wanted = words_in(question)
     hits = (hit for c in service.chats if actor in c.members for hit in texts_of(c) if wanted <= words_in(hit.text))
     return tuple(sorted(hits, key=lambda hit: -hit.message_id)) if wanted else ()
 
 
 def texts_of(subject: chat.Chat) -> Iterator[Hit]:
-    """The texts and replies of a chat as they are now."""
+    """Return the current text of each text and reply in a chat."""
     now: dict[int, str] = {}
     for message in subject.messages:
         number, _, remark = message.text.partition(" ")

@@ -21,17 +21,17 @@ IDLE_MS = 30 * 24 * 60 * 60 * 1000
 LIFETIME_MS = 180 * 24 * 60 * 60 * 1000
 
 USE_STEP_MS = 60 * 60 * 1000
-"""A use is noted if the last one that was noted is longer ago than this."""
+"""A use is recorded only if the last recorded one is older than this."""
 
 MAX_SESSIONS = 50
-"""The most sessions of one account. One more ends the session that was not used for longest."""
+"""Maximum login sessions per account. A further login ends the least recently used one."""
 
 MAX_TOKENS = 50
-"""The most tokens for programs of one account. One more is refused, and ends no other, which may still be in use."""
+"""Maximum API tokens per account. A further one is rejected, since the others may still be in use."""
 
 
 def lives(state: State, session: Session) -> bool:
-    """Whether the session has not expired."""
+    """Return whether the session has not expired."""
     now_ms = state.chat.time_ms
     if session.scope:
         return not session.ends_ms or now_ms < session.ends_ms
@@ -39,20 +39,20 @@ def lives(state: State, session: Session) -> bool:
 
 
 def covers(session: Session, asked: chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery) -> bool:
-    """Whether this may be asked in the session: everything, except with the token of a program."""
+    """Return whether the session's scope allows the request. Only API tokens are restricted."""
     if not session.scope:
         return True
     if isinstance(asked, AccountWrite | AccountQuery | chat.CreateUser | user_views.SetProfile):
         return False
     if isinstance(asked, chat.Write | PersonalWrite) and session.scope != "write":
         return False
-    if isinstance(asked, chat.LookUpUsers | chat.FindUser):  # who wrote the messages of a chat
+    if isinstance(asked, chat.LookUpUsers | chat.FindUser):  # needed to identify the authors in a chat
         return True
     return session.only_chat in (0, getattr(asked, "chat_id", 0))
 
 
 def used(state: State, session: Session) -> State:
-    """Note a use, if the last one that was noted is long ago."""
+    """Record a use if the last recorded one is older than ``USE_STEP_MS``."""
     if state.chat.time_ms - session.used_ms <= USE_STEP_MS:
         return state
     now = session._replace(used_ms=state.chat.time_ms)
@@ -60,7 +60,7 @@ def used(state: State, session: Session) -> State:
 
 
 def log_in(state: State, command: LogIn) -> tuple[State, Reply]:
-    """Open a session. If the user has too many then, those that were not used for longest end."""
+    """Open a session, ending the least recently used ones if the user would have too many."""
     state = without_expired(state, command.user_id)
     mine = sorted(
         (s for s in state.sessions if s.user_id == command.user_id and not s.scope),
@@ -73,7 +73,7 @@ def log_in(state: State, command: LogIn) -> tuple[State, Reply]:
 
 
 def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
-    """Open a session for a program."""
+    """Create an API token."""
     known = next((s for s in state.sessions if s.secret == command.secret), None)
     if known is not None:
         return state, SessionOpened(known.session_id)
@@ -100,19 +100,19 @@ def without_expired(state: State, user_id: int) -> State:
 
 
 def without(state: State, user_id: int, session_id: int) -> State:
-    """The state without one session, if it is the user's."""
+    """Remove a session if it belongs to the user."""
     kept = tuple(s for s in state.sessions if s.session_id != session_id or s.user_id != user_id)
     return state._replace(sessions=kept)
 
 
 def without_others(state: State, user_id: int, session_id: int) -> State:
-    """The state without the user's sessions, except one."""
+    """Remove all of the user's sessions except ``session_id``."""
     kept = tuple(s for s in state.sessions if s.user_id != user_id or s.session_id == session_id)
     return state._replace(sessions=kept)
 
 
 def password_of(state: State, user_id: int) -> str:
-    """The hash, or an empty text for a user without a password."""
+    """Return the user's password hash, or an empty string if there is none."""
     return next((p.password for p in state.passwords if p.user_id == user_id), "")
 
 

@@ -1,16 +1,12 @@
-"""The messages that a listener gets: in one order for all ways of listening, and at every node.
+"""Specification of the messages that a subscriber receives, in the same order on every transport and node.
 
-Theory of operation
--------------------
-Message ids grow in the order of the log (``spec.chat``, *Stamps*). So one id, that of the last message seen, says how
-far a listener has come: its *position*. ``news(state, user, position)`` gives all messages after it, and is the whole
-specification. A listener that reads them in pieces, each from the position where the last one ended, misses nothing and
-sees nothing twice, however often it comes back, and at whichever node.
+Message ids increase in log order (``spec.chat``, *Stamps*), so the id of the last message received is a subscriber's
+*position*. ``news(state, user, position)`` returns all later messages and is the whole specification. A subscriber that
+resumes from its position misses nothing and receives nothing twice, however often and at whichever node it reconnects.
 
-A listener sees a chat from the message that made it a member, so the numbers of the messages are without a gap from
-there on. It can read earlier messages like any other member. The message that ends a membership is the last one that is
-seen: a former member sees nothing else of the chat, not even earlier messages that it has missed. A user that joins
-again begins again.
+A subscriber receives a chat without gaps from the message that made it a member, and can read earlier messages like any
+other member. A former member receives only the message that ended its membership, not even earlier ones that it missed.
+Rejoining starts over from the new join.
 """
 
 from __future__ import annotations
@@ -28,7 +24,7 @@ class News(NamedTuple):
 
 
 def news(state: State, user_id: int, position: int, only_chat: int | None = None) -> tuple[News, ...]:
-    """The messages that a listener has not seen yet, of one chat or of all, in the order of the log."""
+    """Return the messages after ``position`` that the user may see, in one chat or all, in log order."""
     seen = (
         News(chat.chat_id, message)
         for chat in state.chats
@@ -40,7 +36,7 @@ def news(state: State, user_id: int, position: int, only_chat: int | None = None
 
 
 def visible(chat: Chat, user_id: int) -> tuple[Message, ...]:
-    """The messages since the user became a member, or the one that ended its membership."""
+    """Return the messages since the user became a member, or the one that ended its membership."""
     moves = [message for message in chat.messages if user_id in moved_by(message)]
     if user_id in chat.members:
         return chat.messages[moves[-1].seq - 1 :]

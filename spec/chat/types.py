@@ -1,7 +1,4 @@
-"""The vocabulary of the chat service: the contents of a chat, the commands and queries of clients, and the replies.
-
-``spec.chat`` says what each command means, and has all these names, too.
-"""
+"""State, commands, queries and responses of the chat service. ``spec.chat`` gives their meaning and re-exports them."""
 
 from __future__ import annotations
 
@@ -43,7 +40,7 @@ class Chat(NamedTuple):
 
 
 class Answer(NamedTuple):
-    """The first answer to a transaction, and the command it answered, for as long as it is remembered."""
+    """The stored response of a transaction, with its command."""
 
     scope: tuple[int | str, ...]
     command: Write
@@ -55,10 +52,10 @@ class State(NamedTuple):
     users: tuple[User, ...] = ()
     chats: tuple[Chat, ...] = ()
     answers: tuple[Answer, ...] = ()  # in the order of time_ms
-    last_id: int = 0  # the greatest id given out
+    last_id: int = 0  # the greatest id assigned
     time_ms: int = 0  # log time
-    stamp_ms: int = 0  # the greatest time that a stamp has shown
-    closed_names: frozenset[str] = frozenset()  # of closed accounts: nobody gets them again
+    stamp_ms: int = 0  # the latest time in any stamp
+    closed_names: frozenset[str] = frozenset()  # names of closed accounts, which are never reused
 
 
 # --- commands and queries of clients ---------------------------------------------------------------------------
@@ -78,7 +75,7 @@ class CreateChat(NamedTuple):
 
 
 class OpenDirect(NamedTuple):
-    """Find the direct chat of the actor and a user; make it if there is none."""
+    """Find or create the direct chat between the actor and a user."""
 
     actor: int
     txn_id: str
@@ -128,15 +125,15 @@ class Invite(NamedTuple):
 
 
 ROLES = ("moderator", "member", "owner")
-"""Kinds of ``Manage`` that give a member this role: the owner gives them, and the last one hands the chat over."""
+"""Kinds of ``Manage`` that assign a role. Only the owner may use them; "owner" transfers the chat."""
 
 MANAGE = ("remove", "uninvite", *ROLES)
-"""Kinds of messages about what was done to a user of the chat."""
+"""Kinds of messages that record an action on a user of the chat."""
 
 
 class Manage(NamedTuple):
-    """Remove a member, who needs a new invitation to come back into a private chat; take back an unused invitation;
-    give a role."""
+    """Remove a member, revoke an unused invitation, or assign a role. A removed member needs a new invitation to rejoin
+    a private chat."""
 
     actor: int
     chat_id: int
@@ -152,7 +149,7 @@ class Manage(NamedTuple):
 
 
 DESCRIBE = ("name", "topic")
-"""Kinds of messages that give the chat another name or topic, which is their text."""
+"""Kinds of messages that set the chat's name or topic to their text."""
 
 
 class Describe(NamedTuple):
@@ -173,7 +170,7 @@ class Send(NamedTuple):
 
 
 ABOUT = ("reply", "edit", "delete", "react")
-"""Kinds of messages about another one. Only the author of that one may edit it, or delete it without a role."""
+"""Kinds of messages that refer to another message. Only its author may edit it, or delete it without a role."""
 
 
 class SendAbout(NamedTuple):
@@ -201,10 +198,10 @@ class ReadMessages(NamedTuple):
 
 
 class Page(NamedTuple):
-    """A piece of a list in the order of its ids: those above ``after``, at most ``limit`` of them.
+    """A page of a list sorted by id: at most ``limit`` items with ids above ``after``.
 
-    The next page begins above the last id of this one. So an element that is in the list all the time is on exactly one
-    page, whatever is added or removed meanwhile.
+    The next page starts after the last id of this one, so an item that stays in the list appears on exactly one page,
+    whatever is added or removed meanwhile.
     """
 
     after: int
@@ -225,7 +222,7 @@ class ListChats(NamedTuple):
 
 
 class LookUpUsers(NamedTuple):
-    """The users with these ids: who is who in a chat."""
+    """The users with these ids."""
 
     actor: int
     user_ids: tuple[int, ...]
@@ -258,7 +255,7 @@ class ChatCreated(NamedTuple):
 
 
 class ChatFound(NamedTuple):
-    """The direct chat was there already."""
+    """The direct chat already existed."""
 
     chat_id: int
     as_of: int  # of the directory
@@ -273,7 +270,7 @@ class Posted(NamedTuple):
 
 
 class Unchanged(NamedTuple):
-    """The answer to a command that asks for something that is so already: to a join by a member, for example."""
+    """Response to a command whose effect already holds, such as a join by a member."""
 
     as_of: int
 
@@ -302,14 +299,14 @@ class Chats(NamedTuple):
 
 
 class Users(NamedTuple):
-    """The users that were looked up. An id or a name that no user has is left out."""
+    """The users that were found. Unknown ids and names are omitted."""
 
     items: tuple[User, ...]  # ascending by user id
     as_of: int  # of the directory
 
 
 class Rejected(NamedTuple):
-    """Refused, for good: the command had no effect and, under this transaction id, never will."""
+    """Final rejection: the command had no effect and never will under this transaction id."""
 
     reason: str  # one of REASONS
     as_of: int

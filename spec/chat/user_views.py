@@ -1,26 +1,18 @@
-"""What a client shows to its user, beside the logs of the chats: read markers, mentions, profiles, old messages.
+"""Specification of per-user views: read markers, mentions, profiles, roles and message context.
 
-Theory of operation
--------------------
-A *read marker* is the sequence number of the last message that a user has read in a chat. It is part of the replicated
-state, so all devices of the user see the same one.
+A *read marker* is the sequence number of the last message that a user has read in a chat. It is replicated, so all of
+the user's devices share it. Only members can move their marker, and it never moves back, so duplicate or late commands
+are harmless and need no transaction id. ``spec.chat.accounts`` defines who may send them. Unread counts cover at most
+the newest ``COUNTED`` messages after the marker, so their cost is independent of the chat's length.
 
-A marker never goes back. So these commands need no transaction id: one that is carried out twice, or late, does no
-harm. ``spec.chat.accounts`` says who may ask; only members of a chat have a marker there that they can move.
+A text or reply *mentions* a user with ``@`` and the username. Users are never mentioned by their own messages, or by
+messages older than their account, which meant another user of that name.
 
-A text or a reply *mentions* a user with ``@`` and the username. A user is never mentioned by its own messages, nor by
-messages that are older than the user: they meant another user of that name.
+A *profile* is a display name, which need not be unique, and a short description. The service interprets neither. Anyone
+who can look up the user sees both.
 
-A *profile* is what users say of themselves: a name to be shown, which need not be unique, and a line about them. Both
-are texts without a meaning to the service. Everybody who can look up a user sees them.
-
-*Roles* follow from the log of a chat. A client may ask for them, and need not read the log from its beginning.
-
-*Old messages* can be read without the rest of the log, too: those around a message that was searched for, or replied
-to. A later entry may have edited them, so ``ReadAround`` gives each text as last edited.
-
-At most ``COUNTED`` messages of a chat are counted: the newest that came after the marker. So the cost of an answer does
-not depend on the length of the chat.
+*Roles* follow from a chat's log, but a client can query them without reading it. Likewise, ``ReadAround`` returns the
+messages around a search hit or a reply's target without the rest of the log, so it returns each text as last edited.
 """
 
 from __future__ import annotations
@@ -33,17 +25,16 @@ from spec import chat
 from spec.chat import Message, Page, Rejected
 
 COUNTED = 100
-"""The number of newest messages of a chat among which the unread ones are counted. Unread mentions are counted up to
-the same number."""
+"""Only this many of a chat's newest messages can count as unread. Also the cap on the count of unread mentions."""
 
 LOOKED_AT = 1000
-"""The most mentions that are looked at for one page, including those in chats that the user has left."""
+"""Maximum mentions scanned for one page, including those in chats that the user has left."""
 
 MAX_MENTIONS = 50
-"""The most names that a message can mention; further ones do not count."""
+"""Maximum names that a message can mention; further ones are ignored."""
 
 NAME = re.compile(r"(?<![a-z0-9._-])@([a-z0-9][a-z0-9._-]*)", re.ASCII | re.IGNORECASE)
-"""A mention. An ``@`` within a word, as in an e-mail address, is none."""
+"""Matches a mention, but not an ``@`` within a word, as in an email address."""
 
 
 class Marker(NamedTuple):
@@ -53,7 +44,7 @@ class Marker(NamedTuple):
 
 
 class Profile(NamedTuple):
-    """What a user says of itself."""
+    """A user's display name and description."""
 
     user_id: int
     name: str = ""
@@ -125,7 +116,7 @@ PersonalWrite: TypeAlias = MoveMarker | SetProfile
 
 
 class MaySearch(NamedTuple):
-    """Whether the actor may search in its chats: ``spec.chat.search`` says what is found."""
+    """Whether the actor may search its chats. ``spec.chat.search`` defines the results."""
 
     actor: int
 
@@ -137,7 +128,7 @@ PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles |
 
 
 class MarkerMoved(NamedTuple):
-    """The marker is at this message, or was further already."""
+    """The marker is now at or past the requested message."""
 
     read: int  # where it is now
     as_of: int  # of the chat
@@ -179,7 +170,7 @@ class FoundMessages(NamedTuple):
 
 
 class Granted(NamedTuple):
-    """The command was carried out, or the actor may do what it asked about."""
+    """The command was applied, or the actor has the requested permission."""
 
     as_of: int  # of the directory
 
@@ -207,7 +198,7 @@ PersonalReply: TypeAlias = MarkerMoved | OwnChats | Roles | FoundMessages | Gran
 
 
 def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[State, PersonalReply | Rejected]:
-    """Carry out one command that is allowed; ``service`` has the chats and their members."""
+    """Apply a write that passed the session checks. ``service`` holds the chats and their members."""
     if isinstance(command, SetProfile):
         if not chat.user_exists(service, command.actor):
             return state, Rejected("unknown-user", len(service.users))
@@ -229,7 +220,7 @@ def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[St
 
 
 def refuse(service: chat.State, actor: int, subject: chat.Chat, chat_id: int) -> Rejected | None:
-    """Why something cannot be asked about a chat, as the caller is told, or None. For members only."""
+    """Return the rejection, as the caller sees it, of a members-only request about a chat, or None."""
     refusal = chat.refuse(service, actor, chat_id)
     if refusal is None and actor not in subject.members:
         refusal = Rejected("not-a-member", subject.as_of)
@@ -237,7 +228,7 @@ def refuse(service: chat.State, actor: int, subject: chat.Chat, chat_id: int) ->
 
 
 def query(state: State, service: chat.State, command: PersonalQuery) -> PersonalReply | chat.Messages | Rejected:
-    """Answer a question that is allowed."""
+    """Answer a query that passed the session checks."""
     if isinstance(command, ReadAround):
         subject = chat.chat_of(service, command.chat_id)
         return refuse(service, command.actor, subject, command.chat_id) or messages_around(subject, command)
@@ -258,14 +249,14 @@ def query(state: State, service: chat.State, command: PersonalQuery) -> Personal
 
 
 def with_profiles(state: State, found: chat.Users) -> Users:
-    """The users who were looked up, with their profiles."""
+    """Add profiles to the result of a user lookup."""
     known = {profile.user_id: profile for profile in state.profiles}
     items = (User(*user, *known.get(user.user_id, Profile(user.user_id))[1:]) for user in found.items)
     return Users(tuple(items), found.as_of)
 
 
 def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> OwnChat:
-    """A chat as one of its members sees it."""
+    """Return a member's view of a chat."""
     read = marker_of(state, user_id, subject.chat_id)
     new = subject.messages[max(read, subject.as_of - COUNTED) :]
     unread = sum(m.author != user_id and m.kind in ("text", "reply") and not chat.is_deleted(m) for m in new)
@@ -276,7 +267,7 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
 
 
 def messages_around(subject: chat.Chat, command: ReadAround) -> chat.Messages:
-    """One page, the oldest message first."""
+    """Return one page of messages, oldest first."""
     limit = max(command.limit, 0)
     begin = max(min(command.seq - 1 - limit // 2, subject.as_of - limit), 0)
     items = subject.messages[begin : begin + limit]
@@ -284,8 +275,8 @@ def messages_around(subject: chat.Chat, command: ReadAround) -> chat.Messages:
 
 
 def as_edited(subject: chat.Chat, message: Message) -> Message:
-    """The message with the text of its last edit. Its earlier edits have that text, too: so a client that carries them
-    out, and has not read the last one, ends with the right text. A deleted message has none."""
+    """Return the message with the text of its last edit. Earlier edits get that text too, so a client that applies them
+    without having read the last one ends up with the right text. A deleted message has no text."""
     if message.kind not in ("text", "reply", "edit") or chat.is_deleted(message):
         return message
     edited = message.text.partition(" ")[0] if message.kind == "edit" else str(message.seq)
@@ -296,7 +287,7 @@ def as_edited(subject: chat.Chat, message: Message) -> Message:
 
 
 def mentions_of(service: chat.State, command: ListMentions) -> FoundMessages:
-    """One page. It may have fewer items than were asked for, even none, though there are more behind it."""
+    """Return one page of mentions. It may be short or empty even though more pages follow."""
     name = username_of(service, command.actor)
     all_of_them = (
         Found(c.chat_id, m)
@@ -314,19 +305,19 @@ def mentions_of(service: chat.State, command: ListMentions) -> FoundMessages:
 
 
 def is_mentioned(user_id: int, username: str, message: Message) -> bool:
-    """Whether the message mentions this user."""
+    """Return whether the message mentions this user."""
     if message.kind not in ("text", "reply") or message.author == user_id or message.message_id < user_id:
         return False
     return username in names_in(message.text)
 
 
 def names_in(text: str) -> Iterable[str]:
-    """The names that a text mentions. Dots and dashes at the end of a name are those of the sentence."""
+    """Return the names that a text mentions. Trailing dots, dashes and underscores count as punctuation."""
     return tuple(dict.fromkeys(match[1].rstrip("._-").lower() for match in NAME.finditer(text)))[:MAX_MENTIONS]
 
 
 def without(state: State, user_id: int) -> State:
-    """The state without the data of a user who is gone."""
+    """Remove a user's markers and profile."""
     return State(
         tuple(marker for marker in state.markers if marker.user_id != user_id),
         tuple(profile for profile in state.profiles if profile.user_id != user_id),
@@ -338,5 +329,5 @@ def username_of(service: chat.State, user_id: int) -> str:
 
 
 def marker_of(state: State, user_id: int, chat_id: int) -> int:
-    """The last message that the user has read; 0: none."""
+    """Return the number of the last message that the user has read, or 0."""
     return next((m.seq for m in state.markers if (m.user_id, m.chat_id) == (user_id, chat_id)), 0)
