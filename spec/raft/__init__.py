@@ -1,10 +1,7 @@
-"""Raft, to be read and to be run: everything that may happen in a small cluster, as one function from state to state.
+"""Executable specification of Raft: every behavior of a small cluster, as a function from state to state.
 
-Begin here
-----------
-Five functions say what Raft is: the state in which a cluster begins (``initial``), the actions that may happen next
-(``actions``), the state after an action (``step``), the properties that must hold (``properties``), and how far a model
-reaches (``within``). Try them:
+Start here. Five functions define Raft: the initial state (``initial``), the enabled actions (``actions``), the state
+after an action (``step``), the properties that must hold (``properties``), and the bounds of a model (``within``):
 
     >>> from spec import raft
     >>> from spec.raft.constants import Constants
@@ -16,12 +13,10 @@ reaches (``within``). Try them:
     >>> [server.role for server in state.servers]
     ['Candidate', 'Follower', 'Follower']
 
-Theory of operation
--------------------
-A state holds the servers, the messages under way, and a history (``spec.raft.state``). An action concerns one server
-(``spec.raft.server``, made of the rules in ``spec.raft.rules``) or the network (``spec.raft.network``). It has the name
-that raft.tla gives it, and its arguments say everything that is left to chance, such as which message arrives.
-``spec.raft.constants`` has a flag for each feature.
+A state holds the servers, the messages in flight, and a history (``spec.raft.state``). An action concerns one server
+(``spec.raft.server``, built on ``spec.raft.rules``) or the network (``spec.raft.network``). It has its raft.tla name,
+and its arguments hold every nondeterministic choice, such as which message arrives. ``spec.raft.constants`` has a flag
+for each feature.
 """
 
 from __future__ import annotations
@@ -70,13 +65,13 @@ __all__ = [
 
 
 def initial(constants: Constants) -> list[State]:
-    """The one state in which a cluster begins: all servers are followers, and nothing has happened."""
+    """Return the only initial state, in which all servers are followers with empty logs."""
     clocks = (0,) * constants.servers if constants.features.leases else ()
     return [State((new_server(constants),) * constants.servers, (), History(clocks=clocks))]
 
 
 def actions(constants: Constants, state: State) -> list[Action]:
-    """Every action that may happen in this state."""
+    """Return every action that is enabled in this state."""
     parts = split(constants, state)
     return [
         action
@@ -86,7 +81,7 @@ def actions(constants: Constants, state: State) -> list[Action]:
 
 
 def step(constants: Constants, state: State, action: Action) -> State:
-    """The state after an action. Raises ``Disabled``, which names the guard that forbids it."""
+    """Return the state after an action. Raise ``Disabled``, naming the guard, if the action is not enabled."""
     if not action.server:
         messages = network_step(constants, state.messages, action)
         return state._replace(messages=messages, history=counted(state.history, action))
@@ -97,12 +92,11 @@ def step(constants: Constants, state: State, action: Action) -> State:
 
 
 def properties(constants: Constants) -> Sequence[Property]:
-    """The properties that must hold always, must be reached, or must happen at last; see
-    ``spec.raft.correctness_properties``."""
+    """Return the model's safety, reachability and liveness properties; see ``spec.raft.correctness_properties``."""
     return [property_ for wanted, property_ in PROPERTIES if wanted(constants)]
 
 
 def within(constants: Constants, state: State) -> str | None:
-    """The name of a bound of the model that this state is beyond; None if it is within all of them."""
+    """Return the name of a bound that this state exceeds, or None."""
     bounds = (part_within(constants, position, part) for position, part in enumerate(split(constants, state)))
     return next((bound for bound in bounds if bound is not None), None)

@@ -1,11 +1,8 @@
-"""The actions that can happen in a cluster, and the cluster and its history after each.
+"""Cluster-level steps: enumerate a server's actions and apply them to the server, the network and the history.
 
-Theory of operation
--------------------
-An action concerns one server, or the network alone. ``candidates`` lists the actions that a server might take;
-``server_step`` takes one, and raises ``Disabled`` if a guard of ``spec.raft.server`` forbids it. The history notes what
-the properties are about and no server remembers: who was elected, which entries were committed, which read was
-answered.
+``candidates`` lists the actions that a server might take; ``server_step`` applies one, and raises ``Disabled`` if a
+guard of ``spec.raft.server`` fails. The history records what the properties need and no server remembers: who was
+elected, which entries were committed, and which read was served.
 """
 
 from __future__ import annotations
@@ -34,7 +31,7 @@ from spec.raft.step_builder import StepResult, require
 def server_step(
     constants: Constants, i: Id, server: Server, messages: tuple[Message, ...], history: History, action: Action
 ) -> tuple[Server, tuple[Message, ...], History]:
-    """Server ``i``, the network and the history after an action of that server. Raises ``Disabled``."""
+    """Return server ``i``, the network and the history after an action of that server, or raise ``Disabled``."""
     if action.name in ("Receive", "Disregard"):
         (message,) = action.arguments
         require(message in messages, "there is no such message")
@@ -53,7 +50,7 @@ def server_step(
 def recorded(
     constants: Constants, i: Id, before: Server, history: History, action: Action, outcome: StepResult
 ) -> History:
-    """The history after an action of server ``i``."""
+    """Return the history after an action of server ``i``."""
     after = outcome.server
     if after.role == LEADER and (before.role != LEADER or before.current_term != after.current_term):
         history = history._replace(elections=tuple(sorted({*history.elections, (after.current_term, i)})))
@@ -77,7 +74,7 @@ def recorded(
 
 
 def counted(history: History, action: Action) -> History:
-    """Rare actions are counted, so that a model can bound how many there are in one behaviour."""
+    """Count rare actions, so that a model can bound their number per behavior."""
     match action.name:
         case "Restart":
             return history._replace(restarts=history.restarts + 1)
@@ -89,7 +86,7 @@ def counted(history: History, action: Action) -> History:
 
 
 def _ticked(constants: Constants, i: Id, history: History, action: Action) -> History:
-    """Clocks: how far each is ahead of the slowest."""
+    """Apply a ``Tick`` to the clocks, which are stored relative to the slowest one."""
     if action.name != "Tick":
         return history
     clocks = (*history.clocks[: i - 1], history.clocks[i - 1] + 1, *history.clocks[i:])
@@ -103,10 +100,10 @@ def _ticked(constants: Constants, i: Id, history: History, action: Action) -> Hi
 def candidates(
     constants: Constants, i: Id, server: Server, messages: tuple[Message, ...], history: History
 ) -> Iterator[Action]:
-    """The actions of server ``i`` that may be enabled: their guards decide.
+    """Yield the actions of server ``i`` that may be enabled, subject to their guards.
 
-    A restarted server knows no more to be committed than the part of its log that only the snapshot holds. An
-    implementation may know more, and ``server_step`` accepts that, too.
+    Here a restarted server knows only the compacted part of its log to be committed. An implementation may know more,
+    which ``server_step`` also accepts.
     """
     features = constants.features
     leads = server.role == LEADER
@@ -171,7 +168,7 @@ def _leader_candidates(constants: Constants, i: Id, server: Server) -> Iterator[
 
 
 def _windows(constants: Constants, server: Server, j: Id) -> Iterator[tuple[int, int]]:
-    """Each append that a leader may send to ``j``, as (prevLogIndex, number of entries)."""
+    """Yield each append that a leader may send to ``j``, as (prevLogIndex, number of entries)."""
     if constants.features.pipelining:
         for prev_log_index in range(max(server.match_index[j - 1], server.base_index), len(server.log) + 1):
             for count in range(min(constants.max_entries, len(server.log) - prev_log_index) + 1):

@@ -1,10 +1,7 @@
-"""The leader's log and the configuration of the group (paper 5.3, 5.4, section 6).
+"""Commitment and membership changes (paper 5.3, 5.4, section 6).
 
-Theory of operation
--------------------
-Both are in one module because each needs the other. A configuration is an entry of the log, and in force as soon as it
-is in the log. It says which servers have to store an entry to commit it. And when a joint configuration is committed,
-the leader appends the final one.
+Each depends on the other. A configuration is a log entry, in force as soon as it is in the log, and determines which
+servers must store an entry to commit it. When a joint configuration is committed, the leader appends the final one.
 """
 
 from __future__ import annotations
@@ -51,13 +48,13 @@ def set_commit_index(step: Step, commit_index: int) -> None:
 
 
 def has_committed(step: Step) -> bool:
-    """Whether the leader has committed an entry of its own term. Before, an earlier leader may have committed more."""
+    """Return whether the leader has committed an entry of its term. Until then its commit index may be stale."""
     return term_at(step.server.log, step.server.commit_index) == step.server.current_term
 
 
 def reconfigure(step: Step, voters: tuple[Id, ...], learners: tuple[Id, ...]) -> None:
-    """Begin a change of the group. There is only one at a time, and none before the leader has committed an entry of
-    its own term (the correction of 2015)."""
+    """Begin a membership change. Only one may be in progress, and none before the leader has committed an entry of its
+    own term (the correction of 2015)."""
     server, current = step.server, step.configuration
     require(step.features.membership, "the group is fixed in this model")
     require(server.role == LEADER, "only a leader changes the group")
@@ -85,14 +82,13 @@ def configuration_committed(step: Step) -> None:
 
 
 def recipients(step: Step) -> tuple[Id, ...]:
-    """The servers that are sent the log: all members, and the members before the last change, which have to learn of
-    it."""
+    """Return the replication targets: all members, and those before the last change, which must learn of it."""
     before = before_change(step.server.log, step.constants.configuration)
     return tuple(sorted({*all_members(step.configuration), *all_members(before)} - {step.id}))
 
 
 def counts(step: Step, j: Id) -> bool:
-    """Whether answers of ``j`` are taken into account: those of members, and at a leader also those of removed members
+    """Return whether responses from ``j`` count. Those of members do, and at a leader so do those of removed members
     until their removal is committed."""
     server = step.server
     leaving = server.role == LEADER and configuration_index(server.log) > server.commit_index

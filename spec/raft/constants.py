@@ -1,10 +1,7 @@
-"""The constants of the Raft specification: which features a model has, and how large it is.
+"""Constants of the Raft specification: the features and the size of a model.
 
-Theory of operation
--------------------
-Every feature is a flag, off by default. With all flags off the specification is raft.tla over links that lose, repeat
-and reorder no messages. A model turns on only the features that it is about, so that it stays small. States beyond the
-bounds are not part of the model.
+Every feature is a flag, off by default. With all flags off, the specification is raft.tla over reliable FIFO links. A
+model enables only the features it tests, so that it stays small. States beyond the bounds are not part of the model.
 """
 
 from __future__ import annotations
@@ -18,8 +15,8 @@ class Features(NamedTuple):
     """The features of a model beyond elections and replication."""
 
     losses: bool = False  # messages may be lost,
-    duplicates: bool = False  # come twice,
-    reordering: bool = False  # and overtake each other
+    duplicates: bool = False  # duplicated,
+    reordering: bool = False  # and reordered
     restarts: bool = False  # servers crash and restart
     fsync: bool = False  # a write is durable only after an ``Fsync``
     pre_vote: bool = False  # dissertation 9.6, and 4.2.3 with it
@@ -27,7 +24,7 @@ class Features(NamedTuple):
     no_op: bool = False  # a leader opens its term with an empty entry (paper section 8)
     pipelining: bool = False  # a leader sends from anywhere in its log, not only from nextIndex
     snapshots: bool = False  # paper section 7
-    chunks: bool = False  # snapshots arrive in pieces, each of which is acknowledged
+    chunks: bool = False  # snapshots arrive in chunks, each of which is acknowledged
     membership: bool = False  # paper section 6
     reads: bool = False  # ReadIndex, dissertation 6.4
     leases: bool = False  # dissertation 6.4.1, with clocks of bounded drift
@@ -36,18 +33,18 @@ class Features(NamedTuple):
 
 
 class Constants(NamedTuple):
-    """One model."""
+    """The parameters of one model."""
 
     servers: int = 3
     values: int = 1
     features: Features = Features()
 
-    voters: tuple[Id, ...] = ()  # the founding members; (): all servers
+    voters: tuple[Id, ...] = ()  # the initial members; (): all servers
     groups: tuple[tuple[Id, ...], ...] = ()  # membership: the sets of voters that a change may ask for
     standing: tuple[Id, ...] = ()  # the servers that stand for election; (): all of them
     in_turn: bool = False  # each term has one server of ``standing`` that may stand, in their order
-    refinement: bool = False  # every step is checked against the one log (``spec.atomic_log``)
-    liveness: bool = False  # liveness is judged: this model has no fault that lasts for ever
+    refinement: bool = False  # check every step against the atomic log (``spec.atomic_log``)
+    liveness: bool = False  # check liveness; the model must have no permanent fault
     clients: int = 1  # sessions: each asks for commands 1, 2, ... and may repeat them
     initial_term: int = 1
     max_entries: int = 1  # in one message
@@ -58,17 +55,17 @@ class Constants(NamedTuple):
     # Bounds: states beyond them are neither counted nor expanded.
     max_term: int = 2
     max_log: int = 1
-    max_messages: int = 1  # under way at once; also the messages that one server holds back
+    max_messages: int = 1  # in flight at once; also the messages that one server holds back
     max_copies: int = 1  # of one message
-    max_restarts: int = 1  # in one behaviour
-    max_losses: int = 1  # in one behaviour: messages lost or doubled
-    max_requests: int = 1  # in one behaviour: reads, changes of the group, transfers and step-downs
+    max_restarts: int = 1  # per behavior
+    max_losses: int = 1  # per behavior: messages lost or duplicated
+    max_requests: int = 1  # per behavior: reads, membership changes, transfers and step-downs
     max_writes: int = 1  # pending at one server
-    max_rounds: int = 2  # of confirmations of one leader
+    max_rounds: int = 2  # confirmation rounds per leader
 
     @property
     def configuration(self) -> Configuration:
-        """The founding configuration."""
+        """The initial configuration."""
         return Configuration(self.voters or tuple(range(1, self.servers + 1)))
 
     @property

@@ -1,24 +1,17 @@
-"""What must hold of Raft: each property with its name and its source, and with the features that it is about.
+"""Correctness properties of Raft, each with its name, its source and the features it applies to.
 
-Theory of operation
--------------------
-Five properties are those of figure 3 of the paper. Two are about clients: reads are linearizable, and commands are
-applied exactly once. The others are assumptions of figure 2 that implementations broke most often: numbers that must
-never go back. A property of one or two servers says so, and a model checker can remember its answers.
+Five properties come from figure 3 of the paper. Two concern clients: reads are linearizable, and commands are applied
+exactly once. The others are the assumptions of figure 2 that implementations break most often, such as values that must
+never decrease. Properties of one or two servers are declared as such, so that a model checker can cache their results.
+Each is written as a search for violations, so that a counterexample can describe one: "server 2 leads term 5 without
+entry 1". ``Sometimes`` properties name what a model must reach, so that the others do not hold vacuously.
 
-A property is written as a search for what is wrong, so that a counterexample can say it in words, such as "server 2
-leads term 5 without entry 1".
+*Refinement.* The cluster behaves like a single log that grows one entry at a time (``spec.atomic_log``). ``atomic_log``
+is the refinement mapping, and the explorer checks each step against that specification.
 
-A property that holds because nothing happens is worthless: ``Sometimes`` names what a model has to reach.
-
-*Refinement.* The whole cluster behaves like one log to which entries are only ever appended, one at a time
-(``spec.atomic_log``): ``atomic_log`` says which log a state stands for, and an explorer checks each step against that
-specification.
-
-*Liveness* is judged under weak fairness: messages are received, entries are sent and writes reach the disk at some
-time. Timeouts have to happen only at the servers that stand for election in the model; crashes and losses never have
-to. It needs models without pipelining (or else a leader may send the same entry for ever), and bounds that a healthy
-cluster does not reach.
+*Liveness* assumes weak fairness: messages are eventually received, entries sent and writes synced. Timeouts must occur
+only at the servers that stand for election in the model; crashes and losses never have to. It requires models without
+pipelining (or a leader may resend one entry forever), and bounds that a healthy cluster does not reach.
 """
 
 from __future__ import annotations
@@ -59,11 +52,11 @@ from spec.raft.state import (
 )
 
 Problems: TypeAlias = Iterator[str]
-"""What is wrong, in words, the clearest first: the first is told with a counterexample."""
+"""Descriptions of violations, clearest first. The first one is shown with a counterexample."""
 
 
 def unless(problems: Callable[..., Problems]) -> Callable[..., bool]:
-    """The property that holds unless ``problems`` finds one."""
+    """Turn a generator of violations into a predicate that holds if it yields none."""
 
     @wraps(problems)
     def holds(*about: Any) -> bool:
@@ -140,7 +133,7 @@ def state_machine_safety(constants: Constants, state: State) -> Problems:
 
 
 def durable_log(constants: Constants, server: Server) -> Log:
-    """The part of the log that no crash can take."""
+    """Return the part of the log that survives any crash."""
     return server.log[: stable_index(server.disk)] if constants.features.fsync else server.log
 
 
@@ -155,7 +148,7 @@ def committed_is_durable(constants: Constants, state: State) -> Problems:
     deciding = state.history.deciding or constants.configuration
 
     def holders(index: int) -> list[Id]:
-        """The servers with the committed entries up to ``index`` on their disks."""
+        """Return the servers whose disks hold the committed entries up to ``index``."""
         prefix = committed[:index]
         logs = (durable_log(constants, server) for server in state.servers)
         return [i for i, log in enumerate(logs, 1) if common_length([log, prefix]) == index]
@@ -316,7 +309,7 @@ def exactly_once(constants: Constants, i: Id, server: Server) -> Problems:
 
 
 def atomic_log(state: State) -> Log:
-    """The one log that the whole cluster stands for."""
+    """Return the single log that the cluster's state maps to."""
     return tuple(one.entry for one in state.history.committed)
 
 
@@ -425,7 +418,7 @@ def pre_vote_refused(constants: Constants, i: Id, before: Server, action: Action
 
 
 def fair(constants: Constants, action: Action) -> Hashable | None:
-    """The fairness class of an action: each kind of step of each server, and each message, has its own."""
+    """Return an action's fairness class. Each kind of step of each server, and each message, has its own."""
     match action.name:
         case "Receive" | "Fsync" | "Install" | "BeginRound" | "SendSnapshot":
             return action
@@ -449,7 +442,7 @@ def a_leader(constants: Constants, state: State) -> Problems:
 
 
 def newest_leaders(state: State) -> Iterator[tuple[Id, Server]]:
-    """The leader of the newest term, if there is one: nobody has deposed it."""
+    """Yield the leader of the newest term, if there is one."""
     newest = max(server.current_term for server in state.servers)
     for i, server in enumerate(state.servers, 1):
         if server.role == LEADER and server.current_term == newest:
@@ -494,7 +487,7 @@ def _every(constants: Constants) -> bool:
 
 
 def _with(*features: str) -> Wanted:
-    """Models that have one of these features."""
+    """Select the models that have any of these features."""
     return lambda constants: any(getattr(constants.features, feature) for feature in features)
 
 
@@ -507,7 +500,7 @@ def _refining(constants: Constants) -> bool:
 
 
 def _may_replace(constants: Constants) -> bool:
-    """Whether there may be two leaders, one after the other."""
+    """Return whether the model allows two successive leaders."""
     return constants.max_term > constants.initial_term + 1 and len(constants.standing) != 1
 
 
@@ -571,4 +564,4 @@ PROPERTIES: tuple[tuple[Wanted, Property], ...] = (
         Eventually("a change of the group ends", "paper section 6", changing, changed, fair),
     ),
 )
-"""Each property, and the models that it is for."""
+"""Each property, with a predicate that selects the models it applies to."""

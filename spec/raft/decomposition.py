@@ -1,12 +1,9 @@
-"""Functions with which a model checker explores ``spec.raft`` quickly; nothing here says what Raft is.
+"""State decomposition and symmetry for fast model checking of ``spec.raft``. Not part of the protocol's definition.
 
-Theory of operation
--------------------
-*Parts and groups.* A state falls into parts: each server, the network, the history. The actions fall into groups, one
-for each server and one for the network, and a group reads and writes only some of the parts. So a model checker can
-remember the steps of a group by these parts alone (``model_checks.explorer.compiled_steps``).
-
-*Symmetry.* Renaming servers gives a state that behaves alike, unless the model tells these servers apart.
+A state splits into *parts*: each server, the network and the history. Actions split into *groups*, one per server and
+one for the network. A group reads and writes only some parts, so a model checker can cache its steps by those parts
+(``model_checks.explorer.compiled_steps``). Renaming servers gives an equivalent state, unless the model distinguishes
+them.
 """
 
 from __future__ import annotations
@@ -36,12 +33,12 @@ from spec.raft.step_builder import held_in_order
 
 
 def action_names(constants: Constants) -> Sequence[str]:
-    """Every kind of action that this model has, whether or not one is ever taken."""
+    """Return the names of this model's actions, whether or not they are ever taken."""
     return [name for name, there in _named(constants).items() if there]
 
 
 def absent_action_names(constants: Constants) -> Sequence[str]:
-    """The kinds of actions that only other models have; ``step`` says which guard forbids them in this one."""
+    """Return the names of the actions that only other models have; ``step`` names the guard that disables them."""
     return [name for name, there in _named(constants).items() if not there]
 
 
@@ -77,7 +74,7 @@ def _named(constants: Constants) -> dict[str, bool]:
 
 
 def split(constants: Constants, state: State) -> tuple[Any, ...]:
-    """The parts of a state: each server, the network, the history."""
+    """Split a state into its parts: each server, the network and the history."""
     return (*state.servers, state.messages, state.history)
 
 
@@ -93,7 +90,7 @@ def groups(constants: Constants) -> tuple[Group, ...]:
 
 
 def group_steps(constants: Constants, group: Group, parts: tuple[Any, ...]) -> Iterable[tuple[Action, tuple[Any, ...]]]:
-    """Every enabled action of one server, or of the network, with the parts after it."""
+    """Yield every enabled action of one server or the network, with the resulting parts."""
     if len(parts) == 2:
         messages, history = parts
         for message in dict.fromkeys(messages):
@@ -114,7 +111,7 @@ def group_steps(constants: Constants, group: Group, parts: tuple[Any, ...]) -> I
 
 
 def part_within(constants: Constants, position: int, part: Any) -> str | None:
-    """The bound that a server, the network or the history exceeds, or None."""
+    """Return the bound that a server, the network or the history exceeds, or None."""
     if position < constants.servers:
         return _server_within(constants, part)
     if position == constants.servers:
@@ -151,7 +148,7 @@ def _server_within(constants: Constants, server: Server) -> str | None:
 
 
 def permutations(constants: Constants) -> Iterator[tuple[Id, ...]]:
-    """The renamings of servers under which a model looks the same: ``permutation[i - 1]`` is the new name of ``i``."""
+    """Yield the model's symmetric renamings of servers; ``permutation[i - 1]`` is the new id of ``i``."""
     special = (
         frozenset(constants.configuration.voters),
         frozenset(constants.standing),
@@ -163,7 +160,7 @@ def permutations(constants: Constants) -> Iterator[tuple[Id, ...]]:
 
 
 def permute_part(constants: Constants, permutation: tuple[Id, ...], position: int, part: Any) -> tuple[int, Any]:
-    """The new position of a part under a renaming, and the renamed part."""
+    """Return a part's position and content after a renaming."""
     renaming = Renaming(permutation)
     if position < constants.servers:
         return permutation[position] - 1, renaming.server(part)
@@ -181,7 +178,7 @@ def permute(constants: Constants, permutation: tuple[Id, ...], state: State) -> 
 
 
 class Renaming:
-    """Other names for the servers, in everything that names them."""
+    """Applies a permutation of server ids to every value that contains them."""
 
     def __init__(self, permutation: tuple[Id, ...]) -> None:
         self.permutation = permutation

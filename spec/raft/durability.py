@@ -1,7 +1,5 @@
 """The disk: writes become durable, and a server that crashes restarts from them (figure 2).
 
-Theory of operation
--------------------
 The disk of a server is a sequence of images: the durable one, then one for each pending write
 (``spec.raft.step_builder``). ``Fsync`` makes the oldest pending writes durable and releases the messages that waited
 for them. A crash leaves the durable image or any later one.

@@ -1,9 +1,7 @@
 """Elections, pre-votes, leadership transfer and step-down (paper 5.2; dissertation 3.10, 4.2.3, 6.2, 9.6).
 
-Theory of operation
--------------------
-Without leases there are no clocks: an election timeout may happen at any time. With leases every server has a clock,
-and its election timeout happens when that clock says so.
+Without leases there are no clocks, and an election timeout may occur at any time. With leases, each server's clock
+determines its election timeout.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Values of the specification in words, for the descriptions of violated properties."""
+"""Format values of the specification for descriptions of violated properties."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def value_text(value: Value) -> str:
 
 
 def group_text(configuration: Configuration) -> str:
-    """``{1 2 3}``; of a joint configuration ``{1 2 & 1 2 3}``, the new voters first."""
+    """Format a configuration as ``{1 2 3}``, or a joint one as ``{1 2 & 1 2 3}`` with the new voters first."""
     names = [" ".join(map(str, voters)) for voters in (configuration.voters, configuration.outgoing) if voters]
     return "{" + " & ".join(names) + "}"
 
@@ -32,6 +32,6 @@ def server_text(server: Id) -> str:
 
 
 def first_difference(one: Log, other: Log) -> int:
-    """The first index at which two logs differ."""
+    """Return the first index at which two logs differ."""
     pairs = enumerate(zip(one, other, strict=False), 1)
     return next((index for index, (a, b) in pairs if a != b), min(len(one), len(other)) + 1)

@@ -1,10 +1,7 @@
-"""A small cluster that is moved by hand, one action after another, at a Python prompt.
+"""Step through a small cluster by hand at a Python prompt.
 
-Theory of operation
--------------------
-``Cluster`` is a state of ``spec.raft`` that prints itself as a picture. Its methods are named like the actions there,
-and each returns a new cluster. The cluster before does not change, so that different continuations of it can be
-compared.
+``Cluster`` wraps a state of ``spec.raft`` and prints it readably. Its methods are named after the actions and return a
+new cluster, so different continuations of one state can be compared.
 
     >>> cluster = Cluster().timeout(1).receive(2, 1)
     >>> cluster
@@ -14,8 +11,8 @@ compared.
     1 -> 3  RequestVoteRequest(term=2, last_log_term=0, last_log_index=0)
     2 -> 1  RequestVoteResponse(term=2, vote_granted=True, round=2)
 
-An entry is printed as its term and its value, ``2:x``. Entries that the server knows to be committed are in brackets.
-An action that cannot happen raises ``Disabled``, which says why.
+An entry is printed as its term and value, ``2:x``. Entries that the server knows to be committed are in brackets. An
+action that is not enabled raises ``Disabled`` with the reason.
 """
 
 from __future__ import annotations
@@ -37,7 +34,7 @@ class Cluster(NamedTuple):
     state: State = raft.initial(DEFAULT)[0]
 
     def take(self, name: str, server: Id, *arguments: object) -> Cluster:
-        """Any action of a server. Raises ``Disabled``."""
+        """Apply any action of a server, or raise ``Disabled``."""
         action = Action(name, server, arguments)
         return self._replace(state=raft.step(self.constants, self.state, action))
 
@@ -54,7 +51,7 @@ class Cluster(NamedTuple):
         for action in raft.actions(self.constants, self.state):
             if action.name == "AppendEntries" and action.server == i and action.arguments[0] == j:
                 return self.take(action.name, i, *action.arguments)
-        return self.take("AppendEntries", i, j, 0, 0)  # says why not
+        return self.take("AppendEntries", i, j, 0, 0)  # raises ``Disabled`` with the reason
 
     def receive(self, i: Id, source: Id) -> Cluster:
         """The oldest message from ``source`` to ``i`` arrives."""
@@ -86,12 +83,12 @@ class Cluster(NamedTuple):
 
 
 def founded(constants: Constants) -> Cluster:
-    """A cluster at its beginning, of any model."""
+    """Return the initial cluster of a model."""
     return Cluster(constants, raft.initial(constants)[0])
 
 
 def picture(i: Id, server: Server) -> str:
-    """``1  Leader     term 2  log [2:x] 2:y``."""
+    """Format a server, as in ``1  Leader     term 2  log [2:x] 2:y``."""
     committed, rest = server.log[: server.commit_index], server.log[server.commit_index :]
     parts = [f"[{entries(committed)}]"] if committed else []
     parts += [entries(rest)] if rest else []
@@ -103,7 +100,7 @@ def entries(log: Log) -> str:
 
 
 def arrow(message: Message) -> str:
-    """Sender, receiver and message; fields at their defaults are left out."""
+    """Format a message with its sender and receiver, omitting fields that have their default values."""
     unused = message._field_defaults
     fields = []
     for name in message._fields[2:]:

@@ -1,12 +1,10 @@
-"""The network between the servers: messages that were sent and have not arrived.
+"""The network: messages that were sent and have not arrived.
 
-Theory of operation
--------------------
-With all flags off the network is a queue from each server to each other one. With ``reordering`` any message may arrive
-next, with ``losses`` any may be lost, and with ``duplicates`` any may arrive again.
+With all flags off, each link is a FIFO queue. With ``reordering`` any message may arrive next, with ``losses`` any may
+be lost, and with ``duplicates`` any may arrive again.
 
-The network is a tuple of messages. Its order says no more than the model needs, so that states that behave alike are
-equal: with ``reordering`` the messages are sorted, else only those of one link keep the order in which they were sent.
+The network is a tuple of messages in canonical order, so that equivalent states are equal: fully sorted with
+``reordering``, and otherwise sorted by link and in sending order within each link.
 """
 
 from __future__ import annotations
@@ -28,18 +26,18 @@ def by_link(message: Message) -> tuple[Id, Id]:
 
 
 def in_order(constants: Constants, messages: tuple[Message, ...]) -> tuple[Message, ...]:
-    """The network with these messages in it."""
+    """Return the messages in canonical order."""
     return tuple(sorted(messages, key=by_content if constants.features.reordering else by_link))
 
 
 def without(messages: tuple[Message, ...], message: Message) -> tuple[Message, ...]:
-    """The network with one copy of a message less."""
+    """Remove one copy of a message."""
     position = messages.index(message)
     return (*messages[:position], *messages[position + 1 :])
 
 
 def deliverable(constants: Constants, messages: tuple[Message, ...]) -> list[Message]:
-    """The messages that may arrive next, each once: the oldest of every link or, with reordering, all of them."""
+    """Return the distinct messages that may arrive next: the oldest on each link or, with reordering, all."""
     if constants.features.reordering:
         return list(dict.fromkeys(messages))
     first: dict[tuple[Id, Id], Message] = {}
@@ -49,7 +47,7 @@ def deliverable(constants: Constants, messages: tuple[Message, ...]) -> list[Mes
 
 
 def network_step(constants: Constants, messages: tuple[Message, ...], action: Action) -> tuple[Message, ...]:
-    """The network after it has lost or doubled a message. Raises ``Disabled``."""
+    """Return the network after dropping or duplicating a message, or raise ``Disabled``."""
     features = constants.features
     require(action.name in ("DropMessage", "DuplicateMessage"), f"there is no action {action.name}")
     (message,) = action.arguments

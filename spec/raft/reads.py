@@ -1,7 +1,5 @@
 """Linearizable reads without a log entry: by a round of heartbeats, or by a lease (dissertation 6.4).
 
-Theory of operation
--------------------
 A read *waits* until the leader begins a round. At that moment its read index is set to the commit index, and the read
 is answered at this index once a quorum has answered the round. Rounds are numbered, and an answer to a round confirms
 all earlier rounds. With leases servers have clocks, which a ``Tick`` advances.

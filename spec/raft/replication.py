@@ -1,11 +1,9 @@
-"""Log replication: appends of the leader and the answers of the followers (paper 5.3).
+"""Log replication: the leader's appends and the followers' responses (paper 5.3).
 
-Theory of operation
--------------------
-A leader sends the entries that follow an entry that the follower should have. A follower with that entry appends the
-new ones and answers up to which index the logs agree (``match_index``). A follower without it refuses, and the leader
-retries one entry earlier. An answer waits until the entries that it acknowledges are durable. A heartbeat is answered
-at once, with the index that is durable by then.
+A leader sends the entries after one that the follower should have. If the follower has it, it appends the new ones and
+reports the index up to which the logs agree (``match_index``). Otherwise it rejects the request, and the leader retries
+one entry earlier. A response waits until the entries it acknowledges are durable. A heartbeat is answered immediately,
+with the index that is durable at that time.
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
-"""The rules of Raft as small pure functions, each on the values that it needs and no more.
+"""The rules of Raft as small pure functions.
 
-Theory of operation
--------------------
-The actions of ``spec.raft.server`` use these functions. They are separate because they can be *proved*: symbolic
-execution compares each of them with the running core (``telegraft model contracts``). They follow the words of the
-paper and count and compare, where the core sorts and slices.
+The actions of ``spec.raft.server`` use them. They are separate so that symbolic execution can compare each with the
+implementation (``telegraft model contracts``). They follow the paper literally, counting and comparing where the
+implementation sorts and slices.
 """
 
 from __future__ import annotations
@@ -17,7 +15,7 @@ from spec.raft.state import Command, Configuration, Entry, Id, Image, Log, Machi
 
 
 def is_majority(voters: Collection[Id], agreeing: Iterable[Id]) -> bool:
-    """Whether more than half of the voters agree; a group without voters has no majority (raft.tla, Quorum)."""
+    """Whether more than half of the voters agree; an empty set of voters has no majority (raft.tla, Quorum)."""
     return 2 * sum(1 for voter in voters if voter in set(agreeing)) > len(voters)
 
 
@@ -29,7 +27,7 @@ def is_quorum(configuration: Configuration, agreeing: Collection[Id]) -> bool:
 
 
 def greatest_agreed(configuration: Configuration, reached: Sequence[int]) -> int:
-    """The greatest index that a quorum has reached; ``reached[id - 1]`` is where server ``id`` stands."""
+    """Return the greatest index that a quorum has reached; server ``id`` has reached ``reached[id - 1]``."""
     return max(
         index
         for index in (0, *reached)
@@ -106,7 +104,7 @@ def commits(commit_index: int, agreed_index: int, agreed_term: int, current_term
 
 
 def configuration_index(log: Log) -> int:
-    """The index of the configuration in force: the latest in the log, committed or not; 0 for the founding one."""
+    """Return the index of the latest configuration in the log, committed or not; 0 for the initial one."""
     if not isinstance(log, tuple):
         return log.configuration_index  # a long log that remembers it: see ``Log``
     return next((index for index in range(len(log), 0, -1) if isinstance(log[index - 1].value, Configuration)), 0)

@@ -1,11 +1,9 @@
 """The actions of one server, by name.
 
-Theory of operation
--------------------
-``act`` carries out one action of one server; ``spec.raft.cluster`` adds the network and the history. An action is as
-large as one step of a running server: a message is received and answered in one action, and a candidate becomes leader
-in the action that counts the deciding vote. (raft.tla has smaller actions; a test replays each action here as a
-sequence of them.) The rules are in the modules that are imported here, by topic, each with its place in the paper.
+``act`` applies one action to one server; ``spec.raft.cluster`` adds the network and the history. An action corresponds
+to one step of a running server: a message is received and answered in one action, and a candidate becomes leader in the
+action that counts the deciding vote. (raft.tla has smaller actions; a test replays each action here as a sequence of
+them.) The rules are in the imported modules, by topic, with references to the paper.
 """
 
 from __future__ import annotations
@@ -52,8 +50,8 @@ from spec.raft.step_builder import Step, StepResult, require
 
 
 def act(constants: Constants, i: Id, server: Server, action: Action, committed: int) -> StepResult:
-    """Carry out an action of server ``i``. ``committed``: how many entries the cluster has committed, for reads to
-    note. Raises ``Disabled``."""
+    """Apply an action of server ``i``, or raise ``Disabled``. Reads record ``committed``, the number of entries that
+    the cluster has committed."""
     rule = RULES.get(action.name)
     require(rule is not None, f"no server has an action {action.name}")
     assert rule is not None
@@ -100,7 +98,7 @@ RULES: dict[str, Callable[..., None]] = {
     "Store": store,
     "Acknowledge": acknowledge,
 }
-"""Every action of a server, by the name that it has everywhere."""
+"""Every action of a server, by name."""
 
 
 def new_server(constants: Constants) -> Server:

@@ -1,11 +1,9 @@
-"""Snapshots: logs are compacted, and a follower that lacks the dropped entries gets a snapshot (paper section 7).
+"""Log compaction and snapshot transfer (paper section 7).
 
-Theory of operation
--------------------
 A server saves its state machine and drops the log up to that point in one step (``Compact``). If a follower lacks
 entries that the leader has dropped, the leader sends its snapshot. The snapshot *arrives* in one step and is
-*installed* in another, so that a crash may happen in between. With ``chunks`` it arrives in pieces, each of which is
-acknowledged, and it is complete on the disk (``Store``) before the log begins with it.
+*installed* in another, so a crash may occur in between. With ``chunks``, each chunk is acknowledged, and the snapshot
+is complete on disk (``Store``) before it replaces the start of the log.
 """
 
 from __future__ import annotations

@@ -1,15 +1,11 @@
-"""The values of the Raft specification: servers, messages, log entries, and the state of a cluster.
+"""Values of the Raft specification: servers, messages, log entries and the state of a cluster.
 
-Theory of operation
--------------------
-Everything here is a NamedTuple of plain values: immutable, hashable, compared by content. Names are those of raft.tla
-and of figure 2 of the paper, in Python's spelling. Servers are numbered from 1; 0 stands for none.
+All are immutable, hashable NamedTuples, named after raft.tla and figure 2 of the paper. Servers are numbered from 1; 0
+means none. A disabled feature leaves its fields at their defaults, so it adds no states.
 
-A state of the cluster is its servers, the messages under way, and a *history* of events that no server remembers, such
-as all elections. The history is there for the properties. No action depends on it, except that a read notes how much is
-committed when it is asked for.
-
-A feature that is off leaves its fields at their defaults, so that it adds no states to a model.
+A cluster's state is its servers, the messages in flight, and a *history* of events that no server remembers, such as
+all elections. The history serves the properties. No action depends on it, except that a read records how many entries
+were committed when it was requested.
 """
 
 from __future__ import annotations
@@ -32,7 +28,7 @@ NO_OP = "no-op"
 
 
 class Configuration(NamedTuple):
-    """The members of the group (paper section 6). While ``outgoing`` is not empty the configuration is *joint*."""
+    """The members of the cluster (paper section 6). It is *joint* while ``outgoing`` is not empty."""
 
     voters: tuple[Id, ...]
     outgoing: tuple[Id, ...] = ()
@@ -118,8 +114,8 @@ class Server(NamedTuple):
 
 # --- messages: fields as in raft.tla, without the m ------------------------------------------------------------------
 
-# ``mtype`` tells two kinds of messages apart. NamedTuples compare as tuples, whatever their class, so without it a vote
-# would equal an answer to an append that holds the same numbers.
+# ``mtype`` distinguishes the kinds of messages. NamedTuples compare as tuples regardless of class, so without it a vote
+# would equal an append response with the same numbers.
 
 
 def _fields(message: Any) -> str:
@@ -252,7 +248,7 @@ class Served(NamedTuple):
 
 
 class History(NamedTuple):
-    """Events of the past, for the properties; raft.tla has such variables, too."""
+    """History variables for the properties, as in raft.tla."""
 
     elections: tuple[tuple[int, Id], ...] = ()  # (term, leader), ascending
     committed: tuple[Committed, ...] = ()
@@ -272,7 +268,7 @@ class State(NamedTuple):
 
 
 class Action(NamedTuple):
-    """One event, with everything about it that is left to chance. Printed as ``Name(1, ...)``."""
+    """One event with all its nondeterministic choices. Printed as ``Name(1, ...)``."""
 
     name: str
     server: Id = NOBODY

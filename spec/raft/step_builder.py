@@ -1,15 +1,12 @@
-"""One action of one server while it is carried out: the server so far, and the messages that it sends.
+"""Builder for one server's step: the updated server and the messages that it sends.
 
-Theory of operation
--------------------
-An action of Raft concerns one server: it reads and changes only that server, receives at most one message, and sends
-some. Each rule takes a ``Step``, replaces ``step.server`` by the changed server, and adds messages. A guard that fails
-raises ``Disabled`` with the guard in words.
+An action reads and changes one server, receives at most one message, and may send several. Each rule takes a ``Step``,
+replaces ``step.server`` and adds messages. A failed guard raises ``Disabled`` with its description.
 
-*The disk.* Without ``fsync`` every change of a server is durable at once, as in raft.tla. With it, a step that changes
-the persistent state of figure 2 writes an image to the disk, and messages that depend on this write are held back until
-an ``Fsync`` has made it durable: votes, requests for votes, and replies. Appends may be sent before (dissertation
-10.2.1), but a leader counts its own log, and a candidate its own vote, only once they are durable.
+Without ``fsync`` every change is durable at once, as in raft.tla. With it, a step that changes the persistent state of
+figure 2 writes an image to the disk, and the messages that depend on it (votes, vote requests and responses) are held
+until an ``Fsync`` makes it durable. Appends may be sent earlier (dissertation 10.2.1), but a leader counts its own log,
+and a candidate its own vote, only once they are durable.
 """
 
 from __future__ import annotations
@@ -44,7 +41,7 @@ def require(condition: bool, guard: str) -> None:
 
 
 class Step:
-    """One action of server ``id`` while it is carried out."""
+    """One action of server ``id`` in progress."""
 
     def __init__(self, constants: Constants, i: Id, server: Server, committed: int) -> None:
         self.constants = constants
@@ -53,8 +50,8 @@ class Step:
         self.before = server
         self.server = server
         self.committed = committed
-        self.sent: list[Message] = []  # leave at once
-        self.gated: list[Message] = []  # leave once everything written so far is durable
+        self.sent: list[Message] = []  # sent immediately
+        self.gated: list[Message] = []  # sent once all writes so far are durable
         self.served: list[Read] = []
 
     def become(self, **changes: object) -> None:

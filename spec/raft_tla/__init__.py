@@ -1,21 +1,18 @@
-"""Raft as Diego Ongaro published it: his ``raft.tla``, action by action, in Python.
+"""Diego Ongaro's ``raft.tla``, translated to Python action by action.
 
-Theory of operation
--------------------
-This module has the five functions of a specification (see ``spec.language``). The actions are in ``transitions``, the
-variables in ``values``, and what makes the specification fast to explore in ``parts``.
+This module has the five functions of a specification (``spec.language``). The actions are in ``transitions``, the
+variables in ``values``, and support for fast exploration in ``decomposition``.
 
-The network is a bag. Messages may arrive in any order, twice (``DuplicateMessage``) or never (``DropMessage``). A
-server asks itself for its vote like any other server; the first term is 1.
+The network is a bag: messages may arrive in any order, twice (``DuplicateMessage``) or never (``DropMessage``). A
+server requests its own vote like any other, and the first term is 1.
 
-Names are those of raft.tla, variables in snake_case. Four variables are missing: ``elections``, ``allLogs``,
-``voterLog`` and the messages' ``mlog`` record history for the proof. No action reads them, and with them no two paths
-would ever lead to the same state.
+Names follow raft.tla, with variables in snake_case. The history variables ``elections``, ``allLogs``, ``voterLog`` and
+``mlog`` are omitted: no action reads them, and with them no two paths would reach the same state.
 
-The state space is infinite, so ``Constants`` bound it: terms, log lengths, different messages in the bag; and no
-message is there twice. ``monotonic_commit`` is the only deviation from the original: see ``transitions.already_done``.
+``Constants`` bound the infinite state space by term, log length and distinct messages; no message may be in the bag
+twice. ``monotonic_commit`` is the only deviation from the original; see ``transitions.already_done``.
 
-Source: D. Ongaro, raft.tla (2014), https://github.com/ongardie/raft.tla; section numbers are those of his dissertation.
+Source: D. Ongaro, raft.tla (2014), https://github.com/ongardie/raft.tla; section numbers refer to his dissertation.
 """
 
 from __future__ import annotations
@@ -79,7 +76,7 @@ __all__ = [
     "RequestVoteResponse",
     "Server",
     "State",
-    # What makes the specification fast to explore: see ``parts``.
+    # Support for fast exploration: see ``decomposition``.
     "action_names",
     "group_steps",
     "groups",

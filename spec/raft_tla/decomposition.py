@@ -1,4 +1,4 @@
-"""What makes raft.tla fast to explore: dead variables, states in parts, and servers and values that are alike."""
+"""Support for fast exploration of raft.tla: dead variables, state decomposition, and symmetry."""
 
 from __future__ import annotations
 
@@ -48,11 +48,11 @@ def messages_within(c: Constants, messages: Messages) -> str | None:
 
 
 def normal(state: State) -> State:
-    """The state with its dead variables as they were in the beginning.
+    """Reset a state's dead variables to their initial values.
 
-    Only a candidate reads ``votes_responded`` and ``votes_granted``, and clears them when it becomes one. Only a leader
-    reads ``next_index`` and ``match_index``, and sets them when it becomes one. So states that differ only in these
-    behave alike (a bisimulation), which the tests show over a whole state space.
+    Only a candidate reads ``votes_responded`` and ``votes_granted``, and only a leader reads ``next_index`` and
+    ``match_index``; each resets them on taking that role. States that differ only in dead variables are therefore
+    bisimilar, which the tests check over a whole state space.
     """
     return state._replace(servers=tuple(normal_server(server) for server in state.servers))
 
@@ -65,7 +65,7 @@ def normal_server(s: Server) -> Server:
     return s
 
 
-# In parts: server 1, server 2, ... and the bag. Every group is of one server, of the bag, or of both
+# Parts: each server, and the bag. A group uses one server, the bag, or both
 
 
 def split(c: Constants, state: State) -> tuple[Any, ...]:
@@ -104,18 +104,18 @@ def part_within(c: Constants, position: int, part: Any) -> str | None:
     return messages_within(c, part) if position == c.servers else server_within(c, part)
 
 
-# Servers, and values, are alike
+# Symmetry of servers and of values
 
 
 class Permutation(NamedTuple):
-    """The new name of each server and of each value, the first first."""
+    """The new id of each server and of each value, in order."""
 
     servers: tuple[int, ...]
     values: tuple[int, ...]
 
 
 def permutations(c: Constants) -> Iterator[Permutation]:
-    """All; the identity is the first."""
+    """Yield all permutations, the identity first."""
     for servers in orders(range(1, c.servers + 1)):
         for values in orders(range(1, c.values + 1)):
             yield Permutation(servers, values)

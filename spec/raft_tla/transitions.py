@@ -1,13 +1,10 @@
 """The actions of raft.tla, each as a small function.
 
-Theory of operation
--------------------
-A cluster is its servers and the messages under way. Every action concerns one server and the network: its function gets
-the server and the messages and returns both as they are afterwards, or says which of its guards failed.
+Each takes one server and the messages in flight and returns both updated, or raises ``Disabled`` naming the guard.
 
-Receiving is divided as finely as in the original: a newer term is taken over in a step of its own (``UpdateTerm``), a
-candidate that hears from a leader steps down in another, a conflicting entry is removed in a third and one appended in
-a fourth. All of these leave the message in the bag. Only the step that answers or drops a message removes it.
+Receiving is as fine-grained as in the original: adopting a newer term (``UpdateTerm``), stepping down as a candidate,
+removing a conflicting entry and appending an entry are separate steps. All of these leave the message in the bag; only
+the step that answers or drops it removes it.
 """
 
 from __future__ import annotations
@@ -67,7 +64,7 @@ After: TypeAlias = tuple[Server, Messages]
 
 
 def restart(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """It comes back with what was on stable storage: term, vote and log."""
+    """Restart from stable storage: the term, the vote and the log."""
     return (
         s._replace(
             state=FOLLOWER,
@@ -82,7 +79,7 @@ def restart(c: Constants, a: Action, s: Server, messages: Messages) -> After:
 
 
 def timeout(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """It begins an election. Its own vote is not yet given: that takes a message, too."""
+    """Start an election. The server's own vote also requires a message."""
     if s.state == LEADER:
         raise Disabled("a leader does not wait for another one")
     return (
@@ -142,7 +139,7 @@ def request_vote(c: Constants, a: Action, s: Server, messages: Messages) -> Afte
 
 
 def append_entries(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """At most one entry goes out, and no commit index beyond it."""
+    """Send at most one entry, and a commit index no greater than the last index sent."""
     if s.state != LEADER:
         raise Disabled("only a leader sends entries")
     if a.peer == a.server:
@@ -172,7 +169,7 @@ def received(a: Action) -> Message:
 
 
 def update_term(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """A newer term is taken over first; the message stays, to be handled."""
+    """Adopt a newer term, leaving the message to be handled."""
     m = received(a)
     if m.mterm <= s.current_term:
         raise Disabled("only a newer term is taken over")
@@ -193,7 +190,7 @@ def handle_request_vote_request(c: Constants, a: Action, s: Server, messages: Me
 
 
 def handle_request_vote_response(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """Votes are counted whatever the server's role is by now: only a candidate looks at them."""
+    """Record a vote regardless of the server's role; only a candidate reads the votes."""
     m = received(a)
     assert isinstance(m, RequestVoteResponse)
     if m.mterm != s.current_term:
@@ -241,10 +238,10 @@ def rejection(a: Action, s: Server, m: AppendEntriesRequest) -> AppendEntriesRes
 
 
 def already_done(c: Constants, a: Action, s: Server, m: AppendEntriesRequest, messages: Messages) -> After:
-    """The log holds what the request brings: acknowledge it, and take over its commit index.
+    """Acknowledge a request whose entries the log already holds, and adopt its commit index.
 
-    As published, an old request takes the commit index back (harmless, as the original says: what was committed stays
-    so). With ``monotonic_commit`` it never goes back.
+    As published, an old request can decrease the commit index, which the original notes is harmless: committed entries
+    stay committed. With ``monotonic_commit`` it never decreases.
     """
     commit_index = max(s.commit_index, m.mcommit_index) if c.monotonic_commit else m.mcommit_index
     response = AppendEntriesResponse(
@@ -295,7 +292,7 @@ def drop_message(m: Message, messages: Messages) -> Messages:
     return without_message(m, messages)
 
 
-# Which action is which function
+# Actions by name
 
 OF_A_SERVER: dict[str, Callable[[Constants, Action, Server, Messages], After]] = {
     "Restart": restart,
@@ -329,7 +326,7 @@ RECEIVE: dict[str, tuple[str, ...]] = {
 ACTION_NAMES = (*OF_A_SERVER, *OF_THE_NETWORK)
 
 
-# Which actions there are to try
+# Candidate actions
 
 
 def possible(c: Constants, state: State) -> Iterator[Action]:

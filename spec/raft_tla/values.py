@@ -9,7 +9,7 @@ CANDIDATE = "Candidate"
 LEADER = "Leader"
 
 NIL = None
-"""Nobody: a server that has not voted in its term."""
+"""The ``voted_for`` of a server that has not voted in its term."""
 
 
 class Constants(NamedTuple):
@@ -32,7 +32,7 @@ class Entry(NamedTuple):
 
 
 class Server(NamedTuple):
-    """The variables of one server. ``next_index`` and ``match_index`` have a place for each server, the first first."""
+    """The variables of one server. ``next_index`` and ``match_index`` have one element per server, in order."""
 
     current_term: int
     state: str
@@ -94,7 +94,7 @@ class State(NamedTuple):
 
 
 class Action(NamedTuple):
-    """A step of ``server`` and what was left to chance in it. 0: of no server, to nobody, no value."""
+    """A step of ``server`` with its nondeterministic choices. 0 means no server, peer or value."""
 
     name: str
     server: int = 0
