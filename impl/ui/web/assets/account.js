@@ -1,4 +1,4 @@
-// The dialogue in which users close their accounts.
+// The dialog for closing an account.
 
 import { h } from "./view.js";
 

@@ -1,4 +1,4 @@
-// One chat: its line in the list, its messages, and the field for a new one.
+// One chat: its list entry, its messages and its input field.
 
 import { isGone } from "./group.js";
 import { Log, isText } from "./log.js";
@@ -8,8 +8,8 @@ import { showPeople } from "./people.js";
 import { rowOf } from "./row.js";
 import { arrange, h, renewed } from "./view.js";
 
-const PAGE = 60; // messages that are asked for at once
-const TYPING_MS = 3000; // between two reports that the user is typing
+const PAGE = 60; // messages per request
+const TYPING_MS = 3000; // interval between typing notifications
 const ROLES = new Set(["owner", "moderator", "member"]); // kinds of messages that change a role
 
 export class Chat {
@@ -17,12 +17,12 @@ export class Chat {
     this.chats = chats;
     this.id = item.chat_id;
     this.log = new Log(); // the end of the chat
-    this.past = null; // messages from far back, as long as they are shown in place of the end
-    this.sought = 0; // the message to which the user wants to go
-    this.firstNew = 0; // the first one that the user had not read when the chat was opened
-    this.rows = new Map(); // elements by the number of their message
-    this.unsent = new WeakMap(); // elements by the message in the outbox
-    this.subject = null; // what the text in the field answers or changes: {kind, message}
+    this.past = null; // older messages, while they are shown instead of the end
+    this.sought = 0; // the message to jump to
+    this.firstNew = 0; // the first unread message when the chat was opened
+    this.rows = new Map(); // elements by sequence number
+    this.unsent = new WeakMap(); // elements by outbox message
+    this.subject = null; // the message being replied to or edited: {kind, message}
     this.newestId = BigInt(this.id);
     this.update(item);
     this.build();
@@ -30,11 +30,11 @@ export class Chat {
 
   update(item) {
     this.givenName = item.name;
-    this.other = item.user_id; // of a chat of two people, which has no name
+    this.other = item.user_id; // the other user of a direct chat, which has no name
     this.topic = item.topic;
-    const isRecent = item.as_of >= (this.length ?? 0); // otherwise messages have arrived that it does not count
+    const isRecent = item.as_of >= (this.length ?? 0); // otherwise the item is stale
     this.length = Math.max(item.as_of, this.length ?? 0);
-    if (isRecent && item.read >= (this.read ?? 0)) { // otherwise the user has read more by now
+    if (isRecent && item.read >= (this.read ?? 0)) { // otherwise the user has since read further
       this.read = item.read;
       this.unread = item.unread;
       this.mentions = item.mentions;
@@ -64,7 +64,7 @@ export class Chat {
     return this.messages.scrollHeight - this.messages.scrollTop - this.messages.clientHeight < 80;
   }
 
-  /** The line in the list. */
+  /** Return the chat's entry in the list. */
   entry() {
     return h(
       "a",
@@ -77,7 +77,7 @@ export class Chat {
 
   build() {
     this.messages = h("div", { className: "messages", role: "log", "aria-label": "Messages", tabIndex: 0, onscroll: () => this.scrolled() });
-    this.staysAtEnd = true; // when the keyboard of a phone takes a part of the window
+    this.staysAtEnd = true; // keeps the scroll position when an on-screen keyboard opens
     new ResizeObserver(() => this.staysAtEnd && (this.messages.scrollTop = this.messages.scrollHeight)).observe(this.messages);
     this.waiting = h("div", { className: "waiting" });
     this.newLine = h("p", { className: "day new" }, "New messages");
@@ -108,10 +108,10 @@ export class Chat {
     );
   }
 
-  // --- what arrives ---
+  // --- Updates ---
 
   async show() {
-    this.firstNew = this.read && this.unread ? this.read + 1 : 0; // who has read nothing has just joined, and sees the end
+    this.firstNew = this.read && this.unread ? this.read + 1 : 0; // a user who has just joined starts at the end
     if (!this.log.entries.size) await this.load();
     else this.redraw();
     if (this.sought) return this.goTo(this.sought);
@@ -140,7 +140,7 @@ export class Chat {
     this.redraw();
   }
 
-  /** Make a request about this chat. If the chat is gone, read the list of chats again, which tells the user. */
+  /** Make a request about this chat. If the chat is gone, reload the chat list, which notifies the user. */
   async ask(method, path, options) {
     try {
       return await this.chats.group.ask(method, `/v1/chats/${this.id}${path}`, options);
@@ -154,7 +154,7 @@ export class Chat {
     return this.ask("GET", `/messages?before=${before}&limit=${limit}`);
   }
 
-  /** Take messages that were posted. */
+  /** Add newly posted messages. */
   receive(items) {
     const newest = items.at(-1);
     const news = items.filter((item) => item.seq > this.length && item.author !== this.chats.me.user_id);
@@ -178,7 +178,7 @@ export class Chat {
     this.chats.draw();
   }
 
-  /** The other members who are ``here``, or ``typing``. */
+  /** Return the other members who are ``here`` or ``typing``. */
   who(what) {
     return (this.chats.people.get(this.id)?.[what] ?? []).filter((id) => id !== this.chats.me.user_id);
   }
@@ -190,17 +190,17 @@ export class Chat {
     this.present.title = here.join(", ");
     const who = typing.length > 2 ? typing.length : typing.join(" and ");
     const news = typing.length ? `${who} ${typing.length > 1 ? "are" : "is"} typing …` : "";
-    if (this.writing.textContent !== news) this.writing.textContent = news; // screen readers read what is set, also if it is the same
+    if (this.writing.textContent !== news) this.writing.textContent = news; // screen readers announce every assignment
     if (this.other) this.chats.draw();
   }
 
-  /** The roles decide which messages the user can delete. */
+  /** Load the roles, which determine the messages that the user can delete. */
   async readRoles() {
     this.roles = await this.ask("GET", "/roles");
     this.redraw();
   }
 
-  /** Read the messages that are missing at the end. */
+  /** Load the missing messages at the end. */
   async readOn() {
     if (this.isReadingOn) return;
     this.isReadingOn = true;
@@ -214,7 +214,7 @@ export class Chat {
     }
   }
 
-  /** Move the read marker, which is the same on all devices of the user. */
+  /** Move the read marker, which all of the user's devices share. */
   markRead() {
     this.unread = this.mentions = 0;
     this.chats.draw();
@@ -225,7 +225,7 @@ export class Chat {
     this.marking = setTimeout(() => mark().catch(() => {}), 500);
   }
 
-  /** Near an end of what is shown, read on there. The messages that are shown stay where they are. */
+  /** Load more messages when scrolled near either end, keeping the scroll position. */
   async scrolled() {
     const { past } = this;
     this.staysAtEnd = this.isAtEnd && !past;
@@ -249,7 +249,7 @@ export class Chat {
     else await past.readOn();
   }
 
-  /** Go to a message, however old it is: now, or as soon as the chat is open. */
+  /** Jump to a message of any age, now or once the chat is open. */
   async find(seq) {
     this.sought = seq;
     if (this.chats.open === this && this.log.entries.size) await this.goTo(seq);
@@ -259,7 +259,7 @@ export class Chat {
     if (!document.getElementById(`m${seq}`)) {
       const past = new Past(async (around, limit) => (await this.ask("GET", `/messages?around=${around}&limit=${limit}`)).items);
       await past.begin(seq);
-      if (this.sought !== seq) return; // the user wants to go somewhere else by now
+      if (this.sought !== seq) return; // superseded by another jump
       this.past = past.joins(this.log) ? null : past;
       this.redraw();
     }
@@ -270,9 +270,9 @@ export class Chat {
     if (this.isShown) this.markRead();
   }
 
-  // --- what is shown ---
+  // --- Rendering ---
 
-  /** ``changed``: the numbers of the messages that may look different; all, if they are left out. */
+  /** Redraw the messages whose sequence numbers are in ``changed`` (default: all). */
   redraw(changed = null) {
     this.title.replaceChildren(...this.heading());
     this.drawPeople();
@@ -290,7 +290,7 @@ export class Chat {
     this.drawWaiting();
   }
 
-  /** Messages that are not acknowledged yet, below all others. */
+  /** Draw the unacknowledged messages below the others. */
   drawWaiting() {
     const { isAtEnd } = this;
     const texts = this.chats.outbox.of(this.id).filter((one) => one.refusal || !["react", "delete"].includes(one.message.kind));
@@ -309,7 +309,7 @@ export class Chat {
     );
   }
 
-  // --- what the user writes ---
+  // --- Input ---
 
   say(message, kind, text) {
     this.chats.outbox.add(this.id, { text, kind, about: message.seq });
@@ -365,7 +365,7 @@ export class Chat {
 
   grow() {
     this.text.style.height = "auto";
-    const borders = this.text.offsetHeight - this.text.clientHeight; // the height has them, and scrollHeight does not
-    this.text.style.height = `${this.text.scrollHeight + borders}px`; // the style sheet has the limit
+    const borders = this.text.offsetHeight - this.text.clientHeight; // height includes borders, scrollHeight does not
+    this.text.style.height = `${this.text.scrollHeight + borders}px`; // the style sheet sets the maximum
   }
 }

@@ -12,11 +12,11 @@ export class Chats {
     this.group = group;
     this.me = session;
     this.chats = new Map(); // by id
-    this.people = new Map(); // present and typing users, by id of the chat
-    this.names = new Map([[session.user_id, session.username]]); // of people, by id
-    this.asked = new Set(); // ids of users whose names were asked for
+    this.people = new Map(); // present and typing users, by chat id
+    this.names = new Map([[session.user_id, session.username]]); // usernames by id
+    this.asked = new Set(); // user ids already looked up
     this.list = h("nav", { "aria-label": "Chats" });
-    this.lines = new WeakMap(); // elements in the list by their chat
+    this.lines = new WeakMap(); // list elements by chat
     this.noChats = h("p", { className: "empty" }, "No chats yet: + begins one.");
     this.state = h("p", { className: "state", role: "status" });
     this.nothing = h("section", { className: "pane" }, h("p", { className: "empty" }, "Choose a chat, or begin one."));
@@ -60,7 +60,7 @@ export class Chats {
       people: (told) => {
         this.people.set(told.chat_id, told);
         this.chats.get(told.chat_id)?.drawPeople();
-        if (!told.here.length) this.live.refresh(); // not even the user: the chat was deleted, for example
+        if (!told.here.length) this.live.refresh(); // not even this user: the chat may be deleted
       },
       connected: (isConnected) => (this.state.textContent = isConnected ? "" : "Connecting …"),
     });
@@ -82,7 +82,7 @@ export class Chats {
     return this.chats.get(location.hash.slice(1));
   }
 
-  /** Take the list of all chats of which the user is a member. */
+  /** Update the list of the user's chats. */
   known(items) {
     const ids = new Set(items.map((item) => item.chat_id));
     for (const item of items) {
@@ -95,17 +95,17 @@ export class Chats {
     this.route();
   }
 
-  /** A chat is not in the list any more: it was deleted, or the user is no member any more. */
+  /** Handle a chat missing from the list: it was deleted, or the user is no longer a member. */
   async lose(chat) {
     const why = await this.group.ask("GET", `/v1/chats/${chat.id}/roles`).then(() => null, (error) => error);
-    if (!isGone(why) || !this.chats.delete(chat.id)) return; // or the list is older than the chat
+    if (!isGone(why) || !this.chats.delete(chat.id)) return; // or the list is stale
     this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
     say(why.kind === "unknown-chat" ? `${chat.name} was deleted.` : `You are not in ${chat.name} any more.`);
     if (this.shown === chat.id) location.hash = "";
     this.draw();
   }
 
-  /** Show the messages that have all these words in the place of the list, until the field is empty. */
+  /** Show search results in place of the chat list until the search field is empty. */
   async search() {
     const text = this.words.value.trim();
     if (!text) return this.draw();
@@ -138,7 +138,7 @@ export class Chats {
     document.title = unread ? `(${unread}) Telegraft` : "Telegraft";
   }
 
-  /** Show the chat that the address names; join it if need be. */
+  /** Show the chat named in the URL, joining it if needed. */
   async route() {
     const id = location.hash.slice(1);
     if (this.shown === id) return;
@@ -177,7 +177,7 @@ export class Chats {
     await this.live.refresh();
   }
 
-  /** The name of a user; chats are drawn again when names arrive. */
+  /** Return a user's name. Chats are redrawn when missing names arrive. */
   nameOf(id) {
     if (!this.names.has(id) && !this.asked.has(id)) {
       if (!this.asked.size) setTimeout(() => this.lookUp(), 20);
@@ -197,7 +197,7 @@ export class Chats {
     this.draw();
   }
 
-  /** Alt with an arrow goes to the chat above or below. */
+  /** Switch to the previous or next chat on Alt+arrow. */
   key(event) {
     const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
     if (!event.altKey || !step) return;

@@ -1,4 +1,4 @@
-// What is shown of messages that nobody has written: that somebody has joined, say.
+// Descriptions of system messages, such as a user joining.
 
 const EVENTS = {
   create: () => "began this chat",
@@ -16,7 +16,7 @@ const EVENTS = {
   topic: (text) => (text ? `said that this is about ${text}` : "took the topic away"),
 };
 
-/** What the author of the message has done. ``nameOf`` gives the name of a user by its id. */
+/** Describe what the message's author did. ``nameOf`` maps a user id to a name. */
 export function deedOf({ kind, text }, nameOf) {
   return EVENTS[kind]?.(text, nameOf) ?? kind;
 }

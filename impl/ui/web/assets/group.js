@@ -1,9 +1,9 @@
-// The group of nodes. Any of them answers any request; if one does not answer, the next is asked.
+// The cluster client. Any node can serve any request, so it fails over to the next node.
 
-const ANSWER_MS = 6000; // longer than a node takes to say that the outcome is unknown
+const ANSWER_MS = 6000; // longer than a node takes to report an unknown outcome
 const PAUSE_MS = [100, 300, 700, 1500, 3000];
 
-/** The service refused a request: repeating it is pointless. */
+/** The service rejected a request; retrying will not help. */
 export class Refused extends Error {
   constructor(status, problem) {
     super(problem.detail ?? problem.title ?? `status ${status}`);
@@ -17,7 +17,7 @@ export function isGone(error) {
   return error?.kind === "unknown-chat" || error?.kind === "not-a-member";
 }
 
-/** No node has answered in time. */
+/** No node responded in time. */
 export class Unanswered extends Error {}
 
 export function pause(ms) {
@@ -33,9 +33,9 @@ export class Group {
     this.origin = url; // of the node that served this page
     this.urls = [url]; // of all nodes
     this.ids = new Map(); // of the nodes, by URL
-    this.configuration = -1; // the number of the log entry that made the group as it is known here
-    this.blocked = new Set(); // URLs that the browser lets the page ask only after it is loaded again
-    this.at = 0; // the place of the one that is asked
+    this.configuration = -1; // log index of the latest known configuration
+    this.blocked = new Set(); // URLs that the content security policy blocks until a reload
+    this.at = 0; // index of the current node
     this.token = null;
   }
 
@@ -43,11 +43,11 @@ export class Group {
     return this.urls[this.at];
   }
 
-  /** Learn from the status of a node which nodes the group has. ``url``: that of this node; it may have several. */
+  /** Update the member list from a node's status. ``url`` is the one it was reached at; it may have several. */
   learn(status, url = this.url) {
     this.ids.set(url, String(status.node_id));
     const { peers, configuration_index: configuration = 0 } = status;
-    if (configuration < this.configuration) return; // this node does not know yet how the group has changed
+    if (configuration < this.configuration) return; // this node's configuration is stale
     const urls = configuration > this.configuration ? this.urls.filter((one) => this.isIn(peers, one)) : [...this.urls];
     const known = new Set(urls.map((one) => this.ids.get(one)));
     for (const [id, other] of Object.entries(peers)) {
@@ -55,14 +55,14 @@ export class Group {
       this.ids.set(other, id);
       urls.push(other);
     }
-    if (!urls.length) return; // the node is in no group yet
+    if (!urls.length) return; // the node has not joined a cluster yet
     const asked = this.url;
     this.configuration = configuration;
     this.urls = urls;
     this.at = Math.max(urls.indexOf(asked), 0);
   }
 
-  /** Whether a member has this URL. That of the node that served the page may differ from the one that its peers know. */
+  /** Whether a member has this URL. The page's origin may differ from the URL that the peers know. */
   isIn(peers, url) {
     const known = peers[this.ids.get(url)];
     return known === url || (Boolean(known) && url === this.origin);
@@ -77,8 +77,8 @@ export class Group {
   }
 
   /**
-   * Returns the answer to a request. A write is repeated under the same transaction id until a node reports its outcome,
-   * so it takes effect once, however often it is sent.
+   * Return the response to a request. A write is retried under the same transaction id until a node reports its outcome,
+   * so it takes effect only once.
    */
   async ask(method, path, { body, transaction, patience_ms = 20_000, signal } = {}) {
     const writes = method !== "GET";
@@ -101,7 +101,7 @@ export class Group {
         if (answer.ok) return content;
         if (answer.status < 500 && answer.status !== 429) throw new Refused(answer.status, content);
         if (answer.status === 429 && patience_ms < 60_000) throw new Refused(answer.status, content);
-        this.next(); // this node may be cut off from the others
+        this.next(); // this node may be partitioned
       } catch (error) {
         if (error instanceof Refused || signal?.aborted) throw error;
         this.next();

@@ -1,11 +1,11 @@
-// New messages of the user's chats: server-sent events, from any node that answers.
+// Subscribes to new messages with server-sent events, from any available node.
 //
-// The position is the id of the last message seen. It is valid at every node, so nothing is missed or shown twice when
-// the stream moves to another one. (The EventSource of browsers cannot send a token.)
+// The position is the id of the last message seen. It is valid on every node, so failover neither loses nor duplicates
+// messages. EventSource is not used, because it cannot send a token.
 
 import { Refused, pause } from "./group.js";
 
-const SILENCE_MS = 15_000; // a node sends something more often than this
+const SILENCE_MS = 15_000; // longer than a node's keep-alive interval
 const PAUSE_MS = 300;
 const PAGE = 250;
 

@@ -1,26 +1,26 @@
 // The messages of a chat, with the edits, deletions and reactions that came later.
 //
-// A chat is a log with dense numbers 1, 2, 3 ... Edits, deletions and reactions are entries of it, too, each about an
-// earlier one. ``Log`` holds the end of the log without a gap: so it has all later entries about its messages.
+// A chat is a log with consecutive sequence numbers. Edits, deletions and reactions are entries that refer to an earlier
+// one. ``Log`` holds a gap-free suffix of the log, so it has every later entry about its messages.
 
 /** Kinds of entries that are shown as part of another one, as in impl/client/message_view.py. */
 const CHANGES = new Set(["edit", "delete", "react"]);
 
-/** Whether a person has written it. */
+/** Whether a message is user-written text. */
 export function isText({ kind }) {
   return kind === "text" || kind === "reply";
 }
 
 export class Log {
   constructor() {
-    this.entries = new Map(); // by number
-    this.about = new Map(); // number of a message -> the entries about it, in their order
+    this.entries = new Map(); // by sequence number
+    this.about = new Map(); // sequence number -> the entries that refer to it, in order
     this.first = 1;
     this.last = 0;
   }
 
-  /** Add entries that follow the last one, or come before the first one; known ones are skipped. Returns the numbers of
-   * the messages that look different now. */
+  /** Add entries adjacent to either end, skipping known ones. Return the sequence numbers of
+   * the messages that changed. */
   add(items) {
     const changed = new Set();
     for (const item of [...items].sort((a, b) => a.seq - b.seq)) {
@@ -37,14 +37,14 @@ export class Log {
     return changed;
   }
 
-  /** Take what an entry says about one of the messages. The entry itself may be far behind them. */
+  /** Record an entry that refers to a loaded message. The entry itself may be far outside the loaded range. */
   hear(item) {
     const known = this.about.get(item.about) ?? [];
     if (!CHANGES.has(item.kind) || known.some(({ seq }) => seq === item.seq)) return;
     this.about.set(item.about, [...known, item].sort((a, b) => a.seq - b.seq));
   }
 
-  /** The messages as they are shown now. */
+  /** Return the messages with edits, deletions and reactions applied. */
   shown() {
     const numbers = [...this.entries.keys()].sort((a, b) => a - b);
     return numbers.filter((seq) => !CHANGES.has(this.entries.get(seq).kind)).map((seq) => this.message(seq));
@@ -59,13 +59,13 @@ export class Log {
       else if (later.kind === "delete") message.isDeleted = true;
       else toggle(message.reactions, later.text, later.author);
     }
-    // Users can delete all their messages at once: then no entry tells of each.
+    // Deleting all of a user's messages at once leaves no per-message entry.
     message.isDeleted ||= isText(message) && !message.text;
     return message;
   }
 }
 
-/** The same reaction of the same person again takes it back. */
+/** Add a user's reaction, or remove it if already present. */
 function toggle(reactions, text, author) {
   const people = reactions.get(text) ?? new Set();
   if (!people.delete(author)) people.add(author);

@@ -1,4 +1,4 @@
-// Keeps the session, and shows the log-in, the chats, or the nodes at work (#nodes).
+// Entry point: keeps the session and shows the login form, the chats or the cluster view (#nodes).
 
 import { Group, Refused, isGone, pause } from "./group.js";
 import { Chats } from "./chats.js";
@@ -6,15 +6,15 @@ import { Nodes } from "./nodes.js";
 import { h, offer, say } from "./view.js";
 
 const SESSION = "telegraft.session";
-const LEARN_MS = 3000; // the longest time for which the page waits to learn of the other nodes
-const SERVED_MS = 2000; // the longest time for which the page waits to learn whether it can be loaded again
+const LEARN_MS = 3000; // timeout for discovering the other nodes
+const SERVED_MS = 2000; // timeout for checking whether a reload would succeed
 const group = new Group(location.origin);
-let session = null; // null until somebody has logged in
+let session = null; // null until login
 let view = null;
 
 async function start() {
   const others = group.ask("GET", "/v1/status", { patience_ms: Infinity }).then((status) => group.learn(status));
-  await Promise.race([others, pause(LEARN_MS)]); // until they are known, the page works with the node that has served it
+  await Promise.race([others, pause(LEARN_MS)]); // until then, only the origin node is used
   begin(JSON.parse(localStorage.getItem(SESSION) ?? "null"));
   addEventListener("hashchange", route);
 }
@@ -52,11 +52,11 @@ async function logOut({ hasEnded = false } = {}) {
   if (!hasEnded && session_id) {
     await group.ask("DELETE", `/v1/sessions/${session_id}`, { patience_ms: 5000 }).catch(() => {});
   }
-  if (await isServed()) location.reload(); // which also drops the requests of the session that are still under way
+  if (await isServed()) location.reload(); // also cancels the session's pending requests
   else begin(null);
 }
 
-/** Whether the node that has served this page answers. */
+/** Whether the node that served this page responds. */
 function isServed() {
   return fetch("/livez", { signal: AbortSignal.timeout(SERVED_MS) }).then(() => true, () => false);
 }
@@ -72,7 +72,7 @@ function logIn() {
   const problem = h("p", { className: "problem", role: "alert" });
   const buttons = [
     h("button", { type: "button", className: "plain", onclick: () => form.reportValidity() && enter({ isNew: true }) }, "Create an account"),
-    h("button", null, "Log in"), // the only one that submits the form: the Enter key does the same
+    h("button", null, "Log in"), // the only submit button, so Enter triggers it
   ];
 
   async function enter({ isNew }) {
@@ -85,7 +85,7 @@ function logIn() {
       const created = await group.ask("POST", "/v1/sessions", { body: { ...credentials, label: "web page" } });
       const kept = { ...created, username };
       localStorage.setItem(SESSION, JSON.stringify(kept));
-      begin(kept); // without loading the page again: the node that has served it may be down
+      begin(kept); // no reload: the origin node may be down
     } catch (error) {
       problem.textContent = error instanceof Refused ? error.message : "No node answers. Is the group running?";
       buttons.forEach((button) => (button.disabled = false));
@@ -112,7 +112,7 @@ addEventListener("unhandledrejection", ({ reason }) => {
   else if (!isGone(reason)) say(reason?.message ?? "Something went wrong."); // the list of chats shows that
 });
 
-// The content security policy of the page names the nodes that the group had when the page was loaded.
+// The content security policy allows only the nodes that were members when the page was loaded.
 document.addEventListener("securitypolicyviolation", ({ blockedURI }) => {
   const url = group.urls.find((one) => `${blockedURI}/`.startsWith(`${one}/`));
   if (!url || group.blocked.has(url)) return;

@@ -1,12 +1,12 @@
-// The nodes at work: which one leads, how much each has applied, how quickly it answers, and what has changed. In a run of
-// the harness, the faults, too.
+// The cluster view: each node's role, applied index and latency, a log of changes and, during a harness run,
+// the injected faults.
 
 import { pause } from "./group.js";
 import { arrange, h, renewed, secondOf } from "./view.js";
 
 const EVERY_MS = 1000;
-const ANSWER_MS = 800; // with REPORT_MS less than EVERY_MS: one look ends before the next begins
-const REPORT_MS = 100; // after a request was blocked, the browser has reported it
+const ANSWER_MS = 800; // plus REPORT_MS is below EVERY_MS, so polls never overlap
+const REPORT_MS = 100; // time for the browser to report a blocked request
 const KEPT = 60; // seconds in the chart
 const MAX_CHANGES = 100;
 const HEADS = ["Node", "Role", "Term", "Has applied", "Answers in"];
@@ -17,14 +17,14 @@ export class Nodes {
   constructor(group) {
     this.group = group;
     this.states = new Map(); // by URL
-    this.rates = []; // entries a second
+    this.rates = []; // entries per second
     this.rows = h("tbody");
-    this.isRun = true; // of the harness, until a node says that it is none
-    this.told = new Map(); // faults, by their ids
+    this.isRun = true; // assume a harness run until a node reports otherwise
+    this.told = new Map(); // faults by id
     this.underWay = h("ul", { className: "faults" });
-    this.lines = new Map(); // in it, by the ids of the faults
+    this.lines = new Map(); // elements by fault id
     this.faults = h("section", { hidden: true }, h("h2", null, "Faults under way"), this.underWay);
-    this.times = []; // of the lines in events: the latest is the first
+    this.times = []; // timestamps of the event lines, newest first
     this.events = h("ol", { className: "events", "aria-label": "What has changed" });
     this.line = svg("polyline", { fill: "none", stroke: "currentColor", "stroke-width": 2 });
     this.rate = h("b", null, "0");
@@ -54,7 +54,7 @@ export class Nodes {
   async look() {
     await Promise.all([this.lookAtFaults(), ...this.group.urls.map((url) => this.lookAt(url))]);
     this.dropRemoved();
-    this.events.setAttribute("role", "log"); // from now on: what was there at first is not read aloud
+    this.events.setAttribute("role", "log"); // set late, so that screen readers skip the initial content
     const applied = Math.max(...[...this.states.values()].map((state) => state.applied_index ?? 0));
     const now = performance.now();
     if (this.last?.applied) {
@@ -65,7 +65,7 @@ export class Nodes {
     this.draw();
   }
 
-  /** In a run, the harness answers this in place of the node, even if that is down. Elsewhere nodes do, with null. */
+  /** Poll the faults. In a harness run the proxy responds, even if its node is down; otherwise nodes respond with null. */
   async lookAtFaults() {
     if (!this.isRun) return;
     let faults;
@@ -73,7 +73,7 @@ export class Nodes {
       const answer = await fetch("/page/faults.json", { cache: "no-store", credentials: "omit", signal: AbortSignal.timeout(ANSWER_MS) });
       faults = answer.ok ? await answer.json() : null;
     } catch {
-      return; // it is asked again
+      return; // retried at the next poll
     }
     this.isRun = faults !== null;
     this.faults.hidden = !this.isRun;
@@ -126,7 +126,7 @@ export class Nodes {
     return this.group.ids.get(url) ?? url;
   }
 
-  /** Add a line to what has changed, in its place by time. */
+  /** Insert a line into the event log in time order. */
   note(text, at_ms = Date.now()) {
     const later = this.times.filter((one) => one > at_ms).length;
     this.times.splice(later, 0, at_ms);
@@ -163,7 +163,7 @@ export class Nodes {
   }
 }
 
-/** What a node is in the group: its role, if it has a vote. */
+/** Describe a node's part in the cluster: for a voter, its role. */
 function partOf({ role, membership = "voter", answered_ms }) {
   return membership === "voter" || answered_ms === null ? role : membership;
 }

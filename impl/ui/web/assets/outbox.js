@@ -1,8 +1,8 @@
-// Messages that no node has acknowledged yet. They survive a reload of the page. They are sent in their order, each under
-// a transaction id that never changes: however often a message is sent, it is in the chat once.
+// Unacknowledged messages, which survive a page reload. They are sent in order, each under a fixed
+// transaction id, so retries never create duplicates.
 //
-// Each has an item of its own in the storage of the browser, which all tabs share: so no tab overwrites what another one
-// has stored.
+// Each is a separate item in localStorage, which all tabs share, so that tabs do not overwrite each
+// other's messages.
 
 import { Refused, newTransaction } from "./group.js";
 
@@ -10,21 +10,21 @@ export class Outbox {
   constructor(group, userId, changed) {
     this.group = group;
     this.key = `telegraft.outbox.${userId}`;
-    this.changed = changed; // called with the id of the chat, and the refusal if there was one
+    this.changed = changed; // called with the chat id, and the rejection if any
     this.waiting = this.stored();
     this.isSending = false;
     this.ended = new AbortController();
     this.send();
   }
 
-  /** Stop sending. What waits stays in the storage, for the next time when the user is logged in. */
+  /** Stop sending. Pending messages stay in storage until the next login. */
   stop() {
     this.ended.abort();
   }
 
-  /** All stored messages, in the order in which they were written. */
+  /** Return all stored messages in the order they were written. */
   stored() {
-    const together = JSON.parse(localStorage.getItem(this.key) ?? "[]"); // earlier releases have one item for all messages
+    const together = JSON.parse(localStorage.getItem(this.key) ?? "[]"); // earlier releases used one item for all messages
     together.forEach((one, at) => this.store({ ...one, at }));
     localStorage.removeItem(this.key);
     const keys = Array.from({ length: localStorage.length }, (_, number) => localStorage.key(number));
@@ -36,9 +36,9 @@ export class Outbox {
     localStorage.setItem(`${this.key}.${one.transaction}`, JSON.stringify(one));
   }
 
-  /** ``message``: {text}, or {text, kind, about}. */
+  /** Queue a message: {text} or {text, kind, about}. */
   add(chatId, message) {
-    const at = Math.max(Date.now(), (this.waiting.at(-1)?.at ?? 0) + 1); // its place in the order, also if the clock is set back
+    const at = Math.max(Date.now(), (this.waiting.at(-1)?.at ?? 0) + 1); // monotonic even if the clock goes back
     const one = { chatId, transaction: newTransaction(), message, refusal: null, at };
     this.waiting.push(one);
     this.store(one);
@@ -81,7 +81,7 @@ export class Outbox {
       });
       this.drop(one);
     } catch (error) {
-      if (!(error instanceof Refused) || error.status === 401) throw error; // 401: the session has ended, and the message waits for the next one
+      if (!(error instanceof Refused) || error.status === 401) throw error; // 401: keep the message for the next session
       one.refusal = error.message;
       this.store(one);
       this.changed(chatId, error);

@@ -1,14 +1,14 @@
-// Messages from far back in a chat, to which the user has jumped.
+// A window of older messages that the user has jumped to.
 //
-// The ``Log`` of a chat holds its end. These messages are read in pages of their own, which have each text as last edited,
-// and grow at both ends until nothing is missing between them and the end of the chat.
+// A chat's ``Log`` holds only its end. This window is loaded in separate pages, with edits already applied,
+// and grows in both directions until it meets the ``Log``.
 
 import { Log } from "./log.js";
 
-const PAGE = 60; // messages that are asked for at once; even, so that one page begins where another has ended
+const PAGE = 60; // messages per request; even, so that pages are contiguous
 
 export class Past extends Log {
-  /** ``read(seq, limit)`` returns messages around one. */
+  /** ``read(seq, limit)`` must return the messages around ``seq``. */
   constructor(read, page = PAGE) {
     super();
     this.read = read;
@@ -27,7 +27,7 @@ export class Past extends Log {
     this.add(await this.read(this.last + 1 + this.page / 2, this.page));
   }
 
-  /** Add the messages to the end of the chat, if none are missing between. Returns whether they are there now. */
+  /** Merge the messages into ``end`` if there is no gap between them. Return whether they are now in it. */
   joins(end) {
     if (this.last + 1 < end.first) return false;
     end.add([...this.entries.values()]);

@@ -1,16 +1,16 @@
-// The dialogue with the members of a chat, and with what can be done there. The nodes decide who may do it.
+// The dialog that lists and manages a chat's members. The server enforces permissions.
 
 import { ask, h, say } from "./view.js";
 
 const PAGE = 250;
 const RANKS = { member: 0, moderator: 1, owner: 2 };
 
-/** The role of a user, by the answer to ``GET .../roles``. */
+/** Return a user's role from the response to ``GET .../roles``. */
 function roleIn({ owner, moderators }, id) {
   return id === owner ? "owner" : moderators.includes(id) ? "moderator" : "member";
 }
 
-/** Whether a user may delete what others have written. */
+/** Whether a user may delete other users' messages. */
 export function mayTidy(roles, id) {
   return RANKS[roleIn(roles, id)] > 0;
 }
@@ -23,7 +23,7 @@ export async function showPeople(chat) {
   const roleOf = (id) => roleIn(known, id);
   const mine = RANKS[roleOf(me.user_id)];
 
-  /** Carry out an action. If it is refused, show the reason. */
+  /** Run an action and show the reason if it is rejected. */
   async function act(action) {
     dialog.close();
     try {
@@ -38,7 +38,7 @@ export async function showPeople(chat) {
     return h("button", { type: "button", className, onclick: () => act(action) }, label);
   }
 
-  /** The role of another member. The owner can change it. */
+  /** Render another member's role, which the owner can change. */
   function roles(id, name) {
     const role = roleOf(id);
     if (mine < RANKS.owner) return role !== "member" && h("small", null, role);
@@ -49,7 +49,7 @@ export async function showPeople(chat) {
     return select;
   }
 
-  /** What the user can do with another member. */
+  /** Render the actions available on another member. */
   function actions(id, name) {
     return [
       roles(id, name),
@@ -89,7 +89,7 @@ export async function showPeople(chat) {
 const linkOf = (chat) => `${location.origin}/#${chat.id}`;
 
 async function copyLink(chat) {
-  const copied = navigator.clipboard?.writeText(linkOf(chat)) ?? Promise.reject(); // browsers have it only with TLS, or for a node on the same machine
+  const copied = navigator.clipboard?.writeText(linkOf(chat)) ?? Promise.reject(); // requires a secure context
   await copied.then(() => say("Copied. Others join by this link."), () => say(linkOf(chat)));
 }
 

@@ -1,4 +1,4 @@
-// One message as it is shown, and what the user can do with it.
+// Renders one message and its actions.
 
 import { deedOf } from "./events.js";
 import { isText } from "./log.js";
@@ -6,9 +6,9 @@ import { mayTidy } from "./people.js";
 import { dayOf, h, timeOf, withLinks } from "./view.js";
 
 const REACTIONS = ["👍", "❤️", "😄", "🎉"];
-const TOGETHER_MS = 5 * 60_000; // messages of one user within this time stand under one name
+const TOGETHER_MS = 5 * 60_000; // a user's messages within this interval are grouped
 
-/** The element of a message; ``before`` is the one that is shown before it. */
+/** Return the element for a message; ``before`` is the preceding message. */
 export function rowOf(chat, message, before) {
   const sent = new Date(message.sent_at);
   const isNewDay = !before || new Date(before.sent_at).toDateString() !== sent.toDateString();

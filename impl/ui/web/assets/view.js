@@ -1,4 +1,4 @@
-// Elements from plain values. Texts become text nodes, never markup.
+// DOM helpers. Strings always become text nodes, never markup.
 
 export function h(tag, properties, ...children) {
   const element = document.createElement(tag);
@@ -13,8 +13,8 @@ export function h(tag, properties, ...children) {
 }
 
 /**
- * Make these the children of an element. Those that are there already stay untouched: they keep the focus and selected
- * text, and screen readers do not read them again. If a child that had the focus is replaced, the new one gets it.
+ * Set an element's children. Existing ones are left untouched, so they keep focus and selection and screen readers
+ * do not announce them again. If the focused child is replaced, its replacement gets the focus.
  */
 export function arrange(element, children) {
   const focused = element.contains(document.activeElement) ? document.activeElement : null;
@@ -33,12 +33,12 @@ function refocus(lost) {
   const old = lost.closest("[id]");
   const successor = old && document.getElementById(old.id);
   if (!successor) return;
-  successor.focus({ preventScroll: true }); // first, because the buttons of a message are visible only while it has the focus
+  successor.focus({ preventScroll: true }); // first, because a message's buttons are visible only while it has focus
   const controls = [...successor.querySelectorAll("button, a")];
   controls.find((one) => one.value === lost.value && one.href === lost.href)?.focus({ preventScroll: true });
 }
 
-/** The element that shows something: the known one, unless the fresh one looks different. ``elements``: the known ones. */
+/** Return the element cached in ``elements`` for ``shown``, unless ``fresh`` looks different. */
 export function renewed(elements, shown, fresh) {
   const known = elements.get(shown);
   if (known?.isEqualNode(fresh)) return known;
@@ -48,7 +48,7 @@ export function renewed(elements, shown, fresh) {
 
 const LINK = /\bhttps?:\/\/[^\s<>"']+[^\s<>"'.,;:!?)\]]/g;
 
-/** A text with its links, as nodes. */
+/** Split a text into text and link nodes. */
 export function withLinks(text) {
   const nodes = [];
   let end = 0;
@@ -80,7 +80,7 @@ export function dayOf(date) {
   return (days < 180 ? DAY : DAY_AND_YEAR).format(date);
 }
 
-/** Ask for one line in a dialogue; null if it is cancelled. */
+/** Prompt for one line in a dialog; null if canceled. */
 export function ask(title, { label, value = "", action = "OK", maxLength = 200, note = "" }) {
   return new Promise((resolve) => {
     const input = h("input", { value, maxLength, required: true, autocomplete: "off", "aria-label": label });
