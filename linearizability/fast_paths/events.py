@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from linearizability.fast_paths.value_lifetimes import Gathered
+from linearizability.fast_paths.value_lifetimes import ValueHistory
 
 PUT_CALLED, TAKE_CALLED, EMPTY_CALLED, UNANSWERED_CALLED, PUT_RETURNED = range(5)
 """The kinds of events, in their order within one instant. A take counts as called when its put has been, too."""
 
 
-def events_of(gathered: Gathered) -> list[tuple[int, int, int]]:
+def events_of(grouped: ValueHistory) -> list[tuple[int, int, int]]:
     """Return the sorted events as (instant, kind, index of the value or operation)."""
-    events = [(op.call, EMPTY_CALLED, number) for number, op in enumerate(gathered.empty)]
-    events += [(op.call, UNANSWERED_CALLED, number) for number, op in enumerate(gathered.unanswered)]
-    for number, passage in enumerate(gathered.passages):
-        put, take = passage.put, passage.take
+    events = [(op.call, EMPTY_CALLED, number) for number, op in enumerate(grouped.empty)]
+    events += [(op.call, UNANSWERED_CALLED, number) for number, op in enumerate(grouped.unanswered)]
+    for number, lifetime in enumerate(grouped.lifetimes):
+        put, take = lifetime.put, lifetime.take
         events.append((put.call, PUT_CALLED, number))
         if put.ret is not None:
             events.append((put.ret, PUT_RETURNED, number))

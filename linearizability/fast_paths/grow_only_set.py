@@ -26,8 +26,8 @@ from linearizability.fast_paths.intervals import (
     by_instants,
     decided,
     end,
+    is_informative,
     is_read,
-    tells,
 )
 from linearizability.history import Operation, Outcome
 from linearizability.values import literal
@@ -67,7 +67,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
         elif f != "read":
             return None
         else:
-            (reads if tells(op) else silent).append(op)
+            (reads if is_informative(op) else silent).append(op)
 
     reads.sort(key=lambda op: len(op.output))
     levels: list[tuple[list[Operation], list[Operation]]] = [([], [])]  # additions and reads; level 0 is empty
@@ -79,7 +79,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
             if not content <= op.output:
                 assert last_read is not None
                 words = "each of two reads holds an element that the other lacks, and nothing is ever removed"
-                return Refused(_told_apart(adds, last_read, op), words)
+                return Refused(_incomparable_reads(adds, last_read, op), words)
             added: list[Operation] = []
             for element in op.output - content:
                 if element not in adds:
@@ -94,7 +94,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
     return _scheduled(levels, silent)
 
 
-def _told_apart(adds: dict[Hashable, Operation], one: Operation, other: Operation) -> list[Operation]:
+def _incomparable_reads(adds: dict[Hashable, Operation], one: Operation, other: Operation) -> list[Operation]:
     """Return two incomparable reads and, for each, the addition of an element that the other lacks."""
     elements = [min(one.output - other.output, key=repr), min(other.output - one.output, key=repr)]
     return [one, other, *(adds[element] for element in elements if element in adds)]

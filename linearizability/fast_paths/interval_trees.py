@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from linearizability.fast_paths.intervals import end
-from linearizability.fast_paths.value_lifetimes import Passage
+from linearizability.fast_paths.value_lifetimes import Lifetime
 from linearizability.history import OK, Operation
 
 
@@ -21,7 +21,7 @@ class Need(NamedTuple):
 
     first: int
     last: int
-    value: int  # index of its ``Passage``
+    value: int  # index of its ``Lifetime``
     operation: Operation
 
 
@@ -35,8 +35,8 @@ class Shape:
     - ``found_empty``: the levels of the operations that found the collection empty.
     """
 
-    def __init__(self, passages: Sequence[Passage], empty: Sequence[Operation]) -> None:
-        operations = [op for passage in passages for op in passage.operations()] + list(empty)
+    def __init__(self, lifetimes: Sequence[Lifetime], empty: Sequence[Operation]) -> None:
+        operations = [op for lifetime in lifetimes for op in lifetime.operations()] + list(empty)
         moments = sorted([(op.call, False) for op in operations] + [(end(op), True) for op in operations])
         begins: dict[float, int] = {}  # level of the calls at an instant
         ends: dict[float, int] = {}
@@ -46,29 +46,29 @@ class Shape:
             is_after_return = is_return
             (ends if is_return else begins).setdefault(instant, level)
         self.levels = level + 1
-        self.passages = passages
+        self.lifetimes = lifetimes
         self.covers: list[tuple[int, int]] = []
         self.last_calls: list[int] = []
         needs: list[Need] = []
-        for number, passage in enumerate(passages):
-            own = passage.operations()
+        for number, lifetime in enumerate(lifetimes):
+            own = lifetime.operations()
             known = min([ends[end(op)] for op in own])
-            until = self.levels if passage.take is None else max([begins[op.call] for op in own])
+            until = self.levels if lifetime.take is None else max([begins[op.call] for op in own])
             self.covers.append((known + 1, max(known + 1, until)))
             self.last_calls.append(until)
-            pushed = begins[passage.put.call]
-            popped = self.levels if passage.take is None else ends[end(passage.take)]
-            needs.append(Need(pushed, known, number, passage.put))
-            for look in passage.looks:
+            pushed = begins[lifetime.put.call]
+            popped = self.levels if lifetime.take is None else ends[end(lifetime.take)]
+            needs.append(Need(pushed, known, number, lifetime.put))
+            for look in lifetime.looks:
                 first, last = max(begins[look.call], pushed), min(ends[end(look)], popped)
                 needs.append(Need(first, last, number, look))
-            if passage.take is not None and passage.take.outcome is OK:
-                needs.append(Need(until, popped, number, passage.take))
+            if lifetime.take is not None and lifetime.take.outcome is OK:
+                needs.append(Need(until, popped, number, lifetime.take))
         self.needs = sorted(needs, key=lambda need: need[:3])
         self.found_empty = [Need(begins[op.call], ends[end(op)], -1, op) for op in empty]
 
 
-class Stabbed:
+class StabbingTree:
     """Stabbing-query tree that finds and removes the needs that contain a given level."""
 
     def __init__(self, needs: Sequence[Need]) -> None:
@@ -175,7 +175,7 @@ class Levels:
                 return  # nothing changes further up
             least[node] = now
 
-    def next_bare(self, level: int) -> int:
+    def next_uncovered(self, level: int) -> int:
         """Return the first uncovered level at or after ``level``."""
         leaf, above = level + self._size, [0]
         for height in range(self._size.bit_length() - 1, 0, -1):

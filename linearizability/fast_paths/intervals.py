@@ -24,7 +24,7 @@ def end(op: Operation) -> float:
     return NEVER if op.ret is None else op.ret
 
 
-def tells(op: Operation) -> bool:
+def is_informative(op: Operation) -> bool:
     """Return whether a read is informative: it happened and its response is known."""
     return op.outcome is Outcome.OK and op.output is not UNKNOWN
 

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from linearizability.fast_check import Contradiction
 from linearizability.fast_paths.intervals import end
 from linearizability.fast_paths.removal_deadlines import TooLate
-from linearizability.fast_paths.value_lifetimes import Gathered, Passage, Verbs, value_of
+from linearizability.fast_paths.value_lifetimes import Lifetime, ValueHistory, Verbs, value_of
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
@@ -27,35 +27,35 @@ from linearizability.values import literal, shorten
 SHORT = 30
 """Maximum length of a history left to the general explanation, which may list all its operations."""
 
-ARRIVALS_NAMED = 3
+MAX_PUTS_CITED = 3
 """Maximum number of puts that an explanation cites."""
 
 
 class NoOrder(NamedTuple):
     """Values that cannot be linearized, alone or with operations that found the collection empty."""
 
-    passages: Sequence[Passage]
+    lifetimes: Sequence[Lifetime]
     empty: Sequence[Operation]
     words: str
 
 
-def too_late(gathered: Gathered, late: TooLate, name: str, verbs: Verbs) -> NoOrder:
+def too_late(grouped: ValueHistory, late: TooLate, name: str, verbs: Verbs) -> NoOrder:
     """Describe a value that was still present when another was returned or the collection was found empty."""
-    passage, shown = gathered.passages[late.number], late.demand.operation
-    words = f"nothing can have {verbs.was_taken} {literal(passage.value)} before operation {shown.index}"
+    lifetime, shown = grouped.lifetimes[late.number], late.demand.operation
+    words = f"nothing can have {verbs.was_taken} {literal(lifetime.value)} before operation {shown.index}"
     if shown.input[0] == "empty":
-        return NoOrder([passage], [shown], f"{words} found the {name} empty")
-    other = next(other for other in gathered.passages if shown in other.operations())
-    return NoOrder([passage, other], [], f"{words} returned {literal(other.value)}")
+        return NoOrder([lifetime], [shown], f"{words} found the {name} empty")
+    other = next(other for other in grouped.lifetimes if shown in other.operations())
+    return NoOrder([lifetime, other], [], f"{words} returned {literal(other.value)}")
 
 
-def with_arrivals(found: Contradiction, history: Sequence[Operation], verbs: Verbs) -> Contradiction:
+def with_puts_cited(found: Contradiction, history: Sequence[Operation], verbs: Verbs) -> Contradiction:
     """Extend an explanation with the puts of its values that it omits, since their timing causes the conflict."""
     values = {value_of(op, verbs) for op in found.operations if op.input[0] != "empty"}
     drawn = {op.index for op in found.operations}
     puts = [op for op in history if op.input[0] == verbs.puts and op.input[1] in values and op.index not in drawn]
     arrivals = [
-        f"; {shorten(literal(op.input[1]))} was {verbs.was_put} by operation {op.index}" for op in puts[:ARRIVALS_NAMED]
+        f"; {shorten(literal(op.input[1]))} was {verbs.was_put} by operation {op.index}" for op in puts[:MAX_PUTS_CITED]
     ]
     return replace(found, words=found.words + "".join(arrivals))
 
@@ -83,7 +83,7 @@ def reduced(
 
 def named(
     history: Sequence[Operation],
-    few: Iterable[Passage],
+    few: Iterable[Lifetime],
     empty: Sequence[Operation],
     verbs: Verbs,
     is_invalid: Callable[[list[Operation]], bool],
@@ -93,15 +93,15 @@ def named(
     if is_short(history):
         return ()
     trial = {op.index: op for op in empty}
-    for passage in few:
-        looks = passage.looks
+    for lifetime in few:
+        looks = lifetime.looks
         if len(looks) > 1:  # the earliest and the latest peek usually suffice
             looks = (min(looks, key=end), max(looks, key=by_call))
-        trial.update((op.index, op) for op in (passage.put, *looks))
-        if passage.take is not None and passage.take.outcome is Outcome.OK:
-            trial[passage.take.index] = passage.take
+        trial.update((op.index, op) for op in (lifetime.put, *looks))
+        if lifetime.take is not None and lifetime.take.outcome is Outcome.OK:
+            trial[lifetime.take.index] = lifetime.take
     if not is_invalid(sorted(trial.values(), key=by_call)):
-        trial.update((op.index, op) for passage in few for op in passage.looks)
+        trial.update((op.index, op) for lifetime in few for op in lifetime.looks)
     core = [op for op in trial.values() if op.outcome is Outcome.OK]
     order = {verbs.takes: 1, verbs.puts: 2}
     for op in sorted(core, key=lambda op: (order.get(op.input[0], 0), op.index)):

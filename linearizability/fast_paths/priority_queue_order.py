@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from heapq import heappop, heappush
 
 from linearizability.fast_paths.events import EMPTY_CALLED, PUT_RETURNED, TAKE_CALLED, UNANSWERED_CALLED, events_of
-from linearizability.fast_paths.value_lifetimes import Gathered
+from linearizability.fast_paths.value_lifetimes import ValueHistory
 from linearizability.history import OK, Operation
 from linearizability.limits import ticking
 
@@ -20,28 +20,28 @@ NOT_YET, INSIDE, GONE = range(3)
 """Where a value is."""
 
 
-def in_order(gathered: Gathered, ranks: Sequence[int], tick: Callable[[], None]) -> list[Operation] | None:
+def in_order(grouped: ValueHistory, ranks: Sequence[int], tick: Callable[[], None]) -> list[Operation] | None:
     """Return a candidate order for replay, or None if there are peeks or a take stays blocked."""
-    passages = gathered.passages
-    if any(passage.looks for passage in passages):
+    lifetimes = grouped.lifetimes
+    if any(lifetime.looks for lifetime in lifetimes):
         return None
     order: list[Operation] = []
-    where = [NOT_YET] * len(passages)
+    where = [NOT_YET] * len(lifetimes)
     inside: list[tuple[int, int]] = []  # a heap by rank; may hold values that are gone
     waiting: list[tuple[int, int]] = []  # a heap by rank
     waiting_empty: list[Operation] = []
     spare = 0  # takes without a response
-    for _, kind, number in ticking(events_of(gathered), tick):
+    for _, kind, number in ticking(events_of(grouped), tick):
         if kind == PUT_RETURNED:
             if where[number] == NOT_YET:
                 where[number] = INSIDE
-                order.append(passages[number].put)
+                order.append(lifetimes[number].put)
                 heappush(inside, (ranks[number], number))
             continue
         if kind == TAKE_CALLED:
             heappush(waiting, (ranks[number], number))
         elif kind == EMPTY_CALLED:
-            waiting_empty.append(gathered.empty[number])
+            waiting_empty.append(grouped.empty[number])
         elif kind == UNANSWERED_CALLED:
             spare += 1
         while waiting or waiting_empty:
@@ -49,7 +49,7 @@ def in_order(gathered: Gathered, ranks: Sequence[int], tick: Callable[[], None])
                 heappop(inside)
             if waiting and (not inside or waiting[0][0] <= inside[0][0]):
                 value = heappop(waiting)[1]
-                put, take = passages[value].put, passages[value].take
+                put, take = lifetimes[value].put, lifetimes[value].take
                 if where[value] == NOT_YET:
                     order.append(put)
                 if take is not None and take.outcome is OK:
@@ -58,10 +58,10 @@ def in_order(gathered: Gathered, ranks: Sequence[int], tick: Callable[[], None])
             elif not inside:
                 order += waiting_empty
                 waiting_empty.clear()
-            elif spare and passages[inside[0][1]].take is None:
+            elif spare and lifetimes[inside[0][1]].take is None:
                 spare -= 1
                 where[inside[0][1]] = GONE
             else:
                 break
-    takes = [passages[value].take for _, value in waiting]
+    takes = [lifetimes[value].take for _, value in waiting]
     return None if waiting_empty or any(take is not None and take.outcome is OK for take in takes) else order

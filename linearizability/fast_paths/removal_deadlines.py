@@ -16,7 +16,7 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from linearizability.fast_paths.intervals import NEVER, end
-from linearizability.fast_paths.value_lifetimes import Gathered, Passage
+from linearizability.fast_paths.value_lifetimes import Lifetime, ValueHistory
 from linearizability.history import OK, Operation
 
 
@@ -35,7 +35,7 @@ class Remaining(NamedTuple):
 
     rank: float
     known: float
-    number: int  # index of its ``Passage``
+    number: int  # index of its ``Lifetime``
 
 
 class TooLate(NamedTuple):
@@ -46,40 +46,40 @@ class TooLate(NamedTuple):
 
 
 def completions(
-    gathered: Gathered, rank_below: Sequence[float], rank_above: Sequence[float]
-) -> Iterator[tuple[Sequence[Passage] | TooLate, bool]]:
+    grouped: ValueHistory, rank_below: Sequence[float], rank_above: Sequence[float]
+) -> Iterator[tuple[Sequence[Lifetime] | TooLate, bool]]:
     """Yield alternative assignments of takes to the remaining values, each with whether its failure is conclusive.
 
     A value must be taken before another if its ``rank_above`` exceeds the other's ``rank_below``. Both are indexed by
-    passage.
+    lifetime.
     """
-    passages, unanswered = gathered.passages, gathered.unanswered
-    if not unanswered and all(p.take is None or p.take.outcome is OK for p in passages):
-        yield passages, True
+    lifetimes, unanswered = grouped.lifetimes, grouped.unanswered
+    if not unanswered and all(p.take is None or p.take.outcome is OK for p in lifetimes):
+        yield lifetimes, True
         return
-    yield completed(passages, unanswered, due(gathered, rank_below, rank_above)), False
-    yield soonest(passages, unanswered), True
+    yield completed(lifetimes, unanswered, due(grouped, rank_below, rank_above)), False
+    yield earliest_removals(lifetimes, unanswered), True
 
 
-def due(gathered: Gathered, rank_below: Sequence[float], rank_above: Sequence[float]) -> dict[int, Demand]:
+def due(grouped: ValueHistory, rank_below: Sequence[float], rank_above: Sequence[float]) -> dict[int, Demand]:
     """Return the deadlines of the values not reported as taken. See ``completions`` for the ranks."""
     remaining = [
-        Remaining(rank_above[number], passage.known, number)
-        for number, passage in enumerate(gathered.passages)
-        if passage.take is None or passage.take.outcome is not OK
+        Remaining(rank_above[number], lifetime.known, number)
+        for number, lifetime in enumerate(grouped.lifetimes)
+        if lifetime.take is None or lifetime.take.outcome is not OK
     ]
-    return deadlines(_demands(gathered, rank_below), remaining)
+    return deadlines(_demands(grouped, rank_below), remaining)
 
 
-def _demands(gathered: Gathered, ranks: Sequence[float]) -> list[Demand]:
-    found = [Demand(-NEVER, op.call, end(op), op) for op in gathered.empty]
-    for rank, passage in zip(ranks, gathered.passages, strict=True):
-        take, called = passage.take, passage.put.call
+def _demands(grouped: ValueHistory, ranks: Sequence[float]) -> list[Demand]:
+    found = [Demand(-NEVER, op.call, end(op), op) for op in grouped.empty]
+    for rank, lifetime in zip(ranks, grouped.lifetimes, strict=True):
+        take, called = lifetime.take, lifetime.put.call
         by = NEVER
         if take is not None and take.outcome is OK:
             by = end(take)
-            found.append(Demand(rank, passage.until, by, take))
-        found += [Demand(rank, max(op.call, called), min(end(op), by), op) for op in passage.looks]
+            found.append(Demand(rank, lifetime.until, by, take))
+        found += [Demand(rank, max(op.call, called), min(end(op), by), op) for op in lifetime.looks]
     return found
 
 
@@ -115,37 +115,37 @@ def deadlines(demands: Sequence[Demand], remaining: Sequence[Remaining]) -> dict
 
 
 def completed(
-    passages: Sequence[Passage], unanswered: Sequence[Operation], deadlines: dict[int, Demand]
-) -> list[Passage] | TooLate:
+    lifetimes: Sequence[Lifetime], unanswered: Sequence[Operation], deadlines: dict[int, Demand]
+) -> list[Lifetime] | TooLate:
     """Assign a take to each value with a deadline, then any spare takes to the other values."""
-    found = list(passages)
+    found = list(lifetimes)
     needy: list[int] = []
     others: list[int] = []
-    for number, passage in enumerate(passages):
-        take = passage.take
+    for number, lifetime in enumerate(lifetimes):
+        take = lifetime.take
         if number in deadlines:
             if take is None or take.call > deadlines[number].by:
                 needy.append(number)
         elif take is None:
             others.append(number)
     needy.sort(key=lambda number: deadlines[number].by)
-    others.sort(key=lambda number: passages[number].known)
+    others.sort(key=lambda number: lifetimes[number].known)
     for number, take in zip_longest(needy, unanswered[: len(needy)]):
         if take is None or take.call > deadlines[number].by:
             return TooLate(number, deadlines[number])
-        found[number] = passages[number].taken_by(take)
+        found[number] = lifetimes[number].taken_by(take)
     for number, take in zip(others, unanswered[len(needy) :], strict=False):
-        found[number] = passages[number].taken_by(take)
+        found[number] = lifetimes[number].taken_by(take)
     return found
 
 
-def soonest(passages: Sequence[Passage], unanswered: Sequence[Operation]) -> list[Passage]:
+def earliest_removals(lifetimes: Sequence[Lifetime], unanswered: Sequence[Operation]) -> list[Lifetime]:
     """Remove every value as early as any take could have. If this is not linearizable, no assignment is."""
-    found = list(passages)
-    for number, passage in enumerate(passages):
-        take = passage.take
+    found = list(lifetimes)
+    for number, lifetime in enumerate(lifetimes):
+        take = lifetime.take
         if take is not None and take.outcome is OK:
             continue
         if unanswered and (take is None or unanswered[0].call < take.call):
-            found[number] = passage.taken_by(unanswered[0])
+            found[number] = lifetime.taken_by(unanswered[0])
     return found

@@ -13,7 +13,7 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Protocol
 
 from linearizability.fast_paths.intervals import NEVER
-from linearizability.fast_paths.value_lifetimes import Gathered, Verbs
+from linearizability.fast_paths.value_lifetimes import ValueHistory, Verbs
 from linearizability.history import OK, Operation
 
 
@@ -96,8 +96,8 @@ class ByRank:
         del self._inside[value]
 
 
-def carried_out(
-    order: Sequence[Operation], collection: Collection, verbs: Verbs, gathered: Gathered
+def replay_order(
+    order: Sequence[Operation], collection: Collection, verbs: Verbs, grouped: ValueHistory
 ) -> list[Operation] | None:
     """Replay ``order`` and return it with the takes of unknown outcome that it needs, or None if it is invalid.
 
@@ -107,8 +107,8 @@ def carried_out(
     for op in reversed(order):
         latest.append(latest[-1] if op.ret is None or latest[-1] < op.ret else op.ret)
     latest.reverse()
-    own = {p.value: p.take for p in gathered.passages if p.take is not None and p.take.outcome is not OK}
-    spare = deque(gathered.unanswered)
+    own = {p.value: p.take for p in grouped.lifetimes if p.take is not None and p.take.outcome is not OK}
+    spare = deque(grouped.unanswered)
     found: list[Operation] = []
     for place, op in enumerate(order):
         if op.call > latest[place + 1]:

@@ -23,7 +23,7 @@ from linearizability.fast_paths.intervals import (
     by_instants,
     decided,
     end,
-    tells,
+    is_informative,
 )
 from linearizability.history import OK, Operation
 from linearizability.values import literal
@@ -108,7 +108,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
             add = op
         elif f == "remove":
             remove = op
-        elif tells(op):
+        elif is_informative(op):
             (there if op.output else missing).append(op)
         else:
             silent.append(op)

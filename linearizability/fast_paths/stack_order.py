@@ -18,7 +18,7 @@ from heapq import heappop, heappush
 from operator import itemgetter
 
 from linearizability.fast_paths.events import EMPTY_CALLED, PUT_CALLED, PUT_RETURNED, TAKE_CALLED, events_of
-from linearizability.fast_paths.value_lifetimes import Gathered
+from linearizability.fast_paths.value_lifetimes import ValueHistory
 from linearizability.history import OK, Operation
 from linearizability.limits import ticking
 
@@ -26,12 +26,12 @@ NOTHING = -1
 """Placeholder for a value or an event index; sorts first."""
 
 
-def in_order(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | None:
+def in_order(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | None:
     """Return a candidate order for replay, or None if there are peeks or a pop stays blocked."""
-    if any(passage.looks for passage in gathered.passages):
+    if any(lifetime.looks for lifetime in grouped.lifetimes):
         return None
-    sweep = _Sweep(gathered)
-    for now, (_, kind, number) in enumerate(ticking(events_of(gathered), tick)):
+    sweep = _Sweep(grouped)
+    for now, (_, kind, number) in enumerate(ticking(events_of(grouped), tick)):
         sweep.take(now, kind, number)
     return sweep.order()
 
@@ -39,8 +39,8 @@ def in_order(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | 
 class _Sweep:
     """State of the sweep. Times are event indices; heaps hold negated times, so the latest comes first."""
 
-    def __init__(self, gathered: Gathered) -> None:
-        self._passages, self._empty = gathered.passages, gathered.empty
+    def __init__(self, grouped: ValueHistory) -> None:
+        self._passages, self._empty = grouped.lifetimes, grouped.empty
         self._called = [NOTHING] * len(self._passages)  # the push, by value
         self._returned = [NOTHING] * len(self._passages)
         self._is_gone = [False] * len(self._passages)
@@ -69,9 +69,9 @@ class _Sweep:
                 self._waiting_empty.append(self._empty[number])
             else:
                 self._spare += 1
-            self._go_on(now)
+            self._apply_waiting(now)
 
-    def _go_on(self, now: int) -> None:
+    def _apply_waiting(self, now: int) -> None:
         """Apply every waiting operation that is no longer blocked."""
         inside, waiting = self._inside, self._waiting
         while waiting or self._waiting_empty:
@@ -105,11 +105,11 @@ class _Sweep:
         self._place(value, pushed, -len(self._placed), now)
 
     def _place(self, value: int, pushed: int, rank: int, popped: int) -> None:
-        passage, placed = self._passages[value], self._placed
+        lifetime, placed = self._passages[value], self._placed
         self._is_gone[value] = True
-        placed.append((pushed, rank, passage.put))
-        if passage.take is not None and passage.take.outcome is OK:
-            placed.append((popped, len(placed), passage.take))
+        placed.append((pushed, rank, lifetime.put))
+        if lifetime.take is not None and lifetime.take.outcome is OK:
+            placed.append((popped, len(placed), lifetime.take))
 
     def order(self) -> list[Operation] | None:
         """Return the order after the last event, or None if an operation is still blocked."""

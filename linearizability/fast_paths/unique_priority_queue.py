@@ -25,8 +25,15 @@ from linearizability.fast_paths.interval_trees import Need, Shape
 from linearizability.fast_paths.intervals import Refused
 from linearizability.fast_paths.minimal_conflicts import NoOrder, named, reduced, too_late
 from linearizability.fast_paths.removal_deadlines import TooLate, completions
-from linearizability.fast_paths.replay import ByRank, carried_out
-from linearizability.fast_paths.value_lifetimes import Gathered, Passage, Verbs, bare_instants, gather, not_empty
+from linearizability.fast_paths.replay import ByRank, replay_order
+from linearizability.fast_paths.value_lifetimes import (
+    Lifetime,
+    ValueHistory,
+    Verbs,
+    empty_instants,
+    group_by_value,
+    not_empty,
+)
 from linearizability.history import OK, Operation
 from linearizability.limits import collector_paused
 from linearizability.model import Model
@@ -49,8 +56,8 @@ def check(
 ) -> FastResult | None:
     """Return the verdict, or None if a value is put twice, a certain take has an unknown value, or takes without a
     response leave the history undecided. ``model`` is used to minimize a contradiction."""
-    gathered = gather(operations, VERBS, tick)
-    if gathered is None:
+    grouped = group_by_value(operations, VERBS, tick)
+    if grouped is None:
         return None
 
     def refused(suspects: Sequence[Operation], words: str) -> FastResult:
@@ -59,12 +66,12 @@ def check(
         return FastResult(Verdict.INVALID, ranked.method, contradiction=contradiction)
 
     def is_invalid(some: list[Operation]) -> bool:
-        less = gather(some, VERBS, tick)
+        less = group_by_value(some, VERBS, tick)
         return less is not None and (less.fault is not None or isinstance(decide(ranked, less, tick), NoOrder))
 
-    if gathered.fault is not None:
-        return refused(gathered.fault.suspects, gathered.fault.words)
-    found = decide(ranked, gathered, tick)
+    if grouped.fault is not None:
+        return refused(grouped.fault.suspects, grouped.fault.words)
+    found = decide(ranked, grouped, tick)
     if found is None:
         return None
     if not isinstance(found, NoOrder):
@@ -75,8 +82,8 @@ def check(
         contradiction = not_empty(
             few, empty[0], ranked.name, lambda few, op: named(operations, few, [op], VERBS, is_invalid)
         )
-    elif all(passage.take is not None and passage.take.outcome is OK for passage in few):
-        return refused([op for passage in few for op in passage.operations()], words)
+    elif all(lifetime.take is not None and lifetime.take.outcome is OK for lifetime in few):
+        return refused([op for lifetime in few for op in lifetime.operations()], words)
     contradiction = contradiction or Contradiction(named(operations, few, empty, VERBS, is_invalid), words)
     if not contradiction.operations:
         return FastResult(Verdict.INVALID, ranked.method)
@@ -84,35 +91,35 @@ def check(
 
 
 @collector_paused()
-def decide(ranked: Ranked, gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
+def decide(ranked: Ranked, grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
     """Return a linearization or a contradiction, or None if undecided."""
-    ranks = [ranked.rank(passage.value) for passage in gathered.passages]
+    ranks = [ranked.rank(lifetime.value) for lifetime in grouped.lifetimes]
     numbers = {rank: number for number, rank in enumerate(sorted(set(ranks)))}
     places = [numbers[rank] for rank in ranks]
-    at_once = priority_queue_order.in_order(gathered, places, tick)
-    order = None if at_once is None else carried_out(at_once, ByRank(ranked.rank), VERBS, gathered)
-    return _level_by_level(ranked, gathered, places, tick) if order is None else order
+    at_once = priority_queue_order.in_order(grouped, places, tick)
+    order = None if at_once is None else replay_order(at_once, ByRank(ranked.rank), VERBS, grouped)
+    return _level_by_level(ranked, grouped, places, tick) if order is None else order
 
 
 def _level_by_level(
-    ranked: Ranked, gathered: Gathered, places: Sequence[int], tick: Callable[[], None]
+    ranked: Ranked, grouped: ValueHistory, places: Sequence[int], tick: Callable[[], None]
 ) -> list[Operation] | NoOrder | None:
     late = [-float(place) for place in places]
-    for passages, is_last in completions(gathered, late, late):
-        if isinstance(passages, TooLate):
-            return too_late(gathered, passages, ranked.name, VERBS)
-        bare = bare_instants(passages, gathered.empty)
+    for lifetimes, is_last in completions(grouped, late, late):
+        if isinstance(lifetimes, TooLate):
+            return too_late(grouped, lifetimes, ranked.name, VERBS)
+        bare = empty_instants(lifetimes, grouped.empty)
         if isinstance(bare, Refused):
             if is_last:
-                return NoOrder(passages, bare.suspects, bare.words)
+                return NoOrder(lifetimes, bare.suspects, bare.words)
             continue
-        found = in_order(Shape(passages, gathered.empty), places, tick)
+        found = in_order(Shape(lifetimes, grouped.empty), places, tick)
         if not isinstance(found, Need):
-            order = carried_out(found, ByRank(ranked.rank), VERBS, gathered)
+            order = replay_order(found, ByRank(ranked.rank), VERBS, grouped)
             if order is not None:
                 return order
         elif is_last:
-            return _in_the_way(ranked.name, passages, places, found)
+            return _blocking_values(ranked.name, lifetimes, places, found)
     return None
 
 
@@ -126,11 +133,11 @@ class Uncovered:
 
     def next(self, level: int) -> int:
         """Return the first uncovered level at or after ``level``, or an index past the last level."""
-        return _followed(self._next, level)
+        return _find_root(self._next, level)
 
     def previous(self, level: int) -> int:
         """Return the last uncovered level at or before ``level``, or -1."""
-        return _followed(self._previous, level + 1) - 1
+        return _find_root(self._previous, level + 1) - 1
 
     def cover(self, first: int, after: int) -> None:
         level = self.next(first)
@@ -140,7 +147,7 @@ class Uncovered:
             level = self.next(level + 1)
 
 
-def _followed(links: list[int], start: int) -> int:
+def _find_root(links: list[int], start: int) -> int:
     root = start
     while links[root] != root:
         root = links[root]
@@ -154,7 +161,7 @@ def in_order(shape: Shape, ranks: Sequence[int], tick: Callable[[], None]) -> li
     bare = Uncovered(shape.levels)
     own: list[list[Need]] = [[] for _ in ranks]
     for need in shape.needs:
-        if need.operation is not shape.passages[need.value].put:
+        if need.operation is not shape.lifetimes[need.value].put:
             own[need.value].append(need)
     # By level: 0 for values that were there or leave at once, 1 for an empty collection, 2 for values that stay.
     placed: list[tuple[int, int, int, int, int, Operation]] = []
@@ -166,7 +173,7 @@ def in_order(shape: Shape, ranks: Sequence[int], tick: Callable[[], None]) -> li
         while ranks[by_rank[covered]] < ranks[value]:
             bare.cover(*shape.covers[by_rank[covered]])
             covered += 1
-        passage, comes = shape.passages[value], shape.covers[value][0] - 1
+        lifetime, comes = shape.lifetimes[value], shape.covers[value][0] - 1
         at: list[tuple[int, int, Operation]] = []
         for need in own[value]:
             level = bare.next(max(need.first, comes))
@@ -174,9 +181,9 @@ def in_order(shape: Shape, ranks: Sequence[int], tick: Callable[[], None]) -> li
                 level = bare.previous(min(comes, need.last))
                 if level < need.first:
                     return need
-            at.append((level, 2 if need.operation is passage.take else 1, need.operation))
-        at.append((min([comes, *(level for level, _, _ in at)]), 0, passage.put))
-        is_taken = passage.take is not None and passage.take.outcome is OK
+            at.append((level, 2 if need.operation is lifetime.take else 1, need.operation))
+        at.append((min([comes, *(level for level, _, _ in at)]), 0, lifetime.put))
+        is_taken = lifetime.take is not None and lifetime.take.outcome is OK
         begins = at[-1][0]
         leaves_at_once = is_taken and max(level for level, _, _ in at) == begins
         for level, kind, op in at:
@@ -196,21 +203,21 @@ def _all_covered(shape: Shape, bare: Uncovered) -> Sequence[Need]:
     return shape.found_empty
 
 
-def _in_the_way(name: str, passages: Sequence[Passage], ranks: Sequence[int], need: Need) -> NoOrder:
+def _blocking_values(name: str, lifetimes: Sequence[Lifetime], ranks: Sequence[int], need: Need) -> NoOrder:
     """Return the value of an operation that cannot be placed, with the fewest values that block it."""
-    passage = passages[need.value]
+    lifetime = lifetimes[need.value]
     op = need.operation
-    better = [other for other, rank in zip(passages, ranks, strict=True) if rank < ranks[need.value]]
-    shape = Shape([passage, *better], [])
+    better = [other for other, rank in zip(lifetimes, ranks, strict=True) if rank < ranks[need.value]]
+    shape = Shape([lifetime, *better], [])
     (again,) = (each for each in shape.needs if each.operation is op)
-    few, level = [passage], again.first
+    few, level = [lifetime], again.first
     while level <= again.last:
         covering = [n for n, (first, after) in enumerate(shape.covers) if n and first <= level < after]
         if not covering:
-            return NoOrder([passage, *better], [], "")
+            return NoOrder([lifetime, *better], [], "")
         value = max(covering, key=lambda n: shape.covers[n][1])
-        few.append(shape.passages[value])
+        few.append(shape.lifetimes[value])
         level = shape.covers[value][1]
     values = ", then ".join(literal(other.value) for other in few[1:])
-    words = f"operation {op.index} returned {literal(passage.value)}, and all the time the {name} held {values}"
+    words = f"operation {op.index} returned {literal(lifetime.value)}, and all the time the {name} held {values}"
     return NoOrder(few, [], f"{words}, which comes first")

@@ -40,15 +40,15 @@ from linearizability.fast_paths.intervals import (
     end,
     until,
 )
-from linearizability.fast_paths.minimal_conflicts import named, reduced, with_arrivals
-from linearizability.fast_paths.removal_deadlines import soonest
-from linearizability.fast_paths.replay import Fifo, carried_out
+from linearizability.fast_paths.minimal_conflicts import named, reduced, with_puts_cited
+from linearizability.fast_paths.removal_deadlines import earliest_removals
+from linearizability.fast_paths.replay import Fifo, replay_order
 from linearizability.fast_paths.value_lifetimes import (
-    Gathered,
-    Passage,
+    Lifetime,
+    ValueHistory,
     Verbs,
-    bare_instants,
-    gather,
+    empty_instants,
+    group_by_value,
     not_empty,
     value_of,
 )
@@ -95,24 +95,27 @@ def _explained(
     model: Model[Any], operations: Sequence[Operation], offending: Operation | None, tick: Callable[[], None]
 ) -> Contradiction | None:
     """Find a contradiction between two values or with an operation that found the queue empty, or return None."""
-    gathered = gather(operations, VERBS, tick)
-    assert gathered is not None
+    grouped = group_by_value(operations, VERBS, tick)
+    assert grouped is not None
     told = Contradiction((), IN_ANOTHER_ORDER, offending=offending)
-    taken = [p for p in gathered.passages if p.take is not None and p.take.outcome is OK]
-    pair = None if offending is not None and offending.input[0] == "empty" else pair_of(taken)
+    taken = [p for p in grouped.lifetimes if p.take is not None and p.take.outcome is OK]
+    pair = None if offending is not None and offending.input[0] == "empty" else conflicting_pair(taken)
     if pair is not None:
-        return _reduced(model, operations, [op for passage in pair for op in passage.operations()], told)
-    passages = next(passages for passages, is_exact in _completions(gathered) if is_exact)
-    early = [op for op in gathered.empty if offending is None or end(op) <= end(offending)]
-    for empty in (early, gathered.empty):
-        refused = bare_instants(passages, empty)
+        return _reduced(model, operations, [op for lifetime in pair for op in lifetime.operations()], told)
+    lifetimes = next(lifetimes for lifetimes, is_exact in _completions(grouped) if is_exact)
+    early = [op for op in grouped.empty if offending is None or end(op) <= end(offending)]
+    for empty in (early, grouped.empty):
+        refused = empty_instants(lifetimes, empty)
         if isinstance(refused, Refused):
             found = not_empty(
-                passages, refused.suspects[0], "queue", lambda few, op: named(operations, few, [op], VERBS, _is_invalid)
+                lifetimes,
+                refused.suspects[0],
+                "queue",
+                lambda few, op: named(operations, few, [op], VERBS, _is_invalid),
             )
             return found and replace(found, offending=offending)
-    pair = pair_of(passages)
-    return None if pair is None else _still_there(operations, pair, told)
+    pair = conflicting_pair(lifetimes)
+    return None if pair is None else _not_dequeued(operations, pair, told)
 
 
 def _reduced(
@@ -128,63 +131,63 @@ def _reduced(
     if len(puts) == 2 and end(puts[0]) < puts[1].call:
         first, later = (shorten(literal(op.input[1])) for op in puts)
         found = replace(found, words=f"{IN_ANOTHER_ORDER}: {first} came before {later}")
-    return with_arrivals(found, operations, VERBS)
+    return with_puts_cited(found, operations, VERBS)
 
 
 def _is_invalid(operations: list[Operation]) -> bool:
     return isinstance(decide(operations, lambda: None), Refused)
 
 
-def _still_there(operations: Sequence[Operation], pair: Sequence[Passage], told: Contradiction) -> Contradiction:
+def _not_dequeued(operations: Sequence[Operation], pair: Sequence[Lifetime], told: Contradiction) -> Contradiction:
     """Build the contradiction between an earlier value that was not dequeued in time and a later, observed one."""
     first, later = pair
     core = named(operations, pair, [], VERBS, _is_invalid)
     order = f"{literal(first.value)} came before {literal(later.value)}"
     words = f"{IN_ANOTHER_ORDER}: {order}, and no dequeue can have taken it in time"
-    return with_arrivals(replace(told, operations=core, words=words), operations, VERBS)
+    return with_puts_cited(replace(told, operations=core, words=words), operations, VERBS)
 
 
-def pair_of(passages: Sequence[Passage]) -> tuple[Passage, Passage] | None:
+def conflicting_pair(lifetimes: Sequence[Lifetime]) -> tuple[Lifetime, Lifetime] | None:
     """Return two values that must each precede the other, the earlier one first, or None."""
-    by_known = sorted(passages, key=lambda passage: passage.known)
+    by_known = sorted(lifetimes, key=lambda lifetime: lifetime.known)
     before = 0
-    latest: Passage | None = None  # greatest ``asked`` among the values certainly enqueued earlier
-    for passage in sorted(passages, key=lambda passage: passage.put.call):
-        while by_known[before].known < passage.put.call:
+    latest: Lifetime | None = None  # greatest ``asked`` among the values certainly enqueued earlier
+    for lifetime in sorted(lifetimes, key=lambda lifetime: lifetime.put.call):
+        while by_known[before].known < lifetime.put.call:
             if latest is None or by_known[before].asked > latest.asked:
                 latest = by_known[before]
             before += 1
-        if latest is not None and latest.asked > passage.gone:
-            return latest, passage
+        if latest is not None and latest.asked > lifetime.gone:
+            return latest, lifetime
     latest = None  # the last value that stayed at the head for some time
-    stays = sorted((each for each in passages if each.gone < each.asked), key=lambda passage: passage.gone)
-    for passage in stays:
-        if latest is not None and latest.asked > passage.gone:
-            return latest, passage
-        latest = passage
-    starts = [passage.gone for passage in stays]
-    for passage in passages:
-        if passage.gone >= passage.asked:
-            place = bisect_left(starts, passage.asked) - 1
-            if place >= 0 and stays[place].asked > passage.gone:
-                return stays[place], passage
+    stays = sorted((each for each in lifetimes if each.gone < each.asked), key=lambda lifetime: lifetime.gone)
+    for lifetime in stays:
+        if latest is not None and latest.asked > lifetime.gone:
+            return latest, lifetime
+        latest = lifetime
+    starts = [lifetime.gone for lifetime in stays]
+    for lifetime in lifetimes:
+        if lifetime.gone >= lifetime.asked:
+            place = bisect_left(starts, lifetime.asked) - 1
+            if place >= 0 and stays[place].asked > lifetime.gone:
+                return stays[place], lifetime
     return None
 
 
 @collector_paused()
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
     """Return a linearization or a contradiction, or None if the assumptions do not hold or the check is undecided."""
-    gathered = gather(operations, VERBS, tick)
-    if gathered is None or gathered.fault is not None:
-        return gathered and gathered.fault
-    for passages, is_exact in _completions(gathered):
-        order, left = _in_order(passages, tick)
+    grouped = group_by_value(operations, VERBS, tick)
+    if grouped is None or grouped.fault is not None:
+        return grouped and grouped.fault
+    for lifetimes, is_exact in _completions(grouped):
+        order, left = _in_order(lifetimes, tick)
         if left:
-            refused = Refused(_circle(left), IN_ANOTHER_ORDER)
+            refused = Refused(_cycle(left), IN_ANOTHER_ORDER)
         else:
-            instants = bare_instants(passages, gathered.empty)
+            instants = empty_instants(lifetimes, grouped.empty)
             if not isinstance(instants, Refused):
-                found = carried_out(by_instants(_placed(order, instants), []), Fifo(), VERBS, gathered)
+                found = replay_order(by_instants(_placed(order, instants), []), Fifo(), VERBS, grouped)
                 if found is not None:
                     return found
                 continue
@@ -194,29 +197,29 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
     return None
 
 
-def _completions(gathered: Gathered) -> Iterator[tuple[Sequence[Passage], bool]]:
+def _completions(grouped: ValueHistory) -> Iterator[tuple[Sequence[Lifetime], bool]]:
     """Yield alternative assignments of the dequeues without a response, each with whether its failure is conclusive."""
-    passages, unanswered = gathered.passages, gathered.unanswered
-    open_ones = [n for n, p in enumerate(passages) if p.take is None or p.take.outcome is not OK]
-    open_ones.sort(key=lambda number: passages[number].known)
-    completed = list(passages)
-    staying = [number for number in open_ones if passages[number].take is None]
+    lifetimes, unanswered = grouped.lifetimes, grouped.unanswered
+    open_ones = [n for n, p in enumerate(lifetimes) if p.take is None or p.take.outcome is not OK]
+    open_ones.sort(key=lambda number: lifetimes[number].known)
+    completed = list(lifetimes)
+    staying = [number for number in open_ones if lifetimes[number].take is None]
     for number, take in zip(staying, unanswered, strict=False):
-        completed[number] = passages[number].taken_by(take)
-    is_exact = not unanswered or (staying == open_ones and not any(passages[number].looks for number in staying))
+        completed[number] = lifetimes[number].taken_by(take)
+    is_exact = not unanswered or (staying == open_ones and not any(lifetimes[number].looks for number in staying))
     yield completed, is_exact
     if not is_exact:
-        yield soonest(passages, unanswered), True
+        yield earliest_removals(lifetimes, unanswered), True
 
 
-def _in_order(passages: Sequence[Passage], tick: Callable[[], None]) -> tuple[list[Passage], list[Passage]]:
+def _in_order(lifetimes: Sequence[Lifetime], tick: Callable[[], None]) -> tuple[list[Lifetime], list[Lifetime]]:
     """Order the values greedily; return that order and the leftover values, each of which must follow another."""
-    left = set(range(len(passages)))
-    by_known = sorted(left, key=lambda n: passages[n].known, reverse=True)
-    by_gone = sorted(left, key=lambda n: passages[n].gone, reverse=True)
-    by_call = sorted(left, key=lambda n: passages[n].put.call, reverse=True)
+    left = set(range(len(lifetimes)))
+    by_known = sorted(left, key=lambda n: lifetimes[n].known, reverse=True)
+    by_gone = sorted(left, key=lambda n: lifetimes[n].gone, reverse=True)
+    by_call = sorted(left, key=lambda n: lifetimes[n].put.call, reverse=True)
     called: list[tuple[float, int]] = []  # values whose enqueue is early enough, by ``asked``
-    order: list[Passage] = []
+    order: list[Lifetime] = []
     while left:
         if len(order) % OPERATIONS_PER_TICK == 0:
             tick()
@@ -226,66 +229,66 @@ def _in_order(passages: Sequence[Passage], tick: Callable[[], None]) -> tuple[li
             by_gone.pop()
         while len(by_gone) > 1 and by_gone[-2] not in left:
             del by_gone[-2]
-        known = passages[by_known[-1]].known
-        while by_call and passages[by_call[-1]].put.call <= known:
+        known = lifetimes[by_known[-1]].known
+        while by_call and lifetimes[by_call[-1]].put.call <= known:
             number = by_call.pop()
-            heapq.heappush(called, (passages[number].asked, number))
+            heapq.heappush(called, (lifetimes[number].asked, number))
         while called and called[0][1] not in left:
             heapq.heappop(called)
         first = by_gone[-1]  # checked by itself: its own peeks may make it ``gone`` before it is ``asked``
-        behind = passages[by_gone[-2]].gone if len(by_gone) > 1 else NEVER
-        if called and called[0][1] != first and called[0][0] <= passages[first].gone:
+        behind = lifetimes[by_gone[-2]].gone if len(by_gone) > 1 else NEVER
+        if called and called[0][1] != first and called[0][0] <= lifetimes[first].gone:
             number = called[0][1]
-        elif passages[first].put.call <= known and passages[first].asked <= behind:
+        elif lifetimes[first].put.call <= known and lifetimes[first].asked <= behind:
             number = first
         else:
-            return order, [passages[number] for number in sorted(left)]
+            return order, [lifetimes[number] for number in sorted(left)]
         left.remove(number)
-        order.append(passages[number])
+        order.append(lifetimes[number])
     return order, []
 
 
-def _circle(left: list[Passage]) -> list[Operation]:
+def _cycle(left: list[Lifetime]) -> list[Operation]:
     """Return the operations on a cycle of values, each of which must precede the next."""
-    path: list[Passage] = []
+    path: list[Lifetime] = []
     at = left[0]
     while at not in path:
         path.append(at)
         before = _before(at, left)
         assert before is not None
         at = before
-    circle = path[path.index(at) :]
-    if any(passage.take is None or passage.take.output is UNKNOWN for passage in circle):
+    cycle = path[path.index(at) :]
+    if any(lifetime.take is None or lifetime.take.output is UNKNOWN for lifetime in cycle):
         return []  # whether that value is still there depends on all other dequeues
-    return [op for passage in circle for op in passage.operations()]
+    return [op for lifetime in cycle for op in lifetime.operations()]
 
 
-def _before(passage: Passage, left: list[Passage]) -> Passage | None:
-    """Return a value that must precede ``passage``, or None."""
+def _before(lifetime: Lifetime, left: list[Lifetime]) -> Lifetime | None:
+    """Return a value that must precede ``lifetime``, or None."""
     first = min(left, key=lambda other: other.known)
-    if first.known < passage.put.call:
+    if first.known < lifetime.put.call:
         return first
-    others = (other for other in left if other is not passage)  # its own peeks may make it gone before it is asked
+    others = (other for other in left if other is not lifetime)  # its own peeks may make it gone before it is asked
     first = min(others, key=lambda other: other.gone)
-    return first if first.gone < passage.asked else None
+    return first if first.gone < lifetime.asked else None
 
 
-def _placed(order: list[Passage], empty: list[tuple[float, Operation]]) -> list[Placed]:
+def _placed(order: list[Lifetime], empty: list[tuple[float, Operation]]) -> list[Placed]:
     """Assign an instant to every operation except dequeues of unknown outcome."""
     placed: list[Placed] = []
     came = went = -NEVER
     instants = [instant for instant, _ in empty]
-    order = sorted(order, key=lambda passage: bisect_left(instants, passage.until))
+    order = sorted(order, key=lambda lifetime: bisect_left(instants, lifetime.until))
     before = 0  # the number of empty instants before this value
-    for rank, passage in enumerate(order):
-        take = passage.take
-        for instant, op in empty[before : bisect_left(instants, passage.until)]:
+    for rank, lifetime in enumerate(order):
+        take = lifetime.take
+        for instant, op in empty[before : bisect_left(instants, lifetime.until)]:
             placed.append((instant, 2 * rank, -1, op))
             came = went = instant
             before += 1
-        came = max(came, passage.put.call)
-        placed.append((came, 2 * rank, 0, passage.put))
-        for look in sorted(passage.looks, key=by_call):
+        came = max(came, lifetime.put.call)
+        placed.append((came, 2 * rank, 0, lifetime.put))
+        for look in sorted(lifetime.looks, key=by_call):
             went = max(went, came, look.call)
             placed.append((went, 2 * rank + 1, 0, look))
         if take is not None:

@@ -27,8 +27,8 @@ from linearizability.fast_paths.intervals import (
     by_instants,
     decided,
     end,
+    is_informative,
     is_read,
-    tells,
 )
 from linearizability.history import Operation, Outcome
 from linearizability.values import literal
@@ -85,7 +85,7 @@ def decide(
             writes[written] = op
         elif f != "read":
             return None
-        elif tells(op):
+        elif is_informative(op):
             reads.setdefault(as_value(op.output), []).append(op)
         else:
             silent.append(op)

@@ -32,12 +32,19 @@ from typing import Any, NamedTuple
 
 from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
 from linearizability.fast_paths import stack_order
-from linearizability.fast_paths.interval_trees import Levels, Need, Shape, Stabbed
+from linearizability.fast_paths.interval_trees import Levels, Need, Shape, StabbingTree
 from linearizability.fast_paths.intervals import Refused, end
-from linearizability.fast_paths.minimal_conflicts import NoOrder, named, reduced, too_late, with_arrivals
+from linearizability.fast_paths.minimal_conflicts import NoOrder, named, reduced, too_late, with_puts_cited
 from linearizability.fast_paths.removal_deadlines import Demand, TooLate, completed, completions, due
-from linearizability.fast_paths.replay import Lifo, carried_out
-from linearizability.fast_paths.value_lifetimes import Gathered, Passage, Verbs, bare_instants, gather, not_empty
+from linearizability.fast_paths.replay import Lifo, replay_order
+from linearizability.fast_paths.value_lifetimes import (
+    Lifetime,
+    ValueHistory,
+    Verbs,
+    empty_instants,
+    group_by_value,
+    not_empty,
+)
 from linearizability.history import OK, Operation
 from linearizability.limits import collector_paused
 from linearizability.model import Model
@@ -59,13 +66,13 @@ WORDS = "values left the stack in an order in which no stack gives them back"
 def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict, or None if a value is pushed twice, a certain pop has an unknown value, or pops without a
     response leave the history undecided. ``model`` is used to minimize a contradiction."""
-    gathered = gather(operations, VERBS, tick)
-    if gathered is None:
+    grouped = group_by_value(operations, VERBS, tick)
+    if grouped is None:
         return None
-    if gathered.fault is not None:
-        fault = _reduced(model, operations, gathered.fault.suspects, gathered.fault.words)
+    if grouped.fault is not None:
+        fault = _reduced(model, operations, grouped.fault.suspects, grouped.fault.words)
         return FastResult(Verdict.INVALID, METHOD, contradiction=fault)
-    found = decide(gathered, tick)
+    found = decide(grouped, tick)
     if found is None:
         return None
     if not isinstance(found, NoOrder):
@@ -77,87 +84,87 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
             few, empty[0], "stack", lambda few, op: named(operations, few, [op], VERBS, _is_invalid)
         )
     elif not any(map(is_open, few)):
-        contradiction = _reduced(model, operations, [op for passage in few for op in passage.operations()], words)
+        contradiction = _reduced(model, operations, [op for lifetime in few for op in lifetime.operations()], words)
     contradiction = contradiction or Contradiction(named(operations, few, empty, VERBS, _is_invalid), words)
     if not contradiction.operations:
         return FastResult(Verdict.INVALID, METHOD)
-    contradiction = contradiction if empty else with_arrivals(contradiction, operations, VERBS)
+    contradiction = contradiction if empty else with_puts_cited(contradiction, operations, VERBS)
     return FastResult(Verdict.INVALID, METHOD, contradiction=replace(contradiction, offending=None))
 
 
 @collector_paused()
-def decide(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
+def decide(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
     """Return a linearization or a contradiction, or None if undecided."""
-    at_once = stack_order.in_order(gathered, tick)
-    order = None if at_once is None else carried_out(at_once, Lifo(), VERBS, gathered)
-    return _by_striking_out(gathered, tick) if order is None else order
+    at_once = stack_order.in_order(grouped, tick)
+    order = None if at_once is None else replay_order(at_once, Lifo(), VERBS, grouped)
+    return _by_striking_out(grouped, tick) if order is None else order
 
 
-def _by_striking_out(gathered: Gathered, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
+def _by_striking_out(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
     # A value that was certainly pushed after another one has to be gone when that one is on top.
-    known, pushed = ([p.known for p in gathered.passages], [float(p.put.call) for p in gathered.passages])
-    for passages, is_last in completions(gathered, known, pushed):
-        if isinstance(passages, TooLate):
-            return too_late(gathered, passages, "stack", VERBS)
-        bare = bare_instants(passages, gathered.empty)
+    known, pushed = ([p.known for p in grouped.lifetimes], [float(p.put.call) for p in grouped.lifetimes])
+    for lifetimes, is_last in completions(grouped, known, pushed):
+        if isinstance(lifetimes, TooLate):
+            return too_late(grouped, lifetimes, "stack", VERBS)
+        bare = empty_instants(lifetimes, grouped.empty)
         if isinstance(bare, Refused):
             if is_last:
-                return NoOrder(passages, bare.suspects, bare.words)
+                return NoOrder(lifetimes, bare.suspects, bare.words)
             continue
-        shape = Shape(passages, gathered.empty)
+        shape = Shape(lifetimes, grouped.empty)
         struck, left = strike_out(shape, tick)
         if not left:
-            order = carried_out(in_order(shape, struck, tick), Lifo(), VERBS, gathered)
+            order = replay_order(in_order(shape, struck, tick), Lifo(), VERBS, grouped)
             if order is not None:
                 return order
         elif is_last:
-            return NoOrder([shape.passages[number] for number in few_of(shape, left)], [], WORDS)
-    return _with_earlier_deadlines(gathered, due(gathered, known, pushed), tick)
+            return NoOrder([shape.lifetimes[number] for number in conflicting_subset(shape, left)], [], WORDS)
+    return _with_earlier_deadlines(grouped, due(grouped, known, pushed), tick)
 
 
 def _with_earlier_deadlines(
-    gathered: Gathered, deadlines: dict[int, Demand], tick: Callable[[], None]
+    grouped: ValueHistory, deadlines: dict[int, Demand], tick: Callable[[], None]
 ) -> list[Operation] | None:
     """Try to find a linearization by advancing the deadlines of values that block several others."""
     for _ in range(TRIALS):
-        passages = completed(gathered.passages, gathered.unanswered, deadlines)
-        if isinstance(passages, TooLate):
+        lifetimes = completed(grouped.lifetimes, grouped.unanswered, deadlines)
+        if isinstance(lifetimes, TooLate):
             return None
-        bare = bare_instants(passages, gathered.empty)
+        bare = empty_instants(lifetimes, grouped.empty)
         if isinstance(bare, Refused):
             by = end(bare.suspects[0])
-            late = [n for n, p in enumerate(passages) if is_open(p) and p.known < by < p.until]
+            late = [n for n, p in enumerate(lifetimes) if is_open(p) and p.known < by < p.until]
             if not late:
                 return None
             deadlines.update((number, Demand(0, 0, by, bare.suspects[0])) for number in late)
             continue
-        shape = Shape(passages, gathered.empty)
+        shape = Shape(lifetimes, grouped.empty)
         struck, left = strike_out(shape, tick)
         if not left:
-            return carried_out(in_order(shape, struck, tick), Lifo(), VERBS, gathered)
+            return replay_order(in_order(shape, struck, tick), Lifo(), VERBS, grouped)
         changed: set[int] = set()
         for few in sorted(closures(shape, left, left[:: len(left) // STARTS + 1]), key=len):
             if changed.isdisjoint(few):
-                changed.update(_advanced(gathered, passages, few, deadlines))
+                changed.update(_advance_deadline(grouped, lifetimes, few, deadlines))
         if not changed:
             return None
     return None
 
 
-def _advanced(
-    gathered: Gathered, passages: Sequence[Passage], few: Sequence[int], deadlines: dict[int, Demand]
+def _advance_deadline(
+    grouped: ValueHistory, lifetimes: Sequence[Lifetime], few: Sequence[int], deadlines: dict[int, Demand]
 ) -> list[int]:
     """Advance the deadline of one conflicting value. Return its index in a list, empty if the pops suffice for none."""
-    ends = [end(op) for number in few for op in passages[number].operations() if op.input[0] != VERBS.puts]
+    ends = [end(op) for number in few for op in lifetimes[number].operations() if op.input[0] != VERBS.puts]
     earlier: list[tuple[float, int]] = []
     for number in few:
-        passage = passages[number]
-        if is_open(passage):
-            earlier += [(at, number) for at in set(ends) if passage.put.call <= at < passage.until]
+        lifetime = lifetimes[number]
+        if is_open(lifetime):
+            earlier += [(at, number) for at in set(ends) if lifetime.put.call <= at < lifetime.until]
     for at, number in sorted(earlier, reverse=True):  # the latest one leaves most pops to the others
         before = deadlines.get(number)
-        deadlines[number] = Demand(0, 0, at, passages[number].put)
-        if not isinstance(completed(gathered.passages, gathered.unanswered, deadlines), TooLate):
+        deadlines[number] = Demand(0, 0, at, lifetimes[number].put)
+        if not isinstance(completed(grouped.lifetimes, grouped.unanswered, deadlines), TooLate):
             return [number]
         if before is None:
             del deadlines[number]
@@ -166,14 +173,14 @@ def _advanced(
     return []
 
 
-def is_open(passage: Passage) -> bool:
+def is_open(lifetime: Lifetime) -> bool:
     """Return whether no response reports the value as taken."""
-    return passage.take is None or passage.take.outcome is not OK
+    return lifetime.take is None or lifetime.take.outcome is not OK
 
 
 def _is_invalid(operations: list[Operation]) -> bool:
-    gathered = gather(operations, VERBS, lambda: None)
-    return gathered is not None and (gathered.fault is not None or isinstance(decide(gathered, lambda: None), NoOrder))
+    grouped = group_by_value(operations, VERBS, lambda: None)
+    return grouped is not None and (grouped.fault is not None or isinstance(decide(grouped, lambda: None), NoOrder))
 
 
 def _reduced(
@@ -198,8 +205,8 @@ class AtLevel(NamedTuple):
 def strike_out(shape: Shape, tick: Callable[[], None]) -> tuple[list[int], list[int]]:
     """Return the eliminated values, in order, and the remaining ones."""
     levels = Levels(shape)
-    open_needs = Stabbed(shape.needs)
-    by_value = Stabbed(sorted(shape.needs, key=lambda need: (need.value, need.first)))
+    open_needs = StabbingTree(shape.needs)
+    by_value = StabbingTree(sorted(shape.needs, key=lambda need: (need.value, need.first)))
     missing = [0] * len(shape.covers)
     for need in shape.needs:
         missing[need.value] += 1
@@ -240,16 +247,16 @@ def in_order(shape: Shape, struck: Sequence[int], tick: Callable[[], None]) -> l
     own: list[list[Need]] = [[] for _ in struck]
     for need in shape.needs:
         own[need.value].append(need)
-    placed = [AtLevel(-1, levels.next_bare(need.first), 0, need.operation) for need in shape.found_empty]
+    placed = [AtLevel(-1, levels.next_uncovered(need.first), 0, need.operation) for need in shape.found_empty]
     taken = sorted({each.level for each in placed})  # the levels of all operations placed so far
     for place, value in enumerate(struck):
         if place % OPERATIONS_PER_TICK == 0:
             tick()
         levels.uncover(value)
-        passage, before = shape.passages[value], bisect_left(taken, shape.last_calls[value])
+        lifetime, before = shape.lifetimes[value], bisect_left(taken, shape.last_calls[value])
         for need in own[value]:
-            level = levels.next_bare(max(need.first, taken[before - 1]) if before else need.first)
-            kind = 0 if need.operation is passage.put else 2 if need.operation is passage.take else 1
+            level = levels.next_uncovered(max(need.first, taken[before - 1]) if before else need.first)
+            kind = 0 if need.operation is lifetime.put else 2 if need.operation is lifetime.take else 1
             placed.append(AtLevel(place, level, kind, need.operation))
         for level in sorted({each.level for each in placed[-len(own[value]) :]}):
             at = bisect_left(taken, level)
@@ -267,13 +274,13 @@ def in_order(shape: Shape, struck: Sequence[int], tick: Callable[[], None]) -> l
     return [each.operation for each in sorted(placed, key=cmp_to_key(compare))]
 
 
-def few_of(shape: Shape, left: Sequence[int]) -> list[int]:
+def conflicting_subset(shape: Shape, left: Sequence[int]) -> list[int]:
     """Return a small conflicting subset of the remaining values."""
-    starts = sorted(left, key=lambda value: shape.passages[value].gone)[:STARTS]
+    starts = sorted(left, key=lambda value: shape.lifetimes[value].gone)[:STARTS]
     best = min(closures(shape, left, starts), key=len)
     for value in tuple(best):
         fewer = [other for other in best if other != value]
-        if fewer and not _agree([shape.passages[number] for number in fewer]):
+        if fewer and not _is_linearizable([shape.lifetimes[number] for number in fewer]):
             best = fewer
     return best
 
@@ -314,6 +321,6 @@ def closures(shape: Shape, left: Sequence[int], starts: Sequence[int]) -> list[l
     return [closure(value) for value in starts]
 
 
-def _agree(passages: Sequence[Passage]) -> bool:
+def _is_linearizable(lifetimes: Sequence[Lifetime]) -> bool:
     """Return whether these values alone are linearizable."""
-    return not strike_out(Shape(passages, []), lambda: None)[1]
+    return not strike_out(Shape(lifetimes, []), lambda: None)[1]

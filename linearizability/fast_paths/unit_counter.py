@@ -27,8 +27,8 @@ from linearizability.fast_paths.intervals import (
     by_instants,
     decided,
     end,
+    is_informative,
     is_read,
-    tells,
 )
 from linearizability.history import Operation, Outcome
 
@@ -56,7 +56,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
         elif f != "read":
             return None
         else:
-            (reads if tells(op) else silent).append(op)
+            (reads if is_informative(op) else silent).append(op)
 
     unit = adds[0].input[1] if adds else 1
     for op in reads:

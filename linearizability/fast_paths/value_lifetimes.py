@@ -1,9 +1,9 @@
 """Group a collection's operations by value, and check the operations that found it empty.
 
 In every linearization a value is present between the first return and the last call of its operations
-(``Passage.known``, ``Passage.until``). An operation that found the collection empty needs an instant at which no value
-is certainly present. One such instant is enough: values with all their calls by then precede the operation, and the
-others, whose returns are all still ahead, follow it.
+(``Lifetime.known``, ``Lifetime.until``). An operation that found the collection empty needs an instant at which no
+value is certainly present. One such instant is enough: values with all their calls by then precede the operation, and
+the others, whose returns are all still ahead, follow it.
 
 A value may be put again if it was certainly taken before the second put was called, because each operation then belongs
 to exactly one lifetime. This does not hold after a take of that value with an unknown outcome.
@@ -35,7 +35,7 @@ class Verbs(NamedTuple):
     was_taken: str
 
 
-class Passage:
+class Lifetime:
     """The lifetime of one value in a collection.
 
     - ``take``: the operation that removed it, if any.
@@ -60,9 +60,9 @@ class Passage:
         self.known: float = gone if put.ret is None or gone < put.ret else put.ret
         self.until: float = asked if asked > put.call else put.call
 
-    def taken_by(self, take: Operation) -> Passage:
+    def taken_by(self, take: Operation) -> Lifetime:
         """Return a copy with a different take."""
-        return Passage(self.put, take, self.looks)
+        return Lifetime(self.put, take, self.looks)
 
     def operations(self) -> list[Operation]:
         return [self.put, *self.looks, *([self.take] if self.take is not None else [])]
@@ -74,18 +74,18 @@ def value_of(op: Operation, verbs: Verbs) -> Hashable:
     return value
 
 
-class Gathered(NamedTuple):
+class ValueHistory(NamedTuple):
     """A history grouped by value. ``empty``: operations that found the collection empty. ``fault``: a contradiction
     within one value; such values are omitted. ``unanswered``: takes of unknown outcome and value, in call order."""
 
-    passages: list[Passage]
+    lifetimes: list[Lifetime]
     empty: list[Operation]
     fault: Refused | None
     unanswered: list[Operation]
 
 
 @collector_paused()
-def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], None]) -> Gathered | None:
+def group_by_value(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], None]) -> ValueHistory | None:
     """Group operations by value. Return None if a value is put while it may be present, a certain take or peek has an
     unknown value, or a take of unknown outcome has a return."""
     puts: dict[Hashable, Operation] = {}
@@ -95,7 +95,7 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
     twice: list[Operation] = []
     perhaps_taken: set[Hashable] = set()
     unanswered: list[Operation] = []
-    passages: list[Passage] = []
+    lifetimes: list[Lifetime] = []
     fault: Refused | None = None
     for done, op in enumerate(operations):
         if done % OPERATIONS_PER_TICK == 0:
@@ -109,11 +109,11 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
                     return None
                 if max(map(end, (take, *seen))) >= op.call:
                     return None
-                passage = _passage(value, puts[value], take, seen, verbs)
-                if isinstance(passage, Refused):
-                    fault = fault or passage
-                elif passage is not None:
-                    passages.append(passage)
+                lifetime = _lifetime(value, puts[value], take, seen, verbs)
+                if isinstance(lifetime, Refused):
+                    fault = fault or lifetime
+                elif lifetime is not None:
+                    lifetimes.append(lifetime)
             puts[value] = op
         elif f == "empty":
             empty += [op] if is_certain else []
@@ -142,21 +142,21 @@ def gather(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], Non
             twice, f"the value {literal(value)} was {verbs.was_taken} twice and {verbs.was_put} at most once"
         )
     for value in dict.fromkeys((*takes, *looks, *puts)):
-        passage = _passage(value, puts.get(value), takes.get(value), looks.get(value, []), verbs)
-        if isinstance(passage, Refused):
-            fault = fault or passage
-        elif passage is not None:
-            passages.append(passage)
-    return Gathered(passages, empty, fault, unanswered)
+        lifetime = _lifetime(value, puts.get(value), takes.get(value), looks.get(value, []), verbs)
+        if isinstance(lifetime, Refused):
+            fault = fault or lifetime
+        elif lifetime is not None:
+            lifetimes.append(lifetime)
+    return ValueHistory(lifetimes, empty, fault, unanswered)
 
 
-def _passage(
+def _lifetime(
     value: Hashable, put: Operation | None, take: Operation | None, looks: list[Operation], verbs: Verbs
-) -> Passage | Refused | None:
+) -> Lifetime | Refused | None:
     """Return one value's lifetime or its contradiction, or None if nothing shows that it was ever present."""
     is_taken = take is not None and take.outcome is OK
     if is_taken and not looks and put is not None and take is not None and put.call <= end(take):  # most values
-        return Passage(put, take)
+        return Lifetime(put, take)
     certain = [*looks, *([take] if take is not None and is_taken else [])]
     if put is None:
         was_seen = verbs.was_taken if is_taken else "seen"
@@ -169,19 +169,19 @@ def _passage(
     late = next((op for op in looks if take is not None and end(take) < op.call), None)
     if take is not None and late is not None:
         return Refused([take, late], f"the value {literal(value)} was seen after it was {verbs.was_taken}")
-    return Passage(put, take, tuple(looks)) if certain or put.outcome is OK else None
+    return Lifetime(put, take, tuple(looks)) if certain or put.outcome is OK else None
 
 
-def bare_instants(passages: Iterable[Passage], empty: list[Operation]) -> list[tuple[float, Operation]] | Refused:
+def empty_instants(lifetimes: Iterable[Lifetime], empty: list[Operation]) -> list[tuple[float, Operation]] | Refused:
     """Find an instant for each operation that found the collection empty; return them sorted, or a contradiction."""
     if not empty:
         return []
     spans: list[tuple[float, float]] = []  # open intervals in which some value was certainly present
-    for passage in sorted((p for p in passages if p.known < p.until), key=lambda p: p.known):
-        if spans and passage.known < spans[-1][1]:
-            spans[-1] = (spans[-1][0], max(spans[-1][1], passage.until))
+    for lifetime in sorted((p for p in lifetimes if p.known < p.until), key=lambda p: p.known):
+        if spans and lifetime.known < spans[-1][1]:
+            spans[-1] = (spans[-1][0], max(spans[-1][1], lifetime.until))
         else:
-            spans.append((passage.known, passage.until))
+            spans.append((lifetime.known, lifetime.until))
     begins = [span[0] for span in spans]
     found: list[tuple[float, Operation]] = []
     for op in empty:
@@ -197,33 +197,33 @@ class _Shown(NamedTuple):
     """A value that the operations in ``by`` prove present from ``known`` to ``until``. ``stays``: not reported as
     taken."""
 
-    passage: Passage
+    lifetime: Lifetime
     known: float
     until: float
     by: frozenset[Operation]
     stays: bool
 
 
-def _shown(passage: Passage) -> _Shown:
-    if passage.take is None or passage.take.outcome is not OK:
-        return _Shown(passage, passage.known, passage.until, frozenset(), True)
-    told = [*passage.looks, passage.take]
+def _shown(lifetime: Lifetime) -> _Shown:
+    if lifetime.take is None or lifetime.take.outcome is not OK:
+        return _Shown(lifetime, lifetime.known, lifetime.until, frozenset(), True)
+    told = [*lifetime.looks, lifetime.take]
     first, last = min(told, key=end), max(told, key=by_call)
     # A response with the value already proves the put, so the core can omit it.
-    by = frozenset((first, last) if end(first) < end(passage.put) else (last,))
-    return _Shown(passage, min(end(passage.put), end(first)), last.call, by, False)
+    by = frozenset((first, last) if end(first) < end(lifetime.put) else (last,))
+    return _Shown(lifetime, min(end(lifetime.put), end(first)), last.call, by, False)
 
 
 def not_empty(
-    passages: Iterable[Passage],
+    lifetimes: Iterable[Lifetime],
     op: Operation,
     name: str,
-    by_themselves: Callable[[list[Passage], Operation], tuple[Operation, ...]],
+    select_core: Callable[[list[Lifetime], Operation], tuple[Operation, ...]],
 ) -> Contradiction | None:
     """Build the contradiction between ``op``, which found the collection empty, and the fewest values present
-    throughout it, or return None. ``by_themselves`` selects the operations to report if one of the values was never
+    throughout it, or return None. ``select_core`` selects the operations to report if one of the values was never
     taken."""
-    inside = [_shown(passage) for passage in passages]
+    inside = [_shown(lifetime) for lifetime in lifetimes]
     chain: list[_Shown] = []
     instant: float = op.call
     while instant <= end(op):
@@ -233,10 +233,12 @@ def not_empty(
         # Prefer a value that was taken: proving that one stayed depends on all other takes.
         chain.append(max(covering, key=lambda shown: (min(shown.until, end(op) + 1), not shown.stays)))
         instant = chain[-1].until
-    values = ", then ".join(f"{literal(shown.passage.value)} of operation {shown.passage.put.index}" for shown in chain)
+    values = ", then ".join(
+        f"{literal(shown.lifetime.value)} of operation {shown.lifetime.put.index}" for shown in chain
+    )
     words = f"operation {op.index} found the {name} empty, and all the time it held {values}"
     if any(shown.stays for shown in chain):
         words += ", which nobody can have taken by then"
-        return Contradiction(by_themselves([shown.passage for shown in chain], op), words, offending=op)
+        return Contradiction(select_core([shown.lifetime for shown in chain], op), words, offending=op)
     core = sorted({op}.union(*(shown.by for shown in chain)), key=by_call)
     return Contradiction(tuple(core), words, offending=op, is_minimal=all(len(shown.by) == 1 for shown in chain))
