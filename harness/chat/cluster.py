@@ -82,7 +82,7 @@ class Node(SupervisedNode):
         )
         if done.returncode != 0:
             said = (done.stdout + done.stderr).decode(errors="replace").strip()
-            raise NodeFailed(f"node {self.node_id}: its data directory cannot be made ready: {said}")
+            raise NodeFailed(f"node {self.node_id}: cannot initialize the data directory: {said}")
 
 
 class Cluster(SupervisedCluster[Node]):

@@ -23,7 +23,7 @@ import msgspec
 from harness.cluster.disk_control import IN_ORDER, DiskState
 from impl.storage.disk import RealDisk, RealFile
 
-LOOK_EVERY_S = 0.01
+POLL_INTERVAL_S = 0.01
 """The maximum delay before a fault takes effect: one node tick."""
 
 HANG_MAX_S = 60.0
@@ -43,21 +43,21 @@ class Faults:
         self._path = path
         self._clock_s = clock_s
         self._sleep = sleep
-        self._look_at_s = float("-inf")
+        self._reload_at_s = float("-inf")
         self._seen: tuple[int, int] | None = None
         self._state = IN_ORDER
         self._lock = threading.Lock()
 
     def state(self) -> DiskState:
-        """Return the control file's state, cached for ``LOOK_EVERY_S``. Raises if the file is unreadable."""
+        """Return the control file's state, cached for ``POLL_INTERVAL_S``. Raises if the file is unreadable."""
         with self._lock:
             now_s = self._clock_s()
-            if now_s >= self._look_at_s:
-                self._look_at_s = now_s + LOOK_EVERY_S
-                self._look()
+            if now_s >= self._reload_at_s:
+                self._reload_at_s = now_s + POLL_INTERVAL_S
+                self._reload()
             return self._state
 
-    def _look(self) -> None:
+    def _reload(self) -> None:
         try:
             found = os.stat(self._path)
         except FileNotFoundError:
@@ -68,7 +68,7 @@ class Faults:
             self._state = msgspec.json.decode(self._path.read_bytes(), type=DiskState)
             self._seen = seen
 
-    def need_room(self, path: str) -> None:
+    def raise_if_full(self, path: str) -> None:
         """Raise ``OSError`` (ENOSPC) if the disk is full."""
         if self.state().full:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), path)
@@ -78,7 +78,7 @@ class Faults:
         self._sleep(self.state().slow_ms / 1000)
         give_up_s = self._clock_s() + HANG_MAX_S
         while self.state().hung and self._clock_s() < give_up_s:
-            self._sleep(LOOK_EVERY_S)
+            self._sleep(POLL_INTERVAL_S)
 
 
 class FaultyFile(RealFile):
@@ -96,11 +96,11 @@ class FaultyFile(RealFile):
 
     def write(self, offset: int, data: bytes) -> None:
         if offset + len(data) > os.fstat(self._descriptor).st_size:
-            self._faults.need_room(self._name)
+            self._faults.raise_if_full(self._name)
         super().write(offset, data)
 
     def allocate(self, size_bytes: int) -> None:
-        self._faults.need_room(self._name)
+        self._faults.raise_if_full(self._name)
         super().allocate(size_bytes)
 
     def sync(self) -> None:
@@ -116,12 +116,12 @@ class FaultyDisk(RealDisk):
         self._faults = faults
 
     def make_directory(self, path: Path) -> None:
-        self._faults.need_room(str(path))
+        self._faults.raise_if_full(str(path))
         super().make_directory(path)
 
     def open_file(self, path: Path, *, create: bool = False) -> FaultyFile:
         if create:
-            self._faults.need_room(str(path))
+            self._faults.raise_if_full(str(path))
         return FaultyFile.instead_of(super().open_file(path, create=create), str(path), self._faults)
 
     def sync_directory(self, path: Path) -> None:

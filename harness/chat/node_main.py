@@ -69,9 +69,9 @@ def with_segments(segment_bytes: int) -> Bug:
 def main(arguments: list[str]) -> int:
     """Run a node and return its exit status. Usage errors raise ``SystemExit(2)``."""
     parser = argparse.ArgumentParser(prog="python -m harness.chat.node_main", description=__doc__)
-    parser.add_argument("--disk", type=Path, required=True, help="the control file of its disk; it need not exist")
-    parser.add_argument("--bug", choices=tuple(DEMONSTRATED), help="run it with this planted bug")
-    parser.add_argument("--segment-bytes", type=int, help="the size of the log's segments, if not the usual one")
+    parser.add_argument("--disk", type=Path, required=True, help="disk fault control file (need not exist)")
+    parser.add_argument("--bug", choices=tuple(DEMONSTRATED), help="inject this bug")
+    parser.add_argument("--segment-bytes", type=int, help="override the log segment size")
     parser.add_argument("--config", type=Path, required=True, help="the node's configuration, a TOML file")
     parser.add_argument("--end-with-parent", action="store_true", help="end when the starting process ends")
     parser.add_argument("--parent-id", type=int, help="with --end-with-parent: the id of the starting process")

@@ -36,7 +36,7 @@ from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.runtime.supervisor import TimeLimit
 
-REMEMBERED = 16_384
+MAX_DIGESTS = 16_384
 """Digests kept per node (a few megabytes): 20 s at 800 commands per second, while an outage lasts under 4 s."""
 
 
@@ -127,7 +127,7 @@ class Digests:
         self.note(
             compare({other: {i: given[i] for i in digests if i in given} for other, given in self._known.items()})
         )
-        while len(known) > REMEMBERED:
+        while len(known) > MAX_DIGESTS:
             del known[next(iter(known))]
 
     def note(self, found: Comparison) -> None:

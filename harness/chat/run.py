@@ -23,10 +23,10 @@ from harness.chat.workloads.accounts import Accounts, ask_for_sessions
 from harness.chat.workloads.chat import KINDS, SET_UP_TIMEOUT_S, ChatWorkload, Person
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, REFUSED, Service
 from harness.chat.workloads.deletions import DeletionLog, Deletions
-from harness.chat.workloads.read_markers import MarkerLog, Readers
-from harness.chat.workloads.revoked_subscribers import listeners_of
-from harness.chat.workloads.sessions import InSessions, SessionLog
-from harness.chat.workloads.subscribers import Listeners
+from harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
+from harness.chat.workloads.revoked_subscribers import subscribers_of
+from harness.chat.workloads.sessions import SessionCaller, SessionLog
+from harness.chat.workloads.subscribers import Subscribers
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import Schedule
 from harness.randomness import substream
@@ -59,7 +59,7 @@ TICK_MS: int = NodeConfig.model_fields["tick_ms"].default
 INVITE_S = 5.0
 """Timeout for creating the guest chat on a healthy cluster."""
 
-LISTENERS = 3
+SUBSCRIBERS = 3
 """The number of clients that also subscribe; each costs as much CPU as several plain clients."""
 
 CLOSED_ACCOUNTS = 3
@@ -125,7 +125,7 @@ class ChatRun(Run[Cluster]):
         self.sessions = SessionLog()
         self.deletions = DeletionLog()
         self.markers = MarkerLog()
-        self.listeners = Listeners(())
+        self.subscribers = Subscribers(())
         self.fault_feed = FaultFeed()
 
     async def prepare_cluster(self) -> Cluster:
@@ -166,13 +166,13 @@ class ChatRun(Run[Cluster]):
             if self.accounts is not None:
                 await self._ask_for_sessions(workload, service, self.accounts)
             urls = list(cluster.client_urls().values())
-            async with self._open_to_people(workload, cluster), self._listening(workload, service, urls):
+            async with self._open_to_guests(workload, cluster), self._listening(workload, service, urls):
                 await self.work(workload, cluster)
                 self.enter("healed; waiting for progress")
                 self.liveness = await workload.wait_for_progress()
                 self.enter("reading every chat to its end")
                 unread = await workload.read_everything()
-                self.liveness = self.liveness or unread or await self._look_at_markers(service, cluster)
+                self.liveness = self.liveness or unread or await self._check_markers(service, cluster)
             if self.params.sessions:
                 self.enter("closing accounts")
                 await self._close_accounts(service, cluster, int(workload.people[0].user_id))
@@ -185,12 +185,12 @@ class ChatRun(Run[Cluster]):
         return Service(urls, params.clients, attempt_timeout_s, tls=cluster.tls, credentials=credentials)
 
     async def _ask_for_sessions(self, workload: ChatWorkload, service: Service, accounts: Accounts) -> None:
-        self.enter("asking everybody to log in")
+        self.enter("enabling authentication")
         caller = workload.people[0].caller
         with self.machine.move_on_after(SET_UP_TIMEOUT_S) as scope:
             self.deletions.idle_users += await ask_for_sessions(caller, service.client(0), service.through, accounts)
         if scope.cancelled_caught:
-            raise SetUpFailed(f"the nodes did not ask everybody to log in within {SET_UP_TIMEOUT_S:g} s")
+            raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
 
     @asynccontextmanager
     async def showing_nodes(self, cluster: Cluster) -> AsyncIterator[str]:
@@ -211,7 +211,7 @@ class ChatRun(Run[Cluster]):
             nursery.cancel_scope.cancel()
 
     @asynccontextmanager
-    async def _open_to_people(self, workload: ChatWorkload, cluster: Cluster) -> AsyncIterator[None]:
+    async def _open_to_guests(self, workload: ChatWorkload, cluster: Cluster) -> AsyncIterator[None]:
         """In a demo, create the guest chat and display how to join it. The run continues if that fails."""
         async with self.showing_nodes(cluster) as url:
             if url and self.params.is_demo and not self.params.bug:
@@ -229,7 +229,7 @@ class ChatRun(Run[Cluster]):
         """Hook for extra checks after all faults have healed and all chats have been read."""
 
     async def judged(self) -> Judgement:
-        self.listeners.write(self.folder.path / "listeners.jsonl")
+        self.subscribers.write(self.folder.path / "listeners.jsonl")
         if self.params.sessions:
             self.sessions.write(self.folder.path / "sessions.jsonl")
         if self.cluster is not None and self.params.checked_by == "chat":
@@ -247,14 +247,14 @@ class ChatRun(Run[Cluster]):
             "authentication-bypass": self.sessions.violation(),
             "read-after-deletion": self.deletions.violation,
             "read-marker-regression": self.markers.violation,
-            "wrong-delivery": self.listeners.violation,
+            "wrong-delivery": self.subscribers.violation,
         }
         if not self.params.kinds:
-            found.kinds, found.workload_rows = KINDS, chat_sanity_rows(self.markers.moves, self.listeners.told)
+            found.kinds, found.workload_rows = KINDS, chat_sanity_rows(self.markers.moves, self.subscribers.told)
         if self.params.sessions:
             found.workload_rows += [
                 SanityRow("attempts to use a session that had ended", 1, self.sessions.probes),
-                SanityRow("sessions that ended while somebody listened in them", 1, self.listeners.sessions_ended),
+                SanityRow("sessions that ended while somebody listened in them", 1, self.subscribers.sessions_ended),
                 SanityRow("looks for something that was deleted", 1, self.deletions.looks),
             ]
         if self.params.secured:
@@ -270,16 +270,16 @@ class ChatRun(Run[Cluster]):
         def client_of(person: Person) -> Client:
             return service.client_of(person.lane, person.user_id)
 
-        listening, params = workload.people[:LISTENERS], self.params
-        of_run = listeners_of(listening, service, urls, params.seed, in_sessions=params.sessions)
-        self.listeners = listeners = Listeners(of_run, self.machine.move_on_after)
+        listening, params = workload.people[:SUBSCRIBERS], self.params
+        of_run = subscribers_of(listening, service, urls, params.seed, in_sessions=params.sessions)
+        self.subscribers = subscribers = Subscribers(of_run, self.machine.move_on_after)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(listeners.run)
+            nursery.start_soon(subscribers.run)
             yield
             if not self.liveness:
-                self.enter("comparing what listeners were told")
+                self.enter("checking delivered messages")
                 members = {int(chat): client_of(owner) for chat, owner in workload.owners.items()}
-                self.liveness = await listeners.compare(members)
+                self.liveness = await subscribers.compare(members)
             nursery.cancel_scope.cancel()
 
     def _callers(self, service: Service) -> Callable[[int], Caller]:
@@ -289,10 +289,10 @@ class ChatRun(Run[Cluster]):
             plain = service.caller_of(lane)
             caller: Caller = plain
             if self.params.sessions:
-                caller = InSessions(
+                caller = SessionCaller(
                     plain, self.sessions, substream(seed, "sessions", lane), self.deletions, self.accounts
                 )
-            return Readers(caller, plain, self.markers, substream(seed, "markers", lane))
+            return MarkerCaller(caller, plain, self.markers, substream(seed, "markers", lane))
 
         return caller_of
 
@@ -310,10 +310,10 @@ class ChatRun(Run[Cluster]):
             with suppress(*REFUSED):
                 await deletions.close_account(f"closed-{number}", service.client(0), paused)
 
-    async def _look_at_markers(self, service: Service, cluster: Cluster) -> str:
+    async def _check_markers(self, service: Service, cluster: Cluster) -> str:
         """Check all read markers on every member. Return an error message, or an empty string."""
         try:
-            await self.markers.look_everywhere({node: service.through[node] for node in sorted(cluster.members)})
+            await self.markers.check_all_nodes({node: service.through[node] for node in sorted(cluster.members)})
         except (NotDone, RequestInvalid, RequestRejected) as error:
-            return f"the read markers could not be looked at: {error}"
+            return f"could not fetch the read markers: {error}"
         return ""

@@ -502,7 +502,7 @@ class Actions(Judge):
 
     def _step(self, member: Member, event: Event) -> None:
         if not member.up:
-            raise ValueError(f"node {member.node_id} is down: nothing happens to it before restart()")
+            raise ValueError(f"node {member.node_id} is down; call restart() first")
         self.clock += 1
         before = member.view or view(member.core)
         self._before = member.core.configuration

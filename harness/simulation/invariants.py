@@ -223,7 +223,7 @@ class Judge:
         if member.written_base != core.log.base:
             raise Violation("all_is_written", f"node {member.node_id}: {core.log.base} is not on its way to the disk")
         if core.configuration != self._before and (effects.configuration != core.configuration):
-            raise Violation("configuration_in_force", f"node {member.node_id} does not say that the group has changed")
+            raise Violation("configuration_in_force", f"node {member.node_id} does not report the configuration change")
         if core.role != "leader":
             return
         current = self._before
@@ -245,7 +245,7 @@ class Judge:
                 raise Violation("one_change_at_a_time", f"node {member.node_id} has open changes at {open_ones}")
             if core.log.term_at(core.commit_index) != core.term:
                 raise Violation(
-                    "one_change_at_a_time", f"node {member.node_id} changes the group before its own commit"
+                    "one_change_at_a_time", f"node {member.node_id} changes membership before its own commit"
                 )
 
     def _check_caught_up(self, leader: Member, old: Configuration, new: Configuration) -> None:
@@ -294,7 +294,7 @@ class Judge:
                     break
         group = core.configuration
         if not group.joint and core.configuration_index <= core.commit_index and member.node_id not in group.voters:
-            raise Violation("removed_do_not_lead", f"node {member.node_id} leads a group that it has no vote in")
+            raise Violation("removed_do_not_lead", f"node {member.node_id} is the leader but not a voter")
         for peer, progress in core.progress.items():
             other = self.members.get(peer)
             if other is None or other.incarnation != progress.incarnation or not progress.match:
@@ -519,9 +519,9 @@ class Judge:
             if not done.index:
                 continue
             if done.index > len(self.committed) or self.committed[done.index - 1].kind != CONFIGURATION:
-                raise Violation("honest_outcomes", f"{done}, but that is no committed change of the group")
+                raise Violation("honest_outcomes", f"{done}, but that is not a committed configuration change")
             if self.configuration_at(done.index).joint:
-                raise Violation("honest_outcomes", f"{done}, but the group is still joint")
+                raise Violation("honest_outcomes", f"{done}, but the configuration is still joint")
 
     def _check_accusations(self, leader: Member) -> None:
         """Simulated disks lose no durable entries, so no leader may report that a member has lost some."""

@@ -28,4 +28,4 @@ def first_found(seeds: Iterable[int], look: Callable[[int], T | None]) -> T:
         if (found := look(seed)) is not None:
             return found
         tried.append(seed)
-    raise AssertionError(f"it does not happen with any of the seeds {tried}")
+    raise AssertionError(f"the event did not occur with any of the seeds {tried}")

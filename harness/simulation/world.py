@@ -176,7 +176,7 @@ class World(Actions):
                     break
             self.tick_all(1, chance)
         else:
-            raise Violation("liveness_change", f"a change of the group is never done: {self.describe()}")
+            raise Violation("liveness_change", f"a configuration change never completes: {self.describe()}")
         strangers = set(self.members) - {member.node_id for member in self.named(leader)}
         if strangers:
             now = (leader, core.term)

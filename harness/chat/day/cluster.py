@@ -12,7 +12,7 @@ import tomli_w
 from harness.chat.cluster import Node
 from harness.chat.direct_cluster import DirectCluster, prepare_direct
 
-FOUNDERS = (1, 2, 3)
+INITIAL_MEMBERS = (1, 2, 3)
 SPARES = (4, 5)
 
 OPTIONS: dict[str, Any] = {"snapshot_entries": 2_000, "keep_entries": 200}
@@ -24,7 +24,7 @@ class DayCluster(DirectCluster):
 
     def __init__(self, nodes: dict[int, Node]) -> None:
         super().__init__(nodes)
-        self.members = set(FOUNDERS)
+        self.members = set(INITIAL_MEMBERS)
         self._incarnations = dict.fromkeys(nodes, 1)
 
     async def start(self, node_ids: Iterable[int] | None = None) -> None:
@@ -53,5 +53,5 @@ def prepare_day(directory: Path, name: str, options: dict[str, Any] | None = Non
     """Choose ports and write all config files, with the extra keys in ``options``, without starting the nodes."""
     options = OPTIONS | (options or {})
     return DayCluster(
-        prepare_direct(directory, nodes=len(FOUNDERS), spares=len(SPARES), name=name, options=options).nodes
+        prepare_direct(directory, nodes=len(INITIAL_MEMBERS), spares=len(SPARES), name=name, options=options).nodes
     )

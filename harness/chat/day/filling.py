@@ -101,9 +101,9 @@ class Filling:
     async def _fill_lane(self, lane: _Lane, target_bytes: int) -> None:
         while self.bytes < target_bytes:
             text, txn_id = lane.text(lane.sent), f"fill-{lane.sent}"
-            reply = await self._insist(commands.Send(lane.user_id, lane.chat_id, txn_id, text))
+            reply = await self._retry(commands.Send(lane.user_id, lane.chat_id, txn_id, text))
             if not isinstance(reply, commands.Posted):
-                raise FillingFailed(f"a message of the filling was answered {reply}")
+                raise FillingFailed(f"unexpected response to a bulk message: {reply}")
             if reply.seq in lane.acknowledged:
                 raise FillingFailed(f"two messages of chat {lane.chat_id} were acknowledged as number {reply.seq}")
             lane.acknowledged[reply.seq] = fingerprint(txn_id, text)
@@ -111,7 +111,7 @@ class Filling:
             self.messages += 1
             lane.sent += 1
 
-    async def _insist(self, command: commands.ChatCommand) -> commands.Reply:
+    async def _retry(self, command: commands.ChatCommand) -> commands.Reply:
         """Retry a command under the same transaction id until it gets a response. Raises ``FillingFailed``."""
         deadline = trio.current_time() + CALL_TIMEOUT_S
         while True:
@@ -129,7 +129,7 @@ class Filling:
         missing = dict(lane.acknowledged)
         after = 0
         while True:
-            page = await self._insist(commands.ReadMessages(lane.user_id, lane.chat_id, after, READ_LIMIT))
+            page = await self._retry(commands.ReadMessages(lane.user_id, lane.chat_id, after, READ_LIMIT))
             if not isinstance(page, commands.Messages):
                 raise FillingFailed(f"a page of chat {lane.chat_id} was answered {page}")
             if not page.items:

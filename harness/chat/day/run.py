@@ -25,7 +25,7 @@ from harness.chat.day.cluster import DayCluster, prepare_day
 from harness.chat.day.filling import Filling, FillingFailed
 from harness.chat.day.params import DayParams
 from harness.chat.day.script import MAX_WRITE_GAP_S, PHASES, Phase
-from harness.chat.day.upkeep import Operator, Upkeep
+from harness.chat.day.upkeep import Maintenance, Operator
 from harness.chat.oracle.commands import QUERIES
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ServiceCaller
@@ -87,14 +87,14 @@ class DayRun(ChatRun):
         async with Client(cluster.client_urls()) as client, open_http(REQUEST_TIMEOUT_S) as http:
             caller = RecordedCaller(ServiceCaller(client, {}), self.recorder, FILLING_PROCESS * self.params.clients)
             self.filling = Filling(client, caller, self.params.seed)
-            upkeep = Upkeep(cluster, Operator(http, cluster.urls_up), self.filling, self.params)
+            maintenance = Maintenance(cluster, Operator(http, cluster.urls_up), self.filling, self.params)
             for number, phase in enumerate(PHASES, 1):
                 self.enter(f"phase {number} of {len(PHASES)}: {phase.name}")
-                if not await self._carry_out(phase, upkeep):
+                if not await self._execute(phase, maintenance):
                     return
 
     async def after_workload(self) -> None:
-        self.enter("auditing the data that the chats were filled with")
+        self.enter("auditing the bulk messages")
         assert self.cluster is not None
         async with Client(self.cluster.client_urls()) as client:
             self.filling.through(client)
@@ -135,7 +135,7 @@ class DayRun(ChatRun):
 
     # --- Phases ---
 
-    async def _carry_out(self, phase: Phase, upkeep: Upkeep) -> bool:
+    async def _execute(self, phase: Phase, maintenance: Maintenance) -> bool:
         """Execute one phase and return whether it passed."""
         began, begin_s = trio.current_time(), self.recorder.now_ns() / 1e9
         value = {"kind": phase.name, "nodes": [], "description": phase.name}
@@ -145,10 +145,10 @@ class DayRun(ChatRun):
         why, facts = "", {}
         try:
             with self.machine.move_on_after(phase.bound_s * max(1.0, self.params.duration_scale)) as scope:
-                facts = await phase.carry_out(upkeep)
-                await upkeep.whole()
+                facts = await phase.execute(maintenance)
+                await maintenance.whole()
             if scope.cancelled_caught:
-                why = f"not done within {phase.bound_s:g} s; the last that was said: {upkeep.last_words}"
+                why = f"not done within {phase.bound_s:g} s; last error: {maintenance.last_error}"
         except* (NodeFailed, FillingFailed) as failures:
             why = "; ".join(str(failure) for failure in leaves(failures))
         if phase.family:

@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from harness.chat.day.cluster import FOUNDERS, SPARES
-from harness.chat.day.upkeep import Upkeep
+from harness.chat.day.cluster import INITIAL_MEMBERS, SPARES
+from harness.chat.day.upkeep import Maintenance
 from harness.cluster.disk_control import DiskState
 
 Facts: TypeAlias = dict[str, Any]
@@ -35,82 +35,82 @@ class Phase:
     name: str
     family: str
     bound_s: float
-    carry_out: Callable[[Upkeep], Awaitable[Facts]]
+    execute: Callable[[Maintenance], Awaitable[Facts]]
 
 
-async def quiet(upkeep: Upkeep) -> Facts:
-    await upkeep.pause()
+async def quiet(maintenance: Maintenance) -> Facts:
+    await maintenance.pause()
     return {}
 
 
-async def grow(upkeep: Upkeep) -> Facts:
+async def grow(maintenance: Maintenance) -> Facts:
     for node in SPARES:
-        await upkeep.add(node)
-        await upkeep.pause()
-    return {"members": await upkeep.members()}
+        await maintenance.add(node)
+        await maintenance.pause()
+    return {"members": await maintenance.members()}
 
 
-async def shrink(upkeep: Upkeep) -> Facts:
+async def shrink(maintenance: Maintenance) -> Facts:
     first, last = SPARES
-    await upkeep.remove(first)
-    await upkeep.pause()
-    await upkeep.transfer(last)  # so that the removed member is the leader
-    await upkeep.remove(last)
-    await upkeep.pause()
-    return {"members": await upkeep.members()}
+    await maintenance.remove(first)
+    await maintenance.pause()
+    await maintenance.transfer(last)  # so that the removed member is the leader
+    await maintenance.remove(last)
+    await maintenance.pause()
+    return {"members": await maintenance.members()}
 
 
-async def replace_each(upkeep: Upkeep) -> Facts:
+async def replace_each(maintenance: Maintenance) -> Facts:
     replaced = {}
-    for node in FOUNDERS:
-        replaced[str(node)] = await upkeep.replace(node)
-        await upkeep.pause()
+    for node in INITIAL_MEMBERS:
+        replaced[str(node)] = await maintenance.replace(node)
+        await maintenance.pause()
     return {"replaced": replaced}
 
 
-async def rolling_restart(upkeep: Upkeep) -> Facts:
-    for node in FOUNDERS:
-        await upkeep.restart(node)
-    await upkeep.pause()
-    return {"restarted": len(FOUNDERS)}
+async def rolling_restart(maintenance: Maintenance) -> Facts:
+    for node in INITIAL_MEMBERS:
+        await maintenance.restart(node)
+    await maintenance.pause()
+    return {"restarted": len(INITIAL_MEMBERS)}
 
 
-async def rolling_change(upkeep: Upkeep) -> Facts:
-    for node in FOUNDERS:
-        upkeep.set_option(node, OPTION, OPTION_VALUE)
-        await upkeep.restart(node)
-    await upkeep.pause()
+async def rolling_change(maintenance: Maintenance) -> Facts:
+    for node in INITIAL_MEMBERS:
+        maintenance.set_option(node, OPTION, OPTION_VALUE)
+        await maintenance.restart(node)
+    await maintenance.pause()
     return {OPTION: OPTION_VALUE}
 
 
-async def full_disk(upkeep: Upkeep) -> Facts:
+async def full_disk(maintenance: Maintenance) -> Facts:
     facts: Facts = {}
-    for who, node in (("leader", await upkeep.leader()), ("follower", await upkeep.follower())):
-        with upkeep.disk(node, DiskState(full=True)):
-            await upkeep.meet_full_disk(node)
-        await upkeep.whole()
+    for who, node in (("leader", await maintenance.leader()), ("follower", await maintenance.follower())):
+        with maintenance.disk(node, DiskState(full=True)):
+            await maintenance.write_until_disk_full(node)
+        await maintenance.whole()
         facts[who] = node
     return facts
 
 
-async def slow_disk(upkeep: Upkeep) -> Facts:
+async def slow_disk(maintenance: Maintenance) -> Facts:
     facts: Facts = {}
-    for who, node in (("leader", await upkeep.leader()), ("follower", await upkeep.follower())):
-        with upkeep.disk(node, DiskState(slow_ms=SLOW_MS)):
-            await upkeep.pause()
-        await upkeep.whole()
+    for who, node in (("leader", await maintenance.leader()), ("follower", await maintenance.follower())):
+        with maintenance.disk(node, DiskState(slow_ms=SLOW_MS)):
+            await maintenance.pause()
+        await maintenance.whole()
         facts[who] = node
     return facts
 
 
-async def fill(upkeep: Upkeep) -> Facts:
-    await upkeep.fill()
-    return {"bytes": upkeep.filling.bytes, "messages": upkeep.filling.messages}
+async def fill(maintenance: Maintenance) -> Facts:
+    await maintenance.fill()
+    return {"bytes": maintenance.filling.bytes, "messages": maintenance.filling.messages}
 
 
-async def transfer_snapshot(upkeep: Upkeep) -> Facts:
+async def transfer_snapshot(maintenance: Maintenance) -> Facts:
     """Replace a follower. The log has been compacted, so the new node needs a snapshot."""
-    return await upkeep.replace(await upkeep.follower())
+    return await maintenance.replace(await maintenance.follower())
 
 
 PHASES: tuple[Phase, ...] = (

@@ -1,7 +1,7 @@
 """Operator tasks of the scripted day: adding, removing, replacing and restarting members, and injecting disk faults.
 
 The tasks use only what an operator has: processes, config files and the admin API. They have no timeouts; the caller
-sets a deadline and reads the most recent error from ``last_words``.
+sets a deadline and reads the most recent error from ``last_error``.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 import httpx2
 import trio
 
-from harness.chat.day.cluster import FOUNDERS, DayCluster
+from harness.chat.day.cluster import INITIAL_MEMBERS, DayCluster
 from harness.chat.day.filling import Filling
 from harness.chat.day.params import DayParams
 from harness.cluster.disk_control import DiskState
@@ -45,16 +45,16 @@ class Operator:
     def __init__(self, http: httpx2.AsyncClient, urls: Callable[[], Sequence[str]]) -> None:
         self._http = http
         self._urls = urls
-        self.last_words = "no node was up"
+        self.last_error = "no node was up"
         """The error of the last command that failed."""
 
     async def group(self) -> dict[str, Any]:
         """Return the leader's view of the cluster."""
-        return await self._persist(lambda group: group.look())
+        return await self._retry(lambda group: group.look())
 
     async def add(self, url: str) -> None:
         """Add the node at ``url`` and promote it to voter once it has caught up."""
-        await self._persist(lambda group: group.add(url, learner=False))
+        await self._retry(lambda group: group.add(url, learner=False))
 
     async def remove(self, node: int) -> None:
         """Remove a node from the cluster."""
@@ -63,24 +63,24 @@ class Operator:
             if member_of(await group.look(), node) is not None:  # an earlier attempt may have removed it
                 await group.remove(node)
 
-        await self._persist(remove)
+        await self._retry(remove)
 
     async def transfer(self, target: int) -> None:
         """Transfer leadership, retrying until ``target`` is the leader."""
         while (await self.group())["leader_id"] != target:
-            await self._persist(lambda group: group.transfer(target))
+            await self._retry(lambda group: group.transfer(target))
 
-    async def _persist(self, command: Callable[[Group], Awaitable[Result]]) -> Result:
+    async def _retry(self, command: Callable[[Group], Awaitable[Result]]) -> Result:
         while True:
             for url in self._urls():
                 try:
                     return await command(Group(NodeApi(url, self._http), lambda words: None))
                 except OperatorError as error:
-                    self.last_words = str(error)
+                    self.last_error = str(error)
             await trio.sleep(PAUSE_S)
 
 
-class Upkeep:
+class Maintenance:
     """Performs maintenance tasks on one cluster."""
 
     def __init__(self, cluster: DayCluster, operator: Operator, filling: Filling, params: DayParams) -> None:
@@ -90,9 +90,9 @@ class Upkeep:
         self._params = params
 
     @property
-    def last_words(self) -> str:
+    def last_error(self) -> str:
         """The most recent operator error."""
-        return self._operator.last_words
+        return self._operator.last_error
 
     async def fill(self) -> None:
         """Write the day's amount of data into the chats."""
@@ -113,7 +113,7 @@ class Upkeep:
 
     async def follower(self) -> int:
         leader = await self.leader()
-        return next(node for node in reversed(FOUNDERS) if node != leader)
+        return next(node for node in reversed(INITIAL_MEMBERS) if node != leader)
 
     async def whole(self) -> None:
         """Wait until the cluster has the intended voters, no change is in progress, and no member lags."""
@@ -173,19 +173,19 @@ class Upkeep:
         finally:
             control.release("day")
 
-    async def meet_full_disk(self, node: int) -> None:
+    async def write_until_disk_full(self, node: int) -> None:
         """Write until the node reports a full disk, and a little longer. Failed messages are resent later."""
         log = self._cluster.nodes[node].log_path
         before = log.stat().st_size
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.filling.fill, self.filling.bytes + ROOM_BYTES)
-            while not says_full(log, before):  # noqa: ASYNC110 - a log file has no event
+            while not reports_disk_full(log, before):  # noqa: ASYNC110 - a log file has no event
                 await trio.sleep(POLL_S)
             await trio.sleep(min(self._params.pause_s, FULL_MAX_S))
             nursery.cancel_scope.cancel()
 
 
-def says_full(log: Path, offset: int) -> bool:
+def reports_disk_full(log: Path, offset: int) -> bool:
     """Return whether the node's log reports a full disk after ``offset``."""
     with log.open("rb") as file:
         file.seek(offset)

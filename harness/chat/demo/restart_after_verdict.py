@@ -36,9 +36,9 @@ async def look_on(nodes: Path, say: Callable[[str], None], open_s: float = OPEN_
         )
         await until_all_have_left(urls, open_s)
     except NodeFailed as failure:
-        say(f"The nodes do not start again: {failure}")
+        say(f"The nodes failed to restart: {failure}")
     except (NotDone, OutcomeUnknown) as failure:
-        say(f"The nodes do not work any more: {failure}")
+        say(f"The nodes stopped responding: {failure}")
     finally:
         await cluster.stop()
         cluster.kill_now()

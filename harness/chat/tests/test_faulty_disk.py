@@ -45,7 +45,7 @@ def disk(tmp_path: Path, clock: Clock) -> FaultyDisk:
 
 
 def look_again(clock: Clock) -> None:
-    clock.now_s += faulty_disk.LOOK_EVERY_S
+    clock.now_s += faulty_disk.POLL_INTERVAL_S
 
 
 def test_a_full_disk_refuses_what_needs_room_and_changes_nothing(
@@ -110,7 +110,7 @@ def test_a_hung_disk_hangs_until_it_is_released(
     clock.at_s[2.0] = lambda: control.release("test")
     file = disk.open_file(tmp_path / "log", create=True)
     file.sync()
-    assert 2.0 <= clock.now_s <= 2.0 + 3 * faulty_disk.LOOK_EVERY_S
+    assert 2.0 <= clock.now_s <= 2.0 + 3 * faulty_disk.POLL_INTERVAL_S
     file.close()
 
 

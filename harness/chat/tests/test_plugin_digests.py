@@ -5,7 +5,7 @@ from __future__ import annotations
 import httpx2
 import pytest
 
-from harness.chat.plugin_run import REMEMBERED, CustomRun, Digests
+from harness.chat.plugin_run import MAX_DIGESTS, CustomRun, Digests
 from harness.run.display import Quiet
 from harness.run.params import CustomParams
 from harness.run.runner import run
@@ -51,7 +51,7 @@ def test_a_node_that_was_away_is_compared_with_what_the_others_did_meanwhile():
 
 def test_what_is_remembered_of_a_node_has_a_bound():
     digests = Digests((1, 2))
-    digests.add(1, dict.fromkeys(range(1, REMEMBERED + 2), ("a", "")))
+    digests.add(1, dict.fromkeys(range(1, MAX_DIGESTS + 2), ("a", "")))
     digests.add(2, {1: ("b", "")})
     assert digests.first.entry == 0
     digests.add(2, {2: ("b", "")})

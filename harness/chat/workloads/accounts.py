@@ -74,7 +74,7 @@ async def ask_for_sessions(
             while not (await node.status()).needs_sessions:  # noqa: ASYNC110 - no event to wait on
                 await trio.sleep(POLL_S)
     except (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected) as error:
-        raise SetUpFailed(f"the nodes could not be made to ask for sessions: {error}") from error
+        raise SetUpFailed(f"could not enable authentication: {error}") from error
     del accounts.tokens[users[0]]  # so that there is always a user to impersonate without a token
     accounts.login_required = True
     return users[1:]

@@ -181,13 +181,13 @@ class ChatWorkload:
                 nursery.start_soon(part, person)
 
     async def _register(self, person: Person) -> None:
-        completion = await self._insist(person, "create_user", "user_created", username=f"user-{person.lane}")
+        completion = await self._retry(person, "create_user", "user_created", username=f"user-{person.lane}")
         person.user_id = str(completion.reply["user_id"])
         self._usernames.append(f"user-{person.lane}")
         self._user_ids.append(person.user_id)
 
     async def _found(self, person: Person, name: str) -> None:
-        self._created(person, await self._insist(person, "create_chat", "chat_created", name=name))
+        self._created(person, await self._retry(person, "create_chat", "chat_created", name=name))
 
     def _created(self, person: Person, completion: Completion) -> None:
         chat = str(completion.reply["chat_id"])
@@ -199,11 +199,11 @@ class ChatWorkload:
     async def _join_homes(self, person: Person) -> None:
         wanted = {self.chats[(person.lane + step) % len(self.chats)] for step in range(HOME_CHATS)}
         for chat in sorted(wanted - set(person.homes)):
-            await self._insist(person, "join", "posted", chat=chat)
+            await self._retry(person, "join", "posted", chat=chat)
             person.homes += (chat,)
             person.member_of.add(chat)
 
-    async def _insist(self, person: Person, f: str, wanted: str, **fields: Any) -> Completion:
+    async def _retry(self, person: Person, f: str, wanted: str, **fields: Any) -> Completion:
         """Retry an operation under the same transaction id until it gets the ``wanted`` response type."""
         request = person.request(f, **fields)
         while True:
@@ -442,7 +442,7 @@ class ChatWorkload:
             for chat in self.chats:
                 if self._owner[chat] is person:
                     failed.extend(filter(None, [await self._read_chat(person, chat)]))
-            completion = await self._finally(person, "find_user", username=f"user-{person.lane}")
+            completion = await self._final_call(person, "find_user", username=f"user-{person.lane}")
             if completion.reply_type != "users":
                 failed.append(f"the final look-up of user-{person.lane} failed: {completion.value}")
                 # A cluster that came back empty refuses every login, but lets a taken name be registered again.
@@ -457,22 +457,22 @@ class ChatWorkload:
     async def _read_chat(self, person: Person, chat: str) -> str:
         after = 0
         for _ in range(FINAL_READ_PAGES):
-            completion = await self._finally(person, "read", chat=chat, after=after, limit=FINAL_READ_LIMIT)
+            completion = await self._final_call(person, "read", chat=chat, after=after, limit=FINAL_READ_LIMIT)
             if completion.reply_type != "messages":
                 return f"the final read of chat {chat} failed: {completion.value}"
             items = completion.reply["items"]
             if not items or items[-1]["seq"] >= completion.reply["as_of"]:
                 break
             after = int(items[-1]["seq"])
-        completion = await self._finally(person, "list_members", chat=chat)
+        completion = await self._final_call(person, "list_members", chat=chat)
         if completion.reply_type != "members":
             return f"the final list of members of chat {chat} failed: {completion.value}"
-        completion = await self._finally(person, "look_up_users", user_ids=completion.reply["user_ids"])
+        completion = await self._final_call(person, "look_up_users", user_ids=completion.reply["user_ids"])
         if completion.reply_type != "users":
             return f"the final look-up of the members of chat {chat} failed: {completion.value}"
         return ""
 
-    async def _finally(self, person: Person, f: str, **fields: Any) -> Completion:
+    async def _final_call(self, person: Person, f: str, **fields: Any) -> Completion:
         """Run a final operation with up to two retries: the cluster has healed, but the machine may be busy."""
         for _ in range(2):
             completion = await self._call(person, f, **fields)

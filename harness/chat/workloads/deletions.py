@@ -24,10 +24,10 @@ from impl.chat.commands import CatchUp, Missed
 from impl.chat.secrets import digest_of
 from impl.client.client import Client
 
-LOOKS = 4
+PROBES = 4
 """Probes per deletion."""
 
-LOOK_S = 0.5
+PROBE_S = 0.5
 """Probe timeout, so that a node that is down does not stall the client."""
 
 
@@ -93,7 +93,7 @@ class Deletions:
             missed = await client.execute(CatchUp(owner, 0, 0))
             return isinstance(missed, Missed) and any(event.chat_id == chat for event in missed.events)
 
-        await self._look_for(gone, (is_read, is_listed, is_told))
+        await self._probe(gone, (is_read, is_listed, is_told))
 
     async def close_account(self, username: str, anywhere: Client, paused: Pausable | None = None) -> None:
         """Register a user through the unpinned client ``anywhere``, close the account, and probe for it. Raises one of
@@ -117,27 +117,27 @@ class Deletions:
         async def is_served(client: Client) -> bool:
             return bool((await client.in_session(session.token).chats(consistency="stale")).items)
 
-        async def is_believed(client: Client) -> bool:
+        async def is_header_trusted(client: Client) -> bool:
             return bool((await client.as_user(user).read(chat)).items)
 
         first = () if paused is None else (paused.node_id,)
-        await self._look_for(gone, (is_found, is_served, is_believed), first)
+        await self._probe(gone, (is_found, is_served, is_header_trusted), first)
 
     def _any(self, user_id: int) -> tuple[int, Client]:
         node, client = self._caller.through_any(self._rng)
         return node, client.as_user(user_id)
 
-    async def _look_for(
+    async def _probe(
         self, gone: Acknowledged, ways: Sequence[Callable[[Client], Awaitable[bool]]], first: Sequence[int] = ()
     ) -> None:
         """Run the probes in ``ways`` in rotation, on the nodes in ``first`` and then on random nodes."""
-        for turn in range(LOOKS):
+        for turn in range(PROBES):
             node, client = self._caller.through_any(self._rng)
             if turn < len(first) * len(ways):
                 node, client = self._caller.through_one(first[turn // len(ways)])
             began_s = trio.current_time()
             self._log.looks += 1
-            with suppress(*REFUSED), trio.move_on_after(LOOK_S):
+            with suppress(*REFUSED), trio.move_on_after(PROBE_S):
                 if await ways[turn % len(ways)](client) and not self._log.violation:
                     after = f"{(began_s - gone.at_s) * 1000:.0f} ms after its deletion was acknowledged"
                     by = f" by node {gone.node}" if gone.node else ""

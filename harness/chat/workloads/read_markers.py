@@ -61,14 +61,14 @@ class MarkerLog:
                 self.note(user_id, own.chat_id, before.get(own.chat_id, 0), own.read)
             after = items[-1].chat_id
 
-    async def look_everywhere(self, clients: dict[int, Client]) -> None:
+    async def check_all_nodes(self, clients: dict[int, Client]) -> None:
         """Check all markers on every node. Client errors propagate."""
         for client in clients.values():
             for user_id in sorted({user for user, _ in self.acknowledged}):
                 await self.look(client, user_id)
 
 
-class Readers:
+class MarkerCaller:
     """Wraps a ``Caller`` and, after some reads, moves the marker to the last message read through a random node."""
 
     def __init__(self, caller: Caller, service: ServiceCaller, log: MarkerLog, rng: random.Random) -> None:

@@ -18,7 +18,7 @@ import trio
 from harness.chat.workloads.accounts import PASSWORD
 from harness.chat.workloads.chat import Person
 from harness.chat.workloads.client_calls import REFUSED, Service
-from harness.chat.workloads.subscribers import LOST, POLL_PAUSE_S, Listener, connecting, words_of
+from harness.chat.workloads.subscribers import LOST, POLL_PAUSE_S, Subscriber, connecting, describe_delivery
 from harness.randomness import substream
 from impl.client.accounts import session_of
 from impl.client.client import Client
@@ -79,7 +79,7 @@ class SessionsAtNodes:
 
 
 @dataclass
-class SessionListener(Listener):
+class SessionSubscriber(Subscriber):
     """A subscriber that logs in and sometimes has its session revoked."""
 
     sessions: Sessions = field(kw_only=True)
@@ -97,12 +97,12 @@ class SessionListener(Listener):
             if self.rng.randrange(ENDED_ONE_IN):
                 await super().stay(way, seconds, move_on_after)
             else:
-                await self._stay_beyond_the_end(way, seconds, move_on_after)
+                await self._revoke_while_subscribed(way, seconds, move_on_after)
         except (OutcomeUnknown, RequestInvalid, RequestRejected):
             self._session = None
             await trio.sleep(POLL_PAUSE_S)
 
-    async def _stay_beyond_the_end(self, way: str, seconds: float, move_on_after: TimeLimit) -> None:
+    async def _revoke_while_subscribed(self, way: str, seconds: float, move_on_after: TimeLimit) -> None:
         """Revoke the session while subscribed, and check for messages posted after the revocation."""
         before, newest = len(self.told), None
         async with trio.open_nursery() as nursery:
@@ -120,7 +120,7 @@ class SessionListener(Listener):
             self.sessions_ended += 1
             late = next((event for event in self.told[before:] if event.message.message_id > newest), None)
             if late is not None and not self.violation:
-                told = words_of(self.user_id, late)
+                told = describe_delivery(self.user_id, late)
                 self.violation = f"{told} in a session that had ended before the message was posted"
 
     async def _listen_on(self, way: str) -> None:
@@ -131,17 +131,17 @@ class SessionListener(Listener):
             await trio.sleep(POLL_PAUSE_S)
 
 
-def listeners_of(
+def subscribers_of(
     people: Sequence[Person], service: Service, urls: Sequence[str], seed: int, *, in_sessions: bool
-) -> list[Listener]:
+) -> list[Subscriber]:
     """Return a subscriber for each of these clients."""
-    found: list[Listener] = []
+    found: list[Subscriber] = []
     connect = connecting(service.tls)
     for lane, person in enumerate(people):
         client, rng = service.client_of(person.lane, person.user_id), substream(seed, "listener", lane)
         if in_sessions:
             sessions = SessionsAtNodes(client, f"user-{person.lane}", list(service.through.values()), rng)
-            found.append(SessionListener(client, rng, urls, connect, first_way=lane, sessions=sessions))
+            found.append(SessionSubscriber(client, rng, urls, connect, first_transport=lane, sessions=sessions))
         else:
-            found.append(Listener(client, rng, urls, connect, first_way=lane))
+            found.append(Subscriber(client, rng, urls, connect, first_transport=lane))
     return found

@@ -84,7 +84,7 @@ class SessionLog:
         path.write_bytes(b"".join(msgspec.json.encode(event) + b"\n" for event in self.events))
 
 
-class InSessions:
+class SessionCaller:
     """A ``harness.run.recorded_calls.Caller`` that runs one lane's operations in sessions."""
 
     def __init__(
@@ -125,7 +125,7 @@ class InSessions:
                 elif self._rng.randrange(LOGGED_IN_ONE_IN) == 0:
                     await self._change_session()
                 elif self._rng.randrange(CHANGED_ONE_IN) == 0:
-                    await self._use_program()
+                    await self._use_api_token()
                 elif self._deletions and self._idle_users and self._rng.randrange(CHANGED_ONE_IN) == 0:
                     with suppress(*REFUSED):
                         await self._deletions.delete_chat(self._rng.choice(self._idle_users))
@@ -174,7 +174,7 @@ class InSessions:
         await self._open_session()
         await self._end(old)
 
-    async def _use_program(self) -> None:
+    async def _use_api_token(self) -> None:
         """Create an API token, use it on a random node, and revoke it."""
         assert self._client is not None
         if self._accounts is not None and self._accounts.login_required:
@@ -220,7 +220,7 @@ class InSessions:
             else:
                 await stranger.create_chat("a chat of nobody")
             if not self._log.believed:
-                self._log.believed = f"node {node} took a request without a token for one of user {user_id}"
+                self._log.believed = f"node {node} accepted a request without a token as user {user_id}"
 
     async def _use(self, client: Client) -> None:
         """Run a query or start a subscription in the client's session."""

@@ -1,7 +1,7 @@
 """Subscribes to chats during a run, and compares the delivered messages with the chat logs.
 
-A ``Listener`` follows all chats of one user from the beginning. Every few seconds it reconnects to any node and resumes
-from its position, rotating through server-sent events, polling and a WebSocket with few credits.
+A ``Subscriber`` follows all chats of one user from the beginning. Every few seconds it reconnects to any node and
+resumes from its position, rotating through server-sent events, polling and a WebSocket with few credits.
 
 After all faults heal, ``fault`` checks that no message was lost, duplicated, reordered, altered or delivered to a
 non-member. A user who left a chat while disconnected receives only the departure (``spec.chat.subscriptions``).
@@ -32,10 +32,10 @@ from impl.runtime.supervisor import TimeLimit
 from spec.chat import Message as Specified
 from spec.chat import moved_by, without_text
 
-WAYS: Final = ("events", "sync", "socket")
+TRANSPORTS: Final = ("events", "sync", "socket")
 """The subscription transports, named after their paths under /v1."""
 
-STAY_S: Final = (0.2, 4.0)
+CONNECTION_S: Final = (0.2, 4.0)
 """The minimum and maximum duration of one connection."""
 
 POLL_PAUSE_S: Final = 0.1
@@ -77,7 +77,7 @@ def connecting(tls: ssl.SSLContext | None) -> Callable[[str], Awaitable[trio.abc
 
 
 @dataclass
-class Listener:
+class Subscriber:
     """One user's subscriber and the messages it received."""
 
     client: Client
@@ -86,10 +86,10 @@ class Listener:
     """The URLs of the nodes, for WebSockets."""
     connect: Callable[[str], Awaitable[trio.abc.Stream]] = connect_to
     """Opens a connection to the node at a URL."""
-    first_way: int = 0
-    """The index in ``WAYS`` of the first transport to use."""
+    first_transport: int = 0
+    """The index in ``TRANSPORTS`` of the first transport to use."""
     told: list[Event] = field(default_factory=list)
-    told_by: Counter[str] = field(default_factory=Counter)
+    received_by: Counter[str] = field(default_factory=Counter)
     """The number of messages received, by transport."""
     violation: str = ""
     """Describes the first message that was delivered when it should not have been, such as without a credit."""
@@ -112,14 +112,14 @@ class Listener:
 
     async def run(self, move_on_after: TimeLimit = trio.move_on_after) -> None:
         """Subscribe until canceled, rotating through the transports."""
-        for turn in count(self.first_way):
-            way, before = WAYS[turn % len(WAYS)], len(self.told)
+        for turn in count(self.first_transport):
+            way, before = TRANSPORTS[turn % len(TRANSPORTS)], len(self.told)
             try:
-                await self.stay(way, self.rng.uniform(*STAY_S), move_on_after)
+                await self.stay(way, self.rng.uniform(*CONNECTION_S), move_on_after)
             except LOST:
                 await trio.sleep(POLL_PAUSE_S)
             finally:
-                self.told_by[way] += len(self.told) - before
+                self.received_by[way] += len(self.told) - before
 
     async def stay(self, way: str, seconds: float, move_on_after: TimeLimit) -> None:
         """Run ``listen`` for at most ``seconds``."""
@@ -127,7 +127,7 @@ class Listener:
             await self.listen(way)
 
     async def listen(self, way: str) -> None:
-        """Receive messages over one of ``WAYS`` until the node disconnects. Raises one of ``LOST``."""
+        """Receive messages over one of ``TRANSPORTS`` until the node disconnects. Raises one of ``LOST``."""
         await {"events": self._stream, "sync": self._poll, "socket": self._socket}[way]()
 
     async def _stream(self) -> None:
@@ -162,16 +162,16 @@ class Listener:
         events = missed_of(news).events
         if len(events) > credits_left and not self.violation:
             event = events[credits_left]
-            self.violation = f"{words_of(self.user_id, event)} without a credit for it"
+            self.violation = f"{describe_delivery(self.user_id, event)} without a credit for it"
         self.told += events
         return len(events)
 
 
-class Listeners:
+class Subscribers:
     """All subscribers of a run."""
 
-    def __init__(self, listeners: Sequence[Listener], move_on_after: TimeLimit = trio.move_on_after) -> None:
-        self._listeners = listeners
+    def __init__(self, subscribers: Sequence[Subscriber], move_on_after: TimeLimit = trio.move_on_after) -> None:
+        self._subscribers = subscribers
         self._move_on_after = move_on_after
         self.violation = ""
         """Describes the first delivery violation; empty if there is none."""
@@ -179,17 +179,17 @@ class Listeners:
     @property
     def told(self) -> dict[str, int]:
         """The total number of messages received, by transport."""
-        return {way: sum(listener.told_by[way] for listener in self._listeners) for way in WAYS}
+        return {way: sum(subscriber.received_by[way] for subscriber in self._subscribers) for way in TRANSPORTS}
 
     @property
     def sessions_ended(self) -> int:
-        return sum(listener.sessions_ended for listener in self._listeners)
+        return sum(subscriber.sessions_ended for subscriber in self._subscribers)
 
     async def run(self) -> None:
         """Run all subscribers until canceled."""
         async with trio.open_nursery() as nursery:
-            for listener in self._listeners:
-                nursery.start_soon(listener.run, self._move_on_after)
+            for subscriber in self._subscribers:
+                nursery.start_soon(subscriber.run, self._move_on_after)
 
     async def compare(self, members: Mapping[int, Client]) -> str:
         """Read each chat's log through a member, wait for the subscribers to catch up, and set ``violation``. Return an
@@ -198,25 +198,25 @@ class Listeners:
         missing = "the logs of all chats were not read"
         with self._move_on_after(CATCH_UP_S):
             readers = dict(members)
-            for listener in self._listeners:  # finds chats whose creation had an unknown outcome
-                readers |= {chat.chat_id: listener.client for chat in (await listener.client.chats()).items}
+            for subscriber in self._subscribers:  # finds chats whose creation had an unknown outcome
+                readers |= {chat.chat_id: subscriber.client for chat in (await subscriber.client.chats()).items}
             logs = {chat_id: await log_of(chat_id, client) for chat_id, client in readers.items()}
-            for listener in self._listeners:
-                while missing := lacks(listener.told, listener.user_id, logs):  # noqa: ASYNC110 - no event to wait on
+            for subscriber in self._subscribers:
+                while missing := lacks(subscriber.told, subscriber.user_id, logs):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(POLL_PAUSE_S)
         if logs:
-            faults = [fault(listener.told, listener.user_id, logs) for listener in self._listeners]
-            self.violation = next(filter(None, faults + [one.violation for one in self._listeners]), "")
+            faults = [fault(subscriber.told, subscriber.user_id, logs) for subscriber in self._subscribers]
+            self.violation = next(filter(None, faults + [one.violation for one in self._subscribers]), "")
         return f"{missing} within {CATCH_UP_S:g} s after all faults healed" if missing else ""
 
     def write(self, path: Path) -> None:
         """Write the received messages as JSON Lines, each with its user and chat."""
         lines = [
             msgspec.json.encode(
-                {"user_id": str(listener.user_id), "chat_id": str(event.chat_id), "message": event.message}
+                {"user_id": str(subscriber.user_id), "chat_id": str(event.chat_id), "message": event.message}
             )
-            for listener in self._listeners
-            for event in listener.told
+            for subscriber in self._subscribers
+            for event in subscriber.told
         ]
         path.write_bytes(b"".join(line + b"\n" for line in lines))
 
@@ -231,7 +231,7 @@ async def log_of(chat_id: int, client: Client) -> list[Message]:
             return log
 
 
-class Stay(NamedTuple):
+class Membership(NamedTuple):
     """A membership interval, given by the sequence numbers of its first and last message."""
 
     first: int
@@ -239,15 +239,15 @@ class Stay(NamedTuple):
     is_over: bool  # whether the user left with the last message
 
 
-def stays_of(user_id: int, log: Sequence[Message]) -> list[Stay]:
+def memberships_of(user_id: int, log: Sequence[Message]) -> list[Membership]:
     """Return a user's membership intervals in a chat."""
-    stays: list[Stay] = []
+    stays: list[Membership] = []
     for message in log:
         if user_id in moved_by(Specified(*msgspec.structs.astuple(message))):
             if stays and not stays[-1].is_over:
-                stays[-1] = Stay(stays[-1].first, message.seq, is_over=True)
+                stays[-1] = Membership(stays[-1].first, message.seq, is_over=True)
             else:
-                stays.append(Stay(message.seq, len(log), is_over=False))
+                stays.append(Membership(message.seq, len(log), is_over=False))
     return stays
 
 
@@ -255,34 +255,34 @@ def lacks(told: Sequence[Event], user_id: int, logs: Logs) -> str:
     """Describe a message that the subscriber has not received yet; empty if it has caught up."""
     newest = {event.chat_id: event.message.seq for event in told}
     for chat_id, log in logs.items():
-        last = max((stay.last for stay in stays_of(user_id, log)), default=0)
+        last = max((stay.last for stay in memberships_of(user_id, log)), default=0)
         if newest.get(chat_id, 0) < last:
             return f"user {user_id} was not told of message {last} of chat {chat_id}"
     return ""
 
 
-def words_of(user_id: int, event: Event) -> str:
+def describe_delivery(user_id: int, event: Event) -> str:
     """Return the common prefix of violation messages, which names the user, message and chat."""
     return f"user {user_id} was told of message {event.message.seq} of chat {event.chat_id}"
 
 
 def fault(told: Sequence[Event], user_id: int, logs: Logs) -> str:
     """Describe the first error in the received messages, which may be incomplete; empty if there is none."""
-    stays = {chat_id: stays_of(user_id, log) for chat_id, log in logs.items()}
+    stays = {chat_id: memberships_of(user_id, log) for chat_id, log in logs.items()}
     newest: dict[int, int] = {}
     position = 0
     for event in told:
-        chat_id, message, name = event.chat_id, event.message, words_of(user_id, event)
+        chat_id, message, name = event.chat_id, event.message, describe_delivery(user_id, event)
         possible = [message]
         if message.kind in DELETED:
             possible.append(msgspec.structs.replace(message, text=without_text(message.kind, message.text)))
         if not any(found in possible for found in logs.get(chat_id, ())[message.seq - 1 : message.seq]):
-            return f"{name}, which is not so in the log"
+            return f"{name}, which does not match the log"
         if message.message_id <= position:
-            return f"{name} twice, or too late"
+            return f"{name} twice or out of order"
         stay = next((stay for stay in stays[chat_id] if stay.first <= message.seq <= stay.last), None)
         if stay is None:
-            return f"{name}, which was posted while it was no member"
+            return f"{name}, which was posted while the user was not a member"
         before = newest.get(chat_id, 0)
         is_departure = stay.is_over and message.seq == stay.last
         if message.seq != max(before + 1, stay.first) and not is_departure:

@@ -13,7 +13,7 @@ from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
 from impl.client.message_view import TEXTS, ChatLog, Shown
 from impl.client.subscriptions import Link
-from impl.ui.terminal.scroll_position import Place
+from impl.ui.terminal.scroll_position import ScrollPosition
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -21,7 +21,7 @@ T = TypeVar("T")
 PAGE = 100
 """The page size for reading messages, chats and users."""
 
-BESIDE = 2
+CONTEXT_MESSAGES = 2
 """Messages of context shown on each side of a search result."""
 
 AROUND = 30
@@ -54,7 +54,7 @@ class Chat:
         self.unread = chat.unread
         self.as_of = chat.as_of  # the highest known sequence number
         self.log = ChatLog()
-        self.place = Place()
+        self.place = ScrollPosition()
 
 
 class Chats:
@@ -91,7 +91,7 @@ class Chats:
         """Open a chat, scrolled to its end."""
         chat = self._all.get(chat_id)
         if chat is not None:
-            self.open, chat.unread, chat.place = chat, 0, Place()
+            self.open, chat.unread, chat.place = chat, 0, ScrollPosition()
             self._to_read.set()
             self._changed()
 
@@ -121,7 +121,7 @@ class Chats:
         log.add(page.items)
         shown = log.shown()
         at = next((place for place, one in enumerate(shown) if one.message.seq == seq), 0)
-        return shown[max(at - BESIDE, 0) : at + BESIDE + 1]
+        return shown[max(at - CONTEXT_MESSAGES, 0) : at + CONTEXT_MESSAGES + 1]
 
     # --- Updates ---
 
@@ -130,7 +130,7 @@ class Chats:
         if chat_id is not None:
             await self.answer(self._client.join, chat_id)
         async with (
-            self._client.events(people=self._meet, link=self._set_link) as events,
+            self._client.events(people=self._on_presence, link=self._set_link) as events,
             trio.open_nursery() as nursery,
         ):
             await self.answer(events.begin)
@@ -201,7 +201,7 @@ class Chats:
         elif message.kind in TEXTS and message.author != self.me:
             chat.unread += 1
 
-    def _meet(self, told: InChat) -> None:
+    def _on_presence(self, told: InChat) -> None:
         """Handle a presence or typing update."""
         self.people[told.chat_id] = told
         self._has_lost = self._has_lost or not told.here

@@ -23,7 +23,7 @@ from impl.http.wire import ID_MAX
 from impl.ui.terminal.chat_state import CLOSED, PAGE, Chat, Chats, named_in
 from impl.ui.terminal.line_editor import Line
 from impl.ui.terminal.screen import Row, Tab, View
-from impl.ui.terminal.scroll_position import Place
+from impl.ui.terminal.scroll_position import ScrollPosition
 
 STATUS_EVERY_S = 2.0
 STATUS_TIMEOUT_S = 3.0
@@ -95,7 +95,7 @@ class Talk:
         self._username = username
         self._changed = changed
         self._state = "connecting"
-        self._place = Place()  # scroll position while no chat is open
+        self._place = ScrollPosition()  # scroll position while no chat is open
         self._notices: deque[Row] = deque(maxlen=NOTICES_KEPT)
         self._entered: deque[str] = deque()  # lines not yet processed
         self._has_entered = trio.Event()
@@ -123,7 +123,7 @@ class Talk:
     async def _greet(self) -> None:
         await self.chats.are_known.wait()
         if not len(self.chats):
-            self.say("You are in no chat yet: /new NAME begins one, /join ID joins one, /help tells the rest.")
+            self.say("You are in no chat yet: /new NAME begins one, /join ID joins one, /help lists all commands.")
 
     async def _watch(self) -> None:
         """Background task: poll the cluster status for the title bar."""
@@ -219,14 +219,14 @@ class Talk:
             "find": self._find,
         }
         if name not in commands:
-            self.say(f"There is no /{name}: /help tells what there is.")
+            self.say(f"Unknown command /{name}; see /help.")
             return
         try:
             await commands[name](rest)
         except NotDone as error:
             self.say(f"/{name} was not done: {error}")
         except OutcomeUnknown as error:
-            self.say(f"/{name} was perhaps done: {error}")
+            self.say(f"/{name} may have been executed: {error}")
         except (RequestRejected, RequestInvalid) as refusal:
             self.say(f"/{name} was refused: {refusal}")
 
@@ -264,7 +264,7 @@ class Talk:
             return
         user = await self._client.find_user(name)
         if user is None:
-            self.say(f"Nobody is called {name!r}.")
+            self.say(f"No user is named {name!r}.")
             return
         await self._client.invite(self.chats.open.id, user.user_id)
         self.say(f"{name} may come by /join {self.chats.open.id}")
@@ -338,7 +338,7 @@ class Talk:
         self._changed()
 
     @property
-    def place(self) -> Place:
+    def place(self) -> ScrollPosition:
         """The current scroll position."""
         return self._place if self.chats.open is None else self.chats.open.place
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-KEPT = 50
+HISTORY_LINES = 50
 """The number of lines in the history."""
 
 
@@ -57,7 +57,7 @@ class Line:
     def _send(self) -> str:
         text = self.text.strip()
         if text:
-            self._sent = [*self._sent, text][-KEPT:]
+            self._sent = [*self._sent, text][-HISTORY_LINES:]
         self._called = 0
         self._set("", "")
         return text

@@ -53,7 +53,7 @@ async def _register(client: Client, username: str, ask: Callable[[str], str], sa
     while True:
         password = ask(f"Choose a password of {PASSWORD_MIN_CHARACTERS} characters or more: ")
         if ask("Type it again: ") != password:
-            say("That was another one.")
+            say("The passwords do not match.")
             continue
         try:
             await client.create_user(username, password=password)

@@ -12,7 +12,7 @@ from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.text import Text
 
-from impl.ui.terminal.scroll_position import Height, Place
+from impl.ui.terminal.scroll_position import Height, ScrollPosition
 
 NAME_CELLS = 10
 NAME_COLOURS = ("cyan", "green", "magenta", "yellow", "blue", "bright_red")
@@ -50,10 +50,10 @@ class View(NamedTuple):
 
 def plain(text: str) -> str:
     """Replace control characters and bidirectional formatting characters with U+FFFD."""
-    return "".join("�" if unicodedata.category(one) == "Cc" or one in _TURNS else one for one in text)
+    return "".join("�" if unicodedata.category(one) == "Cc" or one in _BIDI_CONTROLS else one for one in text)
 
 
-_TURNS = frozenset("\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069")
+_BIDI_CONTROLS = frozenset("\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069")
 
 
 class Screen:
@@ -76,12 +76,12 @@ class Screen:
         """The height of the message area, in lines."""
         return self.height - 3
 
-    def draw(self, view: View, place: Place | None = None) -> tuple[list[str], int]:
+    def draw(self, view: View, place: ScrollPosition | None = None) -> tuple[list[str], int]:
         """Return one string per terminal line, and the cursor's column in the last.
 
         If given, ``place`` overrides ``view.scrolled`` and is adjusted to the view's rows.
         """
-        place = place or Place(view.scrolled)
+        place = place or ScrollPosition(view.scrolled)
         drawn = [self._row(row) for row in view.rows]
         place.settle([Height(row.at, len(lines)) for row, lines in zip(view.rows, drawn, strict=True)], self.page)
         rows = [line for lines in drawn for line in lines]

@@ -18,7 +18,7 @@ class Height(NamedTuple):
     lines: int
 
 
-class Place:
+class ScrollPosition:
     def __init__(self, scrolled: int = 0) -> None:
         self.scrolled = scrolled
         """Lines below the visible area; at 0 the view follows new messages."""

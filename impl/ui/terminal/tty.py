@@ -27,7 +27,7 @@ END = "\x1b[?2004l\x1b[?1049l"
 
 
 @contextmanager
-def _taken_over(descriptor: int) -> Iterator[None]:
+def _raw_mode(descriptor: int) -> Iterator[None]:
     """Put the terminal in raw mode for the duration of the block."""
     before = termios.tcgetattr(descriptor)
     tty.setraw(descriptor)
@@ -51,10 +51,10 @@ async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
     async with Client(urls) as client:
         session = await log_in(client, username)
         try:
-            with _taken_over(sys.stdin.fileno()):
+            with _raw_mode(sys.stdin.fileno()):
                 unsent = await _talk(session, username, chat_id)
             for text in unsent:
-                print(f"Perhaps not sent: {text}")
+                print(f"Possibly not sent: {text}")
         finally:
             with trio.move_on_after(2, shield=True):
                 await session.log_out()

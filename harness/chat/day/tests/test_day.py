@@ -15,7 +15,7 @@ from harness.chat.day.filling import LANES, Filling
 from harness.chat.day.params import DayParams
 from harness.chat.day.run import DayRun, PhaseOutcome, longest_gap_s, successful_writes
 from harness.chat.day.script import Phase
-from harness.chat.day.upkeep import Operator, Upkeep
+from harness.chat.day.upkeep import Maintenance, Operator
 from harness.chat.run import Observer
 from harness.faults.schedule import draw_schedule
 from harness.recorder import EndType, Recorder, Value
@@ -99,12 +99,12 @@ def test_on_a_busy_machine_a_gap_may_be_longer(tmp_path: Path) -> None:
 async def test_a_day_says_which_phase_of_how_many_it_is_in_and_which_faults_it_made(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def done(upkeep: Upkeep) -> dict[str, Any]:
+    async def done(maintenance: Maintenance) -> dict[str, Any]:
         return {}
 
     phases = tuple(Phase(name, family, 60, done) for name, family in (("a", ""), ("b", "restart"), ("c", "restart")))
     monkeypatch.setattr("harness.chat.day.run.PHASES", phases)
-    monkeypatch.setattr(Upkeep, "whole", done)
+    monkeypatch.setattr(Maintenance, "whole", done)
     said: list[str] = []
     monkeypatch.setattr(Quiet, "phase", lambda self, view: said.append(view.phase))
     params = DayParams(seed=1)
@@ -138,7 +138,7 @@ async def test_a_command_of_the_operator_is_repeated_until_it_succeeds(autojump_
         operator = Operator(http, lambda: ["http://node-1", "http://node-2"])
         await operator.remove(3)
         assert sorted(played.roles) == [1, 2]
-        assert "ReadError" in operator.last_words or "ConnectError" in operator.last_words
+        assert "ReadError" in operator.last_error or "ConnectError" in operator.last_error
         await operator.transfer(2)
         assert played.leader == 2
 

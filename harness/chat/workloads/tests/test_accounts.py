@@ -15,7 +15,7 @@ from harness.chat.workloads import sessions
 from harness.chat.workloads.accounts import IDLE_USERS, Accounts, ask_for_sessions
 from harness.chat.workloads.client_calls import ServiceCaller
 from harness.chat.workloads.deletions import DeletionLog
-from harness.chat.workloads.sessions import InSessions, SessionLog
+from harness.chat.workloads.sessions import SessionCaller, SessionLog
 from harness.chat.workloads.subscribers import connecting
 from harness.recorder import Recorder
 from harness.run.params import RunParams
@@ -54,7 +54,7 @@ class Lane:
         self.nodes = {
             node: Client([f"http://{node}"], transport=transport, credentials=self.accounts.headers) for node in (1, 2)
         }
-        lane = InSessions(
+        lane = SessionCaller(
             ServiceCaller(self.nodes[1], self.nodes), self.log, random.Random(1), self.deleted, self.accounts
         )
         self.caller = RecordedCaller(lane, Recorder(io.BytesIO(), lanes=1), 0)
@@ -111,7 +111,7 @@ async def test_the_first_operation_after_logins_are_required_probes_without_a_to
 async def test_a_node_that_takes_a_request_without_a_token_is_named(quick, monkeypatch, autojump_clock):
     monkeypatch.setattr(account_rules, "check_caller", lambda *_: None)
     lane = await chatted()
-    assert re.fullmatch("node [12] took a request without a token for one of user [0-9]+", lane.log.violation())
+    assert re.fullmatch("node [12] accepted a request without a token as user [0-9]+", lane.log.violation())
 
 
 async def test_a_group_that_cannot_be_secured_is_said(quick, autojump_clock):

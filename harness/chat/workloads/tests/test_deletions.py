@@ -5,7 +5,7 @@ import random
 import httpx2
 import pytest
 
-from harness.chat.workloads.deletions import LOOKS, DeletionLog, Deletions
+from harness.chat.workloads.deletions import PROBES, DeletionLog, Deletions
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.one_machine import OneMachine
@@ -59,7 +59,7 @@ async def deleted(service):
     node = Node()
     await Deletions(nodes, logs[1], random.Random(1)).close_account("bob", nodes.clients[1], node)
     assert node.moves == ["paused", "resumed"]
-    assert [log.looks for log in logs] == [LOOKS, LOOKS]
+    assert [log.looks for log in logs] == [PROBES, PROBES]
     return logs
 
 

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from harness.chat.workloads.read_markers import MarkerLog, Readers
+from harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
 from harness.run.recorded_calls import Completion
 from impl.chat import commands
 
@@ -48,7 +48,7 @@ class Service:
 @pytest.mark.parametrize("forgets_after", [0, 12])
 async def test_a_marker_that_went_back_is_found(forgets_after):
     log, service = MarkerLog(), Service(forgets_after)
-    lane = Readers(service, service, log, random.Random(1))
+    lane = MarkerCaller(service, service, log, random.Random(1))
     for step in range(200):
         request = {"actor": "7", "chat": "9", "after": 100 if step < 20 else step % 20}
         await lane.call("read", request, node=None, timeout_s=1.0)
@@ -63,7 +63,7 @@ async def test_every_node_is_asked_in_the_end(forgets):
         await log.move(service, 7, 9, 5)
     if forgets:
         services[2].markers.clear()
-    await log.look_everywhere(services)
+    await log.check_all_nodes(services)
     assert log.violation == (
         "the read marker of user 7 in chat 9 went back: it is at message 0, after a move to message 5 had been "
         "acknowledged"

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from harness.chat.workloads import sessions
-from harness.chat.workloads.sessions import Event, InSessions, SessionLog
+from harness.chat.workloads.sessions import Event, SessionCaller, SessionLog
 from harness.run.recorded_calls import Completion
 from impl.client.accounts import session_of
 from impl.http.tokens import token_of
@@ -91,7 +91,7 @@ async def test_ended_sessions_are_tried_at_all_nodes(believes_ended, monkeypatch
     monkeypatch.setattr(sessions, "REFUSED", (trio.TooSlowError,))
     log = SessionLog()
     server = Server(believes_ended)
-    lane = InSessions(server, log, random.Random(1))
+    lane = SessionCaller(server, log, random.Random(1))
     for _ in range(20):
         assert (await lane.call("list_chats", {"actor": "7"}, node=None, timeout_s=5.0)).outcome == "ok"
         await trio.sleep(0.1)
@@ -105,7 +105,7 @@ async def test_ended_sessions_are_tried_at_all_nodes(believes_ended, monkeypatch
 async def test_a_client_whose_session_was_ended_logs_in_again(monkeypatch, autojump_clock):
     monkeypatch.setattr(sessions, "CHANGED_ONE_IN", 1000)
     server = Server()
-    lane = InSessions(server, SessionLog(), random.Random(1))
+    lane = SessionCaller(server, SessionLog(), random.Random(1))
     outcomes = []
     for _ in range(3):
         outcomes.append((await lane.call("list_chats", {"actor": "7"}, node=None, timeout_s=5.0)).outcome)

@@ -1,4 +1,4 @@
-"""Listeners at whole nodes that crash, are cut off and take snapshots; and bugs that the comparison has to find."""
+"""Subscribers at whole nodes that crash, are cut off and take snapshots; and bugs that the comparison has to find."""
 
 import re
 from contextlib import suppress
@@ -7,9 +7,8 @@ from random import Random
 import pytest
 import trio
 
-from harness.chat.workloads.revoked_subscribers import SessionListener
-from harness.chat.workloads.subscribers import Listener as ClientListener
-from harness.chat.workloads.subscribers import fault, lacks
+from harness.chat.workloads.revoked_subscribers import SessionSubscriber
+from harness.chat.workloads.subscribers import Subscriber, fault, lacks
 from harness.simulation.memory_cluster import ask
 from harness.simulation.seed_search import seeds_from
 from impl.chat.commands import (
@@ -62,8 +61,8 @@ LOG = [
         ([8], "those in between were lost"),
         ([2, 3, 3], "twice"),
         ([2, 3, 2], "twice"),
-        ([2, 3, 4, 5, 6], "no member"),
-        ([1], "no member"),
+        ([2, 3, 4, 5, 6], "not a member"),
+        ([1], "not a member"),
     ],
 )
 def test_what_a_listener_was_told_is_compared_with_the_log(seqs, wrong):
@@ -72,8 +71,8 @@ def test_what_a_listener_was_told_is_compared_with_the_log(seqs, wrong):
 
 
 def test_a_message_that_was_never_posted_is_found():
-    assert "not so in the log" in fault([Event(9, Message(2, 11, "join", 2, "t", "x"))], 2, {9: LOG})
-    assert "not so in the log" in fault([Event(8, LOG[1])], 2, {9: LOG})
+    assert "does not match the log" in fault([Event(9, Message(2, 11, "join", 2, "t", "x"))], 2, {9: LOG})
+    assert "does not match the log" in fault([Event(8, LOG[1])], 2, {9: LOG})
 
 
 def test_a_listener_has_to_come_to_the_end():
@@ -88,19 +87,19 @@ async def follow(cluster, user, told, random):
     """As a client does it: at any node that is up, with nothing but the position."""
     while True:
         node_id = random.choice(sorted(cluster.nodes))
-        listener = cluster.nodes[node_id].feed.listen(user, position=told[-1].message.message_id if told else 0)
+        subscriber = cluster.nodes[node_id].feed.listen(user, position=told[-1].message.message_id if told else 0)
 
-        async def read(listener=listener):
+        async def read(subscriber=subscriber):
             while True:
-                told.extend(Event(event.chat_id, event.message) for event in await listener.read())
-                await listener.wait()
+                told.extend(Event(event.chat_id, event.message) for event in await subscriber.read())
+                await subscriber.wait()
 
         with trio.move_on_after(random.uniform(0.1, 2.0)):
             try:
                 await cluster.while_up(node_id, read)
             except (Ended, NotDone, OutcomeUnknown):
                 await trio.sleep(0.1)
-        listener.close()
+        subscriber.close()
 
 
 async def disturb(cluster, random):
@@ -120,7 +119,7 @@ async def disturb(cluster, random):
 
 
 async def kill_before_telling(cluster, random):
-    """Nodes are killed when they have applied a message, and before any listener gets it."""
+    """Nodes are killed when they have applied a message, and before any subscriber gets it."""
     while True:
         victim = random.randint(1, 3)
         applied = trio.Event()
@@ -198,7 +197,7 @@ async def wrong_streams(folder, seed, disturb=disturb, move=in_public):
 
 @pytest.fixture
 def small_bounds(monkeypatch):
-    """Listeners fall behind all the time."""
+    """Subscribers fall behind all the time."""
     monkeypatch.setattr(listener_module, "QUEUE_EVENTS", 3)
     monkeypatch.setattr(listener_module, "READ_EVENTS", 5)
 
@@ -236,8 +235,8 @@ ANSWERS_FROM_THE_PAST = Bug(
     ("bug", "what"),
     [
         (BUGS["lost-at-reconnect"], "after message [0-9]+: those in between were lost"),
-        (BUGS["doubled-after-snapshot"], "twice, or too late"),
-        (BUGS["shown-after-removal"], "which was posted while it was no member"),
+        (BUGS["doubled-after-snapshot"], "twice or out of order"),
+        (BUGS["shown-after-removal"], "which was posted while the user was not a member"),
         (ANSWERS_FROM_THE_PAST, ""),
     ],
     ids=["lost-at-reconnect", "doubled-after-snapshot", "shown-after-removal", "answers-from-the-past"],
@@ -253,7 +252,7 @@ async def test_a_planted_bug_is_found_and_named(bug, what, tmp_path, small_bound
 
 
 async def on_a_socket(seconds):
-    """What a listener heard on a WebSocket, and what was wrong with the credits."""
+    """What a subscriber heard on a WebSocket, and what was wrong with the credits."""
     async with talking() as (service, connect):
 
         async def connect_to(url):
@@ -261,7 +260,7 @@ async def on_a_socket(seconds):
 
         await service.say(*map(str, range(30)))
         client = Client(["http://node"], user_id=service.bob)
-        listening = ClientListener(client, Random(1), ["http://node"], connect=connect_to)
+        listening = Subscriber(client, Random(1), ["http://node"], connect=connect_to)
         with trio.move_on_after(seconds):
             await listening.listen("socket")
         return [event.message.text for event in listening.told], listening.violation
@@ -294,7 +293,7 @@ class SessionsOfBob:
 
 
 async def in_sessions(seed):
-    """A listener in sessions that end, on WebSockets, while another user talks."""
+    """A subscriber in sessions that end, on WebSockets, while another user talks."""
     async with talking() as (service, connect):
 
         async def connect_to(url):
@@ -302,7 +301,7 @@ async def in_sessions(seed):
 
         await service.do(SetPassword(service.bob, "", "hash"))
         client = Client(["http://node"], user_id=service.bob)
-        listening = SessionListener(
+        listening = SessionSubscriber(
             client, Random(seed), ["http://node"], connect=connect_to, sessions=SessionsOfBob(service)
         )
         async with trio.open_nursery() as nursery:
@@ -318,7 +317,7 @@ async def in_sessions(seed):
 
 
 async def test_a_session_that_has_ended_brings_no_later_message(monkeypatch, autojump_clock):
-    monkeypatch.setattr("harness.chat.workloads.subscribers.WAYS", ("socket",))  # the others need a network
+    monkeypatch.setattr("harness.chat.workloads.subscribers.TRANSPORTS", ("socket",))  # the others need a network
     assert await in_sessions(1) == ("", "")
     with injected(BUGS["heard-after-log-out"]):
         for seed in seeds_from(1, MOST_SEEDS):
@@ -330,17 +329,17 @@ async def test_a_session_that_has_ended_brings_no_later_message(monkeypatch, aut
 
 
 async def wrong_after_a_snapshot(folder):
-    """What is wrong with what a listener was told whose node got a snapshot instead of the entries, and which has come
-    back since."""
+    """What is wrong with what a subscriber was told whose node got a snapshot instead of the entries, and which has
+    come back since."""
     async with chatting(folder, snapshot_entries=100_000, snapshot_bytes=20_000, keep_entries=5) as chat:
         behind = chat.followers[0]
         node, told = chat.cluster.nodes[behind], []
 
         async def read():
-            listener = node.feed.listen(chat.user, position=told[-1].message.message_id if told else 0)
+            subscriber = node.feed.listen(chat.user, position=told[-1].message.message_id if told else 0)
             while True:
-                told.extend(Event(event.chat_id, event.message) for event in await listener.read())
-                await listener.wait()
+                told.extend(Event(event.chat_id, event.message) for event in await subscriber.read())
+                await subscriber.wait()
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(read)

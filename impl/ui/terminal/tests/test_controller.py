@@ -76,7 +76,7 @@ async def test_two_people_talk():
             third.types("is anybody here?")
             await ann.sees("plans (1)")
             third.types("/nothing")
-            await third.sees("There is no /nothing")
+            await third.sees("Unknown command /nothing")
             for person in (ann, bob, third):
                 press(person.talk, "ctrl-d")
 

@@ -35,7 +35,7 @@ async def test_a_new_name_gets_an_account_once_the_password_will_do():
     shown = await typed(service, GOOD, OTHER, "short", "short", GOOD, GOOD)
     assert shown[0] == "ann is new here, and gets an account."
     assert [line for line in shown if not line.endswith(": ")][1:] == [
-        "That was another one.",
+        "The passwords do not match.",
         "password: at least 10 characters are needed, this has 5",
     ]
     assert await typed(service, GOOD) == ["Password of ann: "]

@@ -6,7 +6,7 @@ import pytest
 from rich.cells import cell_len
 
 from impl.ui.terminal.screen import Row, Screen, Tab, View
-from impl.ui.terminal.scroll_position import Place
+from impl.ui.terminal.scroll_position import ScrollPosition
 
 NOON = datetime(2026, 5, 1, 12, 0)
 VIEW = View(
@@ -60,7 +60,7 @@ def test_reading_back():
 
 def test_the_text_stays_while_lines_are_added_below_and_above_it():
     rows = [Row(NOON + timedelta(minutes=number), "ann", f"line {number}") for number in range(40)]
-    place = Place()
+    place = ScrollPosition()
 
     def shown(rows, width=40):
         lines, _ = Screen(width, 8, colours=False).draw(VIEW._replace(rows=rows), place)
