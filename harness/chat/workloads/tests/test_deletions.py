@@ -9,7 +9,8 @@ from harness.chat.workloads.deletions import PROBES, DeletionLog, Deletions
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.one_machine import OneMachine
-from impl.chat.commands import Done
+from impl.chat.commands import CloseAccount, DeleteChat, Done
+from impl.chat.rules import dispatch
 from impl.client.client import Client
 
 
@@ -69,8 +70,8 @@ async def test_what_is_deleted_is_not_shown(service, autojump_clock):
 
 async def test_a_node_that_still_shows_it_is_named(service, monkeypatch, autojump_clock):
     """It acknowledges deletions, and deletes nothing."""
-    for name in ("_delete_chat", "_close_account"):
-        monkeypatch.setattr(type(service.machine), name, lambda *_: Done())
+    for command in (DeleteChat, CloseAccount):
+        monkeypatch.setitem(dispatch.HANDLERS, command, lambda *_: Done())
     chat, user = [log.violation for log in await deleted(service)]
     assert " showed chat " in chat
     assert chat.startswith("node ")
