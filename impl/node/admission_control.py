@@ -30,7 +30,7 @@ MAX_GROUP_BYTES = 2 * 1024 * 1024
 """Payload limit per proposal and per group commit: enough to share an fsync, well below the log's frame limit."""
 
 
-class BeforeLog:
+class WriteQueue:
     """A FIFO queue of writes, by token. Uses ``OrderedDict`` because a ``dict`` is slow to find its first item after
     many removals."""
 
@@ -59,7 +59,7 @@ class BeforeLog:
         # Inlines ``wait_s`` to save a call per message.
         return bool(self._waiting) and now_s - next(iter(self._waiting.values()))[0] > LONG_WAIT_S
 
-    def take_late(self, now_s: float) -> list[Token]:
+    def take_expired(self, now_s: float) -> list[Token]:
         """Remove and return the writes that have waited for too long."""
         late = []
         while self.wait_s(now_s) > MAX_WAIT_S:

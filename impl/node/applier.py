@@ -34,7 +34,7 @@ import trio
 
 from impl.node.admission_control import within_bytes
 from impl.node.disk_io import RETRY_S, DiskRoom, RunBlocking, is_full
-from impl.node.futures import Slot, Slots, TimeIsUp, Tokens
+from impl.node.futures import DeadlineExceeded, Slot, Slots, Tokens
 from impl.node.service import NotDone
 from impl.node.state_machine import Application, StateMachine
 from impl.raft.events import Token
@@ -47,7 +47,7 @@ MAX_APPLY_ENTRIES = 64
 MAX_APPLY_BYTES = 32 * 1024
 """Payload per batch. A batch always has at least one entry."""
 
-MAX_ENTRIES_AT_ONCE = 4
+MAX_INLINE_ENTRIES = 4
 """Entries that ``take`` applies inline to save a task wake-up. Kept small because it blocks the core."""
 
 MAX_BATCH_DELAY_S = 0.05
@@ -108,8 +108,8 @@ class Applying(Generic[M]):
         self._application = application
         self._disk_room = room
         self._slots: Slots[Any] = Slots(tokens)
-        self._tell_applied = applied
-        self._tell_restored = restored
+        self._on_applied = applied
+        self._on_restored = restored
         self._entries: deque[Entry] = deque()
         self._last_index = 0  # of the last entry received
         self._snapshot: Base | None = None  # to be restored before the entries
@@ -130,22 +130,22 @@ class Applying(Generic[M]):
     @property
     def lacks_room(self) -> bool:
         """Whether a full disk keeps entries from being applied, so that reads that need them are rejected."""
-        return self._disk_room.is_lacked_by(WRITER) and self.machine.applied_index < self._last_index
+        return self._disk_room.is_full_for(WRITER) and self.machine.applied_index < self._last_index
 
-    def take(self, entries: Sequence[Entry], *, at_leisure: bool = False) -> None:
-        """Apply or queue committed entries. ``at_leisure`` allows a delay for batching."""
+    def take(self, entries: Sequence[Entry], *, may_delay: bool = False) -> None:
+        """Apply or queue committed entries. ``may_delay`` allows a delay for batching."""
         self._last_index = entries[-1].index
-        is_at_once = not at_leisure and len(entries) <= MAX_ENTRIES_AT_ONCE and self._is_at_rest
-        if is_at_once and not self._entries and not self._queries and self._is_quick(()):
+        is_at_once = not may_delay and len(entries) <= MAX_INLINE_ENTRIES and self._is_idle
+        if is_at_once and not self._entries and not self._queries and self._can_run_inline(()):
             try:
                 replies = self.machine.apply(entries, commit=False)
             except sqlite3.Error:
                 pass  # the task retries and handles the error
             else:
-                self._have_applied(entries, replies)
+                self._after_apply(entries, replies)
                 return
         self._entries.extend(entries)
-        if not at_leisure or self._queries or len(self._entries) >= MAX_APPLY_ENTRIES:
+        if not may_delay or self._queries or len(self._entries) >= MAX_APPLY_ENTRIES:
             self._wake.notify()
         else:
             self._left.set()
@@ -158,8 +158,14 @@ class Applying(Generic[M]):
         self._wake.notify()
 
     async def query(self, query: Any, index: int, deadline: float = math.inf) -> Any:
-        """Answer a query once ``index`` is applied (0: now). Raises ``NotDone``, or ``TimeIsUp`` at the deadline."""
-        if index <= self.machine.applied_index and not self._entries and self._is_at_rest and self._is_quick((query,)):
+        """Answer a query once ``index`` is applied (0: now). Raises ``NotDone``, or ``DeadlineExceeded`` at the
+        deadline."""
+        if (
+            index <= self.machine.applied_index
+            and not self._entries
+            and self._is_idle
+            and self._can_run_inline((query,))
+        ):
             with suppress(sqlite3.Error):  # the task retries and handles the error
                 reply = self.machine.query(query)
                 self._answered += 1
@@ -169,7 +175,7 @@ class Applying(Generic[M]):
             self._wake.notify()
             try:
                 return await slot.wait()
-            except (trio.Cancelled, TimeIsUp):  # the index may never be reached
+            except (trio.Cancelled, DeadlineExceeded):  # the index may never be reached
                 self._queries = [waiting for waiting in self._queries if waiting.token != slot.token]
                 heapq.heapify(self._queries)
                 raise
@@ -191,13 +197,13 @@ class Applying(Generic[M]):
     async def run(self) -> None:
         """Background task: apply entries and answer queries. Raises if the state machine becomes unusable."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._have_committed)
-            nursery.start_soon(self._have_left_applied)
+            nursery.start_soon(self._commit_periodically)
+            nursery.start_soon(self._flush_delayed)
             while True:
                 await self._wake.wait()
                 await self._take_turn()
 
-    async def _have_committed(self) -> None:
+    async def _commit_periodically(self) -> None:
         """Background task: request a commit ``COMMIT_PERIOD_S`` after entries are applied."""
         while True:
             await self._applied.wait()
@@ -211,7 +217,7 @@ class Applying(Generic[M]):
         await self._committed.wait()
         self._committed = trio.Event()
 
-    async def _have_left_applied(self) -> None:
+    async def _flush_delayed(self) -> None:
         """Background task: flush pending entries after ``MAX_BATCH_DELAY_S``."""
         while True:
             await self._left.wait()
@@ -231,7 +237,7 @@ class Applying(Generic[M]):
             self._wake.notify()
         await self._apply(entries)
         if self.machine.uncommitted and (self._commit_is_due or self._jobs):
-            await self._when_there_is_room(lambda: self._run_blocking(self.machine.commit))
+            await self._retry_while_disk_full(lambda: self._run_blocking(self.machine.commit))
             self._committed.set()
         self._commit_is_due = False
         while self._jobs:
@@ -247,24 +253,24 @@ class Applying(Generic[M]):
         reachable = entries[-1].index if entries else self.machine.applied_index
         if not entries and not self._is_due(reachable):
             return
-        queries, replies, answers = await self._when_there_is_room(lambda: self._try_to_apply(entries, reachable))
+        queries, replies, answers = await self._retry_while_disk_full(lambda: self._try_to_apply(entries, reachable))
         if entries:
-            self._have_applied(entries, replies)
+            self._after_apply(entries, replies)
         self._give(queries, answers)
 
-    def _have_applied(self, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
+    def _after_apply(self, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
         self._applied.set()
         if self.machine.uncommitted >= COMMIT_ENTRIES:
             self._commit_is_due = True
             self._wake.notify()
-        self._tell_applied(entries, replies)
+        self._on_applied(entries, replies)
 
     async def _try_to_apply(
         self, entries: Sequence[Entry], reachable: int
     ) -> tuple[list[_WaitingQuery], Sequence[Any], list[Any]]:
         queries = self._take_due(reachable)
         try:
-            if self._is_quick([waiting.query for waiting in queries]):
+            if self._can_run_inline([waiting.query for waiting in queries]):
                 return queries, *self._apply_and_query(entries, queries)
             return queries, *await self._run_blocking(self._apply_and_query, entries, queries)
         except BaseException:
@@ -273,24 +279,24 @@ class Applying(Generic[M]):
             raise
 
     @property
-    def _is_at_rest(self) -> bool:
+    def _is_idle(self) -> bool:
         """Whether the task is idle, so that nothing else is using the state machine."""
         return self._wake.is_awaited
 
-    def _is_quick(self, queries: Iterable[Any]) -> bool:
+    def _can_run_inline(self, queries: Iterable[Any]) -> bool:
         """Return whether these queries and a small batch may run on the event loop."""
-        is_in_order = not self._disk_room.is_lacked_by(WRITER) and not self._disk_room.may_hang
+        is_in_order = not self._disk_room.is_full_for(WRITER) and not self._disk_room.may_hang
         return is_in_order and not self._application.may_block and all(map(self._application.is_short, queries))
 
     async def _replace(self, base: Base) -> None:
         if base.index <= self.machine.applied_index:
             return  # its entries have been applied already
-        await self._when_there_is_room(lambda: self._run_blocking(self._restore, self.machine, base))
+        await self._retry_while_disk_full(lambda: self._run_blocking(self._restore, self.machine, base))
         self._restored += 1
         log.info("state replaced by a snapshot", index=base.index)
-        self._tell_restored(base)
+        self._on_restored(base)
 
-    async def _when_there_is_room(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def _retry_while_disk_full(self, attempt: Callable[[], Awaitable[T]]) -> T:
         while True:
             try:
                 result = await attempt()
@@ -309,7 +315,7 @@ class Applying(Generic[M]):
             queries = self._take_due(self.machine.applied_index)
             while self._queries:  # reject before awaiting: new arrivals may be answerable
                 heapq.heappop(self._queries).slot.put(
-                    NotDone("disk-full", "the disk of this node has no room for what the read has to show: ask another")
+                    NotDone("disk-full", "this node's disk is full, so it cannot catch up for the read; try another")
                 )
             self._give(queries, (await self._run_blocking(self._apply_and_query, (), queries))[1])
             with trio.move_on_at(time_s):
@@ -343,7 +349,7 @@ class Applying(Generic[M]):
         except sqlite3.OperationalError as error:
             if not is_full(error, self._application.state_file):
                 raise
-            return NotDone("disk-full", "the disk of this node has no room to work out the answer: ask another node")
+            return NotDone("disk-full", "this node's disk is too full to run the query; try another node")
 
     def close(self) -> None:
         """Close the state machine, flushing all applied entries to its file."""

@@ -106,7 +106,7 @@ def open_directory(
     )
 
 
-def learn_of_accounts(disk: Disk, directory: Path, snapshots: SnapshotStore) -> None:
+def record_has_accounts(disk: Disk, directory: Path, snapshots: SnapshotStore) -> None:
     """Record, in the directory and in new snapshots, that a release with accounts bootstrapped the cluster."""
     note_accounts(disk, directory)
     snapshots.has_accounts = True

@@ -110,7 +110,7 @@ class DiskRoom:
     def is_full(self) -> bool:
         return bool(self._waiting)
 
-    def is_lacked_by(self, writer: str) -> bool:
+    def is_full_for(self, writer: str) -> bool:
         """Return whether a writer is waiting for disk space."""
         return writer in self._waiting
 
@@ -124,13 +124,13 @@ class DiskRoom:
         if not self._waiting:
             self._post(DiskSpace(True))
         if writer not in self._waiting:
-            log.warning("disk full: writes wait for room, reads go on", writer=writer, error=str(error))
+            log.warning("disk full: writes wait for free space, reads continue", writer=writer, error=str(error))
         self._waiting.add(writer)
 
     def found(self, writer: str) -> None:
         """Record a successful write, clearing the writer's disk-full state."""
         if writer in self._waiting:
             self._waiting.remove(writer)
-            log.info("the disk has room again", writer=writer)
+            log.info("disk space is available again", writer=writer)
             if not self._waiting:
                 self._post(DiskSpace(False))

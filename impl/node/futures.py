@@ -2,7 +2,7 @@
 
 A request opens a ``Slot`` and passes its token along. The first outcome put into the slot wakes the request; later ones
 are dropped. A cancel scope per request would be too costly, so one task watches all deadlines and delivers a timeout as
-an ordinary outcome (``TimeIsUp``), which the slot's owner interprets.
+an ordinary outcome (``DeadlineExceeded``), which the slot's owner interprets.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ class Overtaken(Exception):
     """The leader stepped down or was disconnected before it responded. The request may have been executed."""
 
 
-class TimeIsUp(Exception):
+class DeadlineExceeded(Exception):
     """No outcome has arrived by the deadline of the request."""
 
 
-CLOSED = TimeIsUp("the request has ended")
+CLOSED = DeadlineExceeded("the request has ended")
 """The outcome of a closed slot. Replaces the response so that it can be freed."""
 
 
@@ -83,9 +83,10 @@ class Deadlines:
         self._first = math.inf
 
     def watch(self, slot: Slot[Any], deadline: float) -> None:
-        """Put ``TimeIsUp`` into the slot at the deadline, or now if that has passed (the process may have paused)."""
+        """Put ``DeadlineExceeded`` into the slot at the deadline, or now if that has passed (the process may have
+        paused)."""
         if deadline <= current_time():
-            slot.put(TimeIsUp())
+            slot.put(DeadlineExceeded())
             return
         if len(self._watched) >= self._look_for_ended_at:
             self._watched = [watched for watched in self._watched if watched[2].value is None]
@@ -100,7 +101,7 @@ class Deadlines:
         while True:
             now = trio.current_time()
             while self._watched and (self._watched[0][0] <= now or not self._watched[0][2].is_open):
-                heapq.heappop(self._watched)[2].put(TimeIsUp())
+                heapq.heappop(self._watched)[2].put(DeadlineExceeded())
             self._first = self._watched[0][0] if self._watched else math.inf
             with trio.CancelScope(deadline=self._first) as self._sleep:
                 await trio.sleep_forever()
@@ -122,7 +123,7 @@ class Slots(dict[Token, Slot[T]]):
         self._tokens = tokens
 
     def open(self, deadline: float = math.inf) -> Slot[T]:
-        """Return a new slot, for use as a context manager. It receives ``TimeIsUp`` at the deadline."""
+        """Return a new slot, for use as a context manager. It receives ``DeadlineExceeded`` at the deadline."""
         self._tokens.last = token = self._tokens.last + 1
         slot = self[token] = Slot(token, self)
         if deadline < math.inf:

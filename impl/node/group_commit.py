@@ -75,7 +75,7 @@ class Persistence:
         """Queue a batch. The core is notified once it is durable."""
         self._waiting.append(batch)
         if self._is_idle:
-            self._go_on()
+            self._write_next()
 
     def begin_file(self) -> None:
         """Schedule ``Wal.begin_file``. Has no effect if the disk is full."""
@@ -86,7 +86,7 @@ class Persistence:
 
     async def run(self) -> None:
         """Background task: write queued batches. Raises ``StorageError``."""
-        self._go_on()
+        self._write_next()
         try:
             while True:
                 try:
@@ -100,14 +100,14 @@ class Persistence:
                     del self._waiting[: len(done)]
                     if done:
                         self._disk_room.found("log")
-                    self._go_on()
+                    self._write_next()
                     if done:
                         self._post(Persisted(done[-1].sequence))
                         self._count(taken_s, written_bytes)
         finally:
             self._is_idle = False
 
-    def _go_on(self) -> None:
+    def _write_next(self) -> None:
         """Start writing the next frame, or go idle. The previous write must have finished."""
         self._is_idle = not self._waiting
         if self._is_idle:
@@ -153,7 +153,7 @@ class Persistence:
     def close(self) -> None:
         """Close the log, unless a write still hangs. Everything written is synced."""
         if self._is_writing:
-            log.error("the disk hangs: the log is left as it is, as in a power cut")
+            log.error("the disk is unresponsive: exiting without closing the log")
         else:
             self._wal.close()
 

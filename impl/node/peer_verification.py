@@ -71,7 +71,7 @@ class MemberAt(NamedTuple):
 
 UNKNOWN = MemberAt(0, 0)
 
-NO_GROUP = Configuration()
+EMPTY_CONFIGURATION = Configuration()
 
 
 def member_at(index: int, configuration: Configuration, node_id: NodeId) -> MemberAt:
@@ -122,7 +122,7 @@ class Admission:
         """Return the recorded directories and this node's own, for reporting to peers."""
         return (*self._pins.all, Pin(self._identity.node_id, self._identity.incarnation, self.directory_id))
 
-    async def admit(self, hello: Hello, index: int = 0, configuration: Configuration = NO_GROUP) -> None:
+    async def admit(self, hello: Hello, index: int = 0, configuration: Configuration = EMPTY_CONFIGURATION) -> None:
         """Accept a peer whose directory is new or matches the record, and whose incarnation is current.
 
         ``configuration`` is the local active configuration, from log index ``index``. Raises ``NotAdmitted``, or the
@@ -154,7 +154,7 @@ class Admission:
                 self.has_accounts = True
         if is_of_this_group:
             self.reported = max(self.reported, MemberAt(hello.configuration_index, hello.expects))
-        self._look_for_oneself(hello)
+        self._check_superseded(hello)
 
     def _compare(self, shows: MemberAt, shown: Pin, here: MemberAt) -> None:
         """Reject a peer if a configuration at least as new as its own names another incarnation."""
@@ -193,7 +193,7 @@ class Admission:
             )
         raise NotAdmitted
 
-    def _look_for_oneself(self, hello: Hello) -> None:
+    def _check_superseded(self, hello: Hello) -> None:
         own = self._identity.node_id, self._identity.incarnation
         there = next((pin.directory_id for pin in hello.pins if pin[:2] == own), self.directory_id)
         if there != self.directory_id and not self.superseded:

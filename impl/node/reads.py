@@ -21,7 +21,7 @@ import trio
 
 from impl.node.applier import Applying
 from impl.node.driver import Driver
-from impl.node.futures import Slots, TimeIsUp, Tokens
+from impl.node.futures import DeadlineExceeded, Slots, Tokens
 from impl.node.service import Consistency, NotDone
 from impl.raft.events import ReadReady, Refused
 from impl.runtime.event_loop import Wakeup
@@ -29,7 +29,7 @@ from impl.runtime.event_loop import Wakeup
 POLL_PAUSES_S: Final = (0.001, 0.004, 0.016)
 """Delays before each commit poll. The first may come before the commit; after the last, a heartbeat is due."""
 
-AS_IT_IS = 0
+ANY_INDEX = 0
 """The read index of a query that may be answered from any state."""
 
 StaleIndex: TypeAlias = Callable[[float], Awaitable[int]]
@@ -61,13 +61,13 @@ class Reads:
         """Answer a query. ``stale_index`` bounds the staleness of a stale read. Raises ``NotDone``."""
         if consistency == "stale":
             self._stale += 1
-            index = AS_IT_IS if stale_index is None else await stale_index(deadline)
+            index = ANY_INDEX if stale_index is None else await stale_index(deadline)
         else:
             index = await self.read_index(deadline, lease=consistency == "lease")
         try:
             return await self._applying.query(query, index, deadline)
-        except TimeIsUp:
-            problem = "this node has not applied in time what the read has to show: it is behind"
+        except DeadlineExceeded:
+            problem = "this node is behind and did not reach the read index in time"
             raise NotDone("read-timeout", problem) from None
 
     async def read_index(self, deadline: float = math.inf, *, lease: bool = False) -> int:
@@ -76,7 +76,7 @@ class Reads:
             self._driver.read(slot.token, lease=lease)
             try:
                 return await slot.wait()
-            except TimeIsUp:
+            except DeadlineExceeded:
                 problem = "the read could not be confirmed in time: this node may be cut off"
                 raise NotDone("read-timeout", problem) from None
 

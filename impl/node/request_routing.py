@@ -23,7 +23,7 @@ import msgspec
 import trio
 
 from impl.node.driver import Driver
-from impl.node.futures import Overtaken, Slots, TimeIsUp, Tokens
+from impl.node.futures import DeadlineExceeded, Overtaken, Slots, Tokens
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.events import Token
 from impl.raft.messages import NOBODY, NodeId
@@ -61,7 +61,7 @@ class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
     encode_answer: Callable[[A], bytes]
     decode_answer: Callable[[bytes], A]
     has_effect: bool = True
-    carry_out_all: Callable[[Sequence[tuple[Q, float]]], Awaitable[list[A | Exception]]] | None = None
+    execute_batch: Callable[[Sequence[tuple[Q, float]]], Awaitable[list[A | Exception]]] | None = None
     """Optional batch form of ``carry_out``: takes (request, deadline) pairs, returns a response or exception each."""
     count: Callable[[Q], int] | None = None
     """The number of client requests that one request stands for; None: always one."""
@@ -69,7 +69,7 @@ class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
     """See ``Application.hides_outcome``."""
 
 
-class _Taken(NamedTuple):
+class _ForwardedRequest(NamedTuple):
     """A request forwarded by another node."""
 
     message: Forward
@@ -79,7 +79,7 @@ class _Taken(NamedTuple):
     size: int  # see ``RequestKind.count``
 
 
-class _Trials(msgspec.Struct):
+class _RetryState(msgspec.Struct):
     """The retry state of one request."""
 
     deadline: float
@@ -134,7 +134,7 @@ class Requests:
         self._group = group
         self._slots: Slots[bytes] = Slots(tokens)
         self._asked: dict[Token, NodeId] = {}  # the leader that each open request was sent to
-        self._gathered: dict[int, list[_Taken]] = {}  # forwarded requests awaiting a task, by kind
+        self._gathered: dict[int, list[_ForwardedRequest]] = {}  # forwarded requests awaiting a task, by kind
         self._failed = self._repeated = self._forwarded = 0
         self.open = 0
         """The requests in progress. ``Writes.execute`` counts its own here."""
@@ -177,7 +177,7 @@ class Requests:
             self._failed += count
             raise self._overloaded()
         self.open += count
-        trials: _Trials | None = None
+        trials: _RetryState | None = None
         try:
             while True:
                 try:
@@ -185,7 +185,7 @@ class Requests:
                         raise failed
                     answer = await attempt()
                 except (NotDone, OutcomeUnknown, Overtaken) as error:
-                    trials = trials or _Trials(deadline, has_effect)
+                    trials = trials or _RetryState(deadline, has_effect)
                     if (end := trials.end(error)) is not None:
                         self._failed += count
                         raise end from None
@@ -251,7 +251,7 @@ class Requests:
                     problem = f"node {self._node_id} has no connection to the leader, node {leader}"
                     raise NotDone("no-leader", problem)
                 return kind.decode_answer(await slot.wait())
-            except TimeIsUp:
+            except DeadlineExceeded:
                 raise OutcomeUnknown(f"the leader, node {leader}, has not answered in time") from None
             except (msgspec.MsgspecError, RecursionError) as error:
                 raise OutcomeUnknown(f"the reply of node {leader} is of another release: {error}") from error
@@ -296,12 +296,12 @@ class Requests:
 
     # --- forwarded requests ------------------------------------------------------------------------------------------
 
-    def take(self, message: Forward) -> Sequence[_Taken] | None:
+    def take(self, message: Forward) -> Sequence[_ForwardedRequest] | None:
         """Accept a forwarded request if this node leads. Return a batch for a new ``serve`` task, or None if the
         request was rejected or joined a pending batch."""
         try:
             if self._driver.core.role != "leader":
-                raise NotDone("not-leader", "the forwarded request found no leader")
+                raise NotDone("not-leader", "the request was forwarded to a node that is not the leader")
             if message.kind not in self._kinds:
                 raise ValueError(f"a request of kind {message.kind} is of another release")
             kind = self._kinds[message.kind]
@@ -314,22 +314,22 @@ class Requests:
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             self._reply(message, "not-done", reason="bad-request", detail=str(error))
             return None
-        taken = _Taken(message, kind, request, current_time() + message.timeout_ms / 1000, size)
-        if kind.carry_out_all is None:
+        taken = _ForwardedRequest(message, kind, request, current_time() + message.timeout_ms / 1000, size)
+        if kind.execute_batch is None:
             return [taken]
         gathered = self._gathered.setdefault(message.kind, [])
         gathered.append(taken)
         return gathered if len(gathered) == 1 else None
 
-    async def serve(self, requests: Sequence[_Taken]) -> None:
+    async def serve(self, requests: Sequence[_ForwardedRequest]) -> None:
         """Execute forwarded requests of one kind and send the replies."""
         kind = requests[0].kind
         self._gathered.pop(kind.number, None)  # those that arrive from now on are served by the next task
         try:
-            if kind.carry_out_all is None:
+            if kind.execute_batch is None:
                 outcomes = [await _outcome(kind.carry_out(requests[0].request, requests[0].deadline))]
             else:
-                outcomes = await kind.carry_out_all([(taken.request, taken.deadline) for taken in requests])
+                outcomes = await kind.execute_batch([(taken.request, taken.deadline) for taken in requests])
         finally:
             self.open -= sum([taken.size for taken in requests])
         for taken, outcome in zip(requests, outcomes, strict=True):

@@ -152,7 +152,7 @@ class Snapshotting:
                 snapshot = await self._run_blocking(self._write, base, state)
             except (DiskFull, SnapshotAbandoned) as error:
                 self._failed += 1
-                log.warning("snapshot given up, to be tried again", error=str(error))
+                log.warning("snapshot failed; will retry", error=str(error))
                 return None
             finally:
                 state.close()
@@ -228,12 +228,12 @@ class Snapshotting:
         """Return the newest or a fresh snapshot after verifying it, or None on failure."""
         snapshot = None if fresh else self.newest
         if snapshot is None:
-            snapshot = await self._take_for_others()
+            snapshot = await self._take_for_backup()
         if snapshot is not None and not await self._is_whole(snapshot):
-            snapshot = await self._take_for_others()  # the previous one is damaged or missing
+            snapshot = await self._take_for_backup()  # the previous one is damaged or missing
         return snapshot
 
-    async def _take_for_others(self) -> Snapshot | None:
+    async def _take_for_backup(self) -> Snapshot | None:
         """Take a snapshot for a backup. An unreadable state must stop the node, not just the backup, so on a database
         error the background task is made to retry and hit it too."""
         try:

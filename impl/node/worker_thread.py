@@ -104,7 +104,7 @@ class OwnThread:
             self._work.put(None)
 
 
-class WithoutThread:
+class InlineWorker:
     """A ``Worker`` whose work is done by a ``RunBlocking``, in the task that awaits the result: for simulations."""
 
     def __init__(self, run_blocking: RunBlocking) -> None:

@@ -20,7 +20,7 @@ def main(parent_id: int, command: list[str]) -> None:
 
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
         if os.getppid() != parent_id:
-            sys.exit("the process that started this one has ended")
+            sys.exit("the parent process has exited")
     try:
         os.execvp(command[0], command)
     except OSError as error:

@@ -97,7 +97,7 @@ class CustomProcess:
         with theirs, self._lock:
             if self._is_given_up:
                 ours.close()
-                raise ProcessFailed("was not started, because the node ends")
+                raise ProcessFailed("was not started because the node is shutting down")
             # A new session, so that Ctrl-C reaches only the node, which then stops the process.
             self._process = subprocess.Popen(
                 [sys.executable, "-I", "-S", str(LAUNCH), str(os.getpid()), *command],

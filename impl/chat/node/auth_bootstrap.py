@@ -28,7 +28,7 @@ from impl.chat.commands import AskForSessions, Write
 from impl.chat.commands.batch_entry import BatchEntry
 from impl.chat.secrets import digest_of, new_secret
 from impl.node.node import Node
-from impl.node.reads import AS_IT_IS
+from impl.node.reads import ANY_INDEX
 from impl.node.service import EARLIER_RELEASE, NotDone, OutcomeUnknown
 from impl.runtime.config import is_reachable
 from impl.storage.checksummed_file import replace_file
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 CLAIM_FILE: Final = "first-administrator"
 DRAFT_SUFFIX: Final = ".new"
 
-FOUNDING_TIMEOUT_S: Final = 5.0
+BOOTSTRAP_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.1
 """Interval between checks whether this node leads the new cluster."""
 
@@ -68,7 +68,7 @@ class AuthBootstrap:
         self._disk = disk
         self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
-        self._recent = AS_IT_IS, -math.inf  # a read index, and when it was requested
+        self._recent = ANY_INDEX, -math.inf  # a read index, and when it was requested
 
     async def stale_index(self, deadline: float) -> int:
         """Return the lowest index at which a stale read without a session may be answered. Raises ``NotDone``.
@@ -78,7 +78,7 @@ class AuthBootstrap:
         bound: their callers make them linearizable, because an older state may not know that the session has ended.
         """
         if self._machine.needs_sessions:
-            return AS_IT_IS  # the state machine rejects the caller
+            return ANY_INDEX  # the state machine rejects the caller
         now = trio.current_time()
         if now - self._recent[1] > MAX_TRUST_S:
             try:
@@ -94,7 +94,7 @@ class AuthBootstrap:
     def check(self, command: Write | BatchEntry) -> None:
         """Raise ``NotDone`` for a write that arrives before the bootstrap is complete."""
         if self._may_be_new and self._is_new and not isinstance(command, AskForSessions):
-            raise NotDone("not-ready", "the group is being founded")
+            raise NotDone("not-ready", "the cluster is being bootstrapped; retry shortly")
 
     def refuses_users(self, *, is_forwarded: bool = False) -> bool:
         """Return whether to reject users because a development cluster is exposed, directly or through a proxy."""
@@ -131,7 +131,7 @@ class AuthBootstrap:
     async def _ask_for_sessions(self) -> None:
         secret = await self._node.run_blocking(self._secret_in_file)
         try:
-            await self._node.execute(AskForSessions(digest_of(secret)), trio.current_time() + FOUNDING_TIMEOUT_S)
+            await self._node.execute(AskForSessions(digest_of(secret)), trio.current_time() + BOOTSTRAP_TIMEOUT_S)
         except NotDone as refused:
             self._may_be_new = refused.reason != EARLIER_RELEASE
         except OutcomeUnknown:

@@ -62,10 +62,10 @@ def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> Ope
     """Open the data directory with the state machine in the process that ``config.chat_process`` selects."""
     if config.chat_process == "none":
         return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database))
-    from impl.chat.out_of_process.proxy import MachineApart, Process  # deferred: rarely used
+    from impl.chat.out_of_process.proxy import Process, StateMachineProxy  # deferred: rarely used
 
     path = Path(database)
-    machine = MachineApart(path, Process(path, is_child=config.chat_process == "child"), config.state_machine)
+    machine = StateMachineProxy(path, Process(path, is_child=config.chat_process == "child"), config.state_machine)
     try:
         machine.take()
         opened = open_chat_directory(disk, config, database)
@@ -91,4 +91,4 @@ def _start_plugin(machine: ChatStateMachine, program: Path) -> None:
     except ProcessFailed as error:
         machine.close()
         words = f"the state machine {program} does not start: its process {error}"
-        raise ConfigError(f"{words}. What it has written is in the log of the node") from error
+        raise ConfigError(f"{words}. See the node's log for its output") from error

@@ -71,7 +71,7 @@ from impl.runtime.event_loop import current_time
 from impl.storage.disk import Disk
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine, StateBeside
+    from impl.chat.out_of_process.proxy import AnyMachine, ReaderProxy
 
 BATCH_KIND = 4
 PRESENCE_KIND = 100
@@ -159,7 +159,7 @@ class ChatNode:
         self._search = SearchWorker(raft.applying, run_blocking or InThread(1))
         self._batches = RequestKind(
             BATCH_KIND,
-            self.write_together,
+            self.write_batch,
             encode_batch,
             decode_batch,
             encode_replies,
@@ -238,7 +238,7 @@ class ChatNode:
                 return await execute_each(self, commands, timeout_s=timeout_s)
             return [error] * len(commands)
 
-    def write_together(self, batch: BatchEntry, deadline: float) -> Awaitable[tuple[Reply, ...]]:
+    def write_batch(self, batch: BatchEntry, deadline: float) -> Awaitable[tuple[Reply, ...]]:
         """On the leader, make one attempt to commit a batch entry."""
         return self.raft.writes.write(batch, deadline, len(batch.commands))
 
@@ -267,12 +267,12 @@ class ChatNode:
         try:
             proposed_id = self._snowflakes.next()
         except SnowflakeOutOfRange as error:
-            raise NotDone("wrong-clock", f"the leader can make no id: {error}") from error
+            raise NotDone("wrong-clock", f"the leader cannot generate an id: {error}") from error
         if not isinstance(command, BatchEntry):
             return encode_command(stamped(command, proposed_id))
         payload = encode_batch(BatchEntry(command.commands, proposed_id))
         if len(payload) > MAX_GROUP_BYTES:
-            raise NotDone("too-large", f"{len(payload)} bytes are too many for one entry of the log: send less at once")
+            raise NotDone("too-large", f"{len(payload)} bytes exceed the limit for one log entry; send a smaller batch")
         return payload
 
     def _decode_forwarded(self, payload: bytes) -> Write:
@@ -328,9 +328,9 @@ class SearchWorker:
         with trio.move_on_at(deadline):
             async with self._turn:
                 while True:
-                    state = await self._applying.between_batches(_read_beside, _release)
+                    state = await self._applying.between_batches(_open_reader, _release)
                     if isinstance(state, sqlite3.Error):
-                        raise NotDone("search-failed", f"the state cannot be read beside the node's work now: {state}")
+                        raise NotDone("search-failed", f"cannot open the state for searching: {state}")
                     try:
                         found = await self._run_blocking(self._answer, state, question)
                     except sqlite3.Error as error:
@@ -339,11 +339,9 @@ class SearchWorker:
                         state.close()
                     if found is not None:
                         return found
-        raise NotDone(
-            "indexing", "new messages, or other searches, came first: ask again, and this node goes on from there"
-        )
+        raise NotDone("indexing", "the search timed out behind indexing or other searches; retry to continue")
 
-    def _answer(self, state: sqlite3.Connection | StateBeside, question: Question) -> FoundMessages | None:
+    def _answer(self, state: sqlite3.Connection | ReaderProxy, question: Question) -> FoundMessages | None:
         if isinstance(state, sqlite3.Connection):
             return self._index.answer(state, question)
         return state.answer(question)  # the process that has the state has the index, too
@@ -352,7 +350,7 @@ class SearchWorker:
         self._index.close()
 
 
-def _read_beside(machine: AnyMachine) -> sqlite3.Connection | StateBeside | sqlite3.Error:
+def _open_reader(machine: AnyMachine) -> sqlite3.Connection | ReaderProxy | sqlite3.Error:
     """Open a reader on the current state. An error is returned, because raising it here would stop the node."""
     try:
         return machine.open_reader()
@@ -360,6 +358,6 @@ def _read_beside(machine: AnyMachine) -> sqlite3.Connection | StateBeside | sqli
         return error
 
 
-def _release(state: sqlite3.Connection | StateBeside | sqlite3.Error) -> None:
+def _release(state: sqlite3.Connection | ReaderProxy | sqlite3.Error) -> None:
     if not isinstance(state, sqlite3.Error):
         state.close()

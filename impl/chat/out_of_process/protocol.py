@@ -155,7 +155,7 @@ class Told(msgspec.Struct, array_like=True, tag=9):
 
 Answer: TypeAlias = Done | Standing | Opened | Applied | Answered | Fixed | Part | Found | Failed | Told
 
-OF_SQLITE: Final = (
+SQLITE_ERRORS: Final = (
     sqlite3.OperationalError,
     sqlite3.DatabaseError,
     sqlite3.IntegrityError,
@@ -165,7 +165,7 @@ OF_SQLITE: Final = (
 )
 RAISED: Final[dict[str, type[Exception]]] = {
     kind.__name__: kind
-    for kind in (OutOfOrder, UnusableEntry, StateUnusable, StateDamaged, SnapshotAbandoned, *OF_SQLITE)
+    for kind in (OutOfOrder, UnusableEntry, StateUnusable, StateDamaged, SnapshotAbandoned, *SQLITE_ERRORS)
 }
 
 
@@ -197,7 +197,7 @@ answers: Final[msgspec.msgpack.Decoder[Answer]] = msgspec.msgpack.Decoder(Answer
 
 
 class Channel(Generic[T]):
-    """One end of a framed connection. Not thread-safe, except for ``break_off``."""
+    """One end of a framed connection. Not thread-safe, except for ``abort``."""
 
     def __init__(self, connection: socket.socket, decoder: msgspec.msgpack.Decoder[T]) -> None:
         self._connection = connection
@@ -239,7 +239,7 @@ class Channel(Generic[T]):
             raise raised(answer)
         return answer
 
-    def break_off(self) -> None:
+    def abort(self) -> None:
         """Make current and later calls raise ``Ended``. Thread-safe."""
         with suppress(OSError):  # already disconnected
             self._connection.shutdown(socket.SHUT_RDWR)

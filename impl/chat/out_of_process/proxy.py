@@ -107,7 +107,7 @@ class Process:
         """Start the child, unless it runs. It ends with the calling thread."""
         status = None if self._child is None else self._child.poll()
         if status is not None and status > 0:
-            raise StateUnusable(f"the process of the state machine has ended with status {status}: the log says why")
+            raise StateUnusable(f"the state machine process exited with status {status}; see the log")
         if self._child is None or status is not None:
             # A new session, so that Ctrl-C reaches only the node, which then stops the process.
             self._child = subprocess.Popen(
@@ -125,7 +125,7 @@ class Process:
             Path(address_of(self._database)).unlink(missing_ok=True)
 
 
-class MachineApart:
+class StateMachineProxy:
     """Stands in for a ``ChatStateMachine`` in another process. Call ``take`` and then ``open`` before use."""
 
     def __init__(self, path: Path, process: Process, program: Path | None = None) -> None:
@@ -189,7 +189,7 @@ class MachineApart:
                 self._lose()
                 if self._end is not None:
                     raise
-                log.warning("the process of the state machine has ended: the next one continues")
+                log.warning("the state machine process exited; reconnecting")
 
     def _begin(self, opened: Opened) -> None:
         """Resume from the applied index that the process reports."""
@@ -213,13 +213,13 @@ class MachineApart:
     def give_up(self) -> None:
         """Begin shutdown: wait at most ``END_S`` for the process, and do not reconnect. Thread-safe."""
         if self._end is None:
-            self._end = threading.Timer(END_S, self._break_off)
+            self._end = threading.Timer(END_S, self._abort)
             self._end.daemon = True
             self._end.start()
 
-    def _break_off(self) -> None:
+    def _abort(self) -> None:
         if self._channel is not None:
-            self._channel.break_off()
+            self._channel.abort()
 
     def close(self) -> None:
         """Commit, and stop the process if it is a child. Idempotent."""
@@ -346,15 +346,15 @@ class MachineApart:
         self._committed_index = prepared.applied_index
         self.open(self.origin)
 
-    def open_snapshot(self) -> SnapshotApart:
+    def open_snapshot(self) -> SnapshotProxy:
         """As ``ChatStateMachine.open_snapshot``."""
         fixed = self._until_done(lambda channel: channel.ask(Fix(is_snapshot=True)))
-        return SnapshotApart(self._look(fixed.number), fixed.applied_index)
+        return SnapshotProxy(self._look(fixed.number), fixed.applied_index)
 
-    def open_reader(self) -> StateBeside:
+    def open_reader(self) -> ReaderProxy:
         """Pin the current state for searching. Close the result promptly."""
         fixed = self._until_done(lambda channel: channel.ask(Fix(is_snapshot=False)))
-        return StateBeside(self._look(fixed.number))
+        return ReaderProxy(self._look(fixed.number))
 
     def _look(self, number: int) -> Channel[Answer] | None:
         """Open a connection to a pinned state, or return None if the process is unreachable."""
@@ -414,7 +414,7 @@ class MachineApart:
         return self._standing.statistics
 
 
-class SnapshotApart:
+class SnapshotProxy:
     """A proxy for ``StateSnapshot``. Read it once, from one thread, and close it."""
 
     def __init__(self, channel: Channel[Answer] | None, applied_index: int) -> None:
@@ -441,7 +441,7 @@ class SnapshotApart:
             self._channel.close()
 
 
-class StateBeside:
+class ReaderProxy:
     """A proxy for searching a pinned state."""
 
     def __init__(self, channel: Channel[Answer] | None) -> None:
@@ -472,4 +472,4 @@ def _next(channel: Channel[Answer] | None, request: Search | None = None) -> Any
     return answer
 
 
-AnyMachine: TypeAlias = ChatStateMachine | MachineApart
+AnyMachine: TypeAlias = ChatStateMachine | StateMachineProxy

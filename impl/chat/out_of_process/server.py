@@ -63,7 +63,7 @@ from impl.storage.initialization import STATE_FILE
 SOCKET_SUFFIX: Final = ".socket"
 """``chat.db.socket`` is where the process listens."""
 
-FOR_THIS_ACCOUNT: Final = 0o177
+OWNER_ONLY_UMASK: Final = 0o177
 """The umask of the process. Only its own account may connect, since a connection can read and change everything."""
 
 NUMBER_BITS: Final = 62
@@ -75,7 +75,7 @@ def address_of(database: Path) -> str:
     return str(database.with_name(database.name + SOCKET_SUFFIX))
 
 
-class Serving:
+class StateMachineServer:
     """Serves one database to one node at a time."""
 
     def __init__(self, database: Path, machine_class: type[ChatStateMachine] = ChatStateMachine) -> None:
@@ -85,7 +85,7 @@ class Serving:
         self.machine: ChatStateMachine | None = None
         self._index = SearchIndex(database)
         self._fixed: dict[int, StateSnapshot | sqlite3.Connection] = {}  # pinned states awaiting ``Look``
-        self._beside = ThreadPoolExecutor(1)
+        self._checkpointer = ThreadPoolExecutor(1)
         self._checkpoint: Future[None] | None = None
 
     def serve(self, connection: socket.socket) -> None:
@@ -106,11 +106,11 @@ class Serving:
 
     def _answer(self, request: Request) -> Answer:
         try:
-            return self._carry_out(request)
+            return self._execute(request)
         except Exception as error:  # re-raised in the node
             return failure(error)
 
-    def _carry_out(self, request: Request) -> Answer:
+    def _execute(self, request: Request) -> Answer:
         if isinstance(request, Release):
             self._close()
             return Done()
@@ -144,7 +144,7 @@ class Serving:
                 number = secrets.randbits(NUMBER_BITS)  # must not collide with a previous process's numbers
                 self._fixed[number] = machine.open_snapshot() if is_snapshot else machine.open_reader()
                 return Fixed(number, machine.applied_index)
-        raise ValueError(f"{type(request).__name__} is out of place")
+        raise ValueError(f"{type(request).__name__} is not valid on this connection")
 
     def _open(self, request: Open) -> Opened:
         if request.version != VERSION:
@@ -171,7 +171,7 @@ class Serving:
         if self._checkpoint is None or self._checkpoint.done():
             if self._checkpoint is not None:
                 self._checkpoint.result()
-            self._checkpoint = self._beside.submit(machine.checkpoint) if machine.needs_checkpoint else None
+            self._checkpoint = self._checkpointer.submit(machine.checkpoint) if machine.needs_checkpoint else None
 
     def _close(self) -> None:
         machine, self.machine, self._checkpoint = self.machine, None, None
@@ -205,12 +205,12 @@ class Serving:
 def listen(database: Path) -> None:
     """Serve connections forever. Raises ``OSError``, or ``StateUnusable`` if another process serves the database."""
     address = address_of(database)
-    os.umask(FOR_THIS_ACCOUNT)
+    os.umask(OWNER_ONLY_UMASK)
     with socket.socket(socket.AF_UNIX) as other:
         if other.connect_ex(address) == 0:
             raise StateUnusable(f"{address} is served by another process: stop that one first")
     Path(address).unlink(missing_ok=True)
-    serving = Serving(database)
+    serving = StateMachineServer(database)
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(address)
         listener.listen()

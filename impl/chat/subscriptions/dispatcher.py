@@ -11,7 +11,7 @@ logins becoming required, a snapshot restore) makes the subscriber fall behind, 
 again. This includes readers that cannot receive now, such as a WebSocket without credits (``Listener.may_have_ended``).
 
 *Limits.* Each message is shared by all queues and encoded once. Only ``RECENT_BYTES`` are kept; a subscriber that needs
-an older message falls behind. Subscribers are woken ``WOKEN_AT_ONCE`` at a time, yielding in between.
+an older message falls behind. Subscribers are woken ``WAKE_BATCH`` at a time, yielding in between.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ EVENT_BYTES: Final = 1024
 TEXT_COPIES: Final = 3
 """Copies of a text in memory: itself, and the encodings that clients get."""
 
-TOLD_AT_ONCE: Final = 32
+DISPATCH_BATCH: Final = 32
 """Changes dispatched per step. Each takes up to 1 ms for 1,000 subscribers to one chat."""
 
-WOKEN_AT_ONCE: Final = 64
+WAKE_BATCH: Final = 64
 """Subscribers woken per step. Writing to one takes about 20 us."""
 
 WATCH_S: Final = 1.0
@@ -54,7 +54,7 @@ WATCH_S: Final = 1.0
 LEADERLESS_S: Final = 3.0
 """Time without a leader after which subscriptions are ended: several elections."""
 
-ASK_AGAIN_S: Final = 3600.0
+SESSION_RECHECK_S: Final = 3600.0
 """Interval at which an idle subscriber's session is checked for expiry."""
 
 
@@ -81,8 +81,8 @@ class Feed:
         self._of_user: dict[int, dict[Listener, None]] = {}  # live subscribers by user
         self._recent: deque[tuple[Live, int]] = deque()  # with their sizes in bytes
         self._recent_bytes = 0
-        self._untold: deque[Change] = deque()
-        self._told_index = 0  # index of the last dispatched entry
+        self._pending: deque[Change] = deque()
+        self._dispatched_index = 0  # index of the last dispatched entry
         self._to_wake: dict[Listener, None] = {}
         self._arrived = trio.Event()
         self._delivered = self._fallen_behind = 0
@@ -153,8 +153,8 @@ class Feed:
                 self.end_all("no-leader")
             quiet = [listener for listener in self._listeners if now - listener.quiet_since >= QUIET_S]
             for listener in quiet:
-                if now - listener.asked_at >= ASK_AGAIN_S:
-                    self._doubt(listener)
+                if now - listener.asked_at >= SESSION_RECHECK_S:
+                    self._reauthorize(listener)
             self.wake(quiet)
 
     # --- changes of the state machine --------------------------------------------------------------------------------
@@ -166,17 +166,17 @@ class Feed:
         if self._machine.needs_sessions != self._needs_sessions:
             self.begin_anew()
         elif changes := self._machine.news.take():
-            self._untold.extend(changes)
+            self._pending.extend(changes)
             self._arrived.set()
 
     def begin_anew(self) -> None:
         """Make all subscribers reread the state, after a snapshot restore or when logins become required."""
         self._needs_sessions = self._machine.needs_sessions
         self._machine.news.take()
-        self._untold.clear()
-        self._told_index = self._machine.applied_index
+        self._pending.clear()
+        self._dispatched_index = self._machine.applied_index
         for listener in self._listeners:
-            self._doubt(listener)
+            self._reauthorize(listener)
         self.wake(self._listeners)
 
     async def run(self) -> None:
@@ -187,34 +187,34 @@ class Feed:
             to_wake, self._to_wake = {**self._to_wake, **dict.fromkeys(self.tell())}, {}
             for number, listener in enumerate(to_wake, 1):
                 listener.wake()
-                if not number % WOKEN_AT_ONCE:
+                if not number % WAKE_BATCH:
                     await trio.lowlevel.checkpoint()
 
     def tell(self) -> Iterable[Listener]:
         """Queue the next changes for live subscribers, and return the subscribers to wake."""
         to_wake: dict[Listener, None] = {}
-        for _ in range(min(len(self._untold), TOLD_AT_ONCE)):
-            change = self._untold.popleft()
-            if change.index > self._told_index:  # else applied again, after a transaction was rolled back
-                self._told_index = change.index
+        for _ in range(min(len(self._pending), DISPATCH_BATCH)):
+            change = self._pending.popleft()
+            if change.index > self._dispatched_index:  # else applied again, after a transaction was rolled back
+                self._dispatched_index = change.index
                 self._tell(change, to_wake)
-        if self._untold:
+        if self._pending:
             self._arrived.set()
         return to_wake
 
     def _tell(self, change: Change, to_wake: dict[Listener, None]) -> None:
         if change.logged_out:
             for listener in [one for one in self._listeners if one.user_id in change.logged_out]:
-                self._doubt(listener)
+                self._reauthorize(listener)
                 to_wake[listener] = None
         self.presence.changed(change)
         for chat_id, user_id in change.joined:
-            for listener in self._concerned(change, [user_id]):
+            for listener in self._affected(change, [user_id]):
                 if listener.only_chat in (0, chat_id):
                     listener.drop(chat_id)
                     self._enter(listener, chat_id)
         left = [
-            (listener, chat_id) for chat_id, user_id in change.left for listener in self._concerned(change, [user_id])
+            (listener, chat_id) for chat_id, user_id in change.left for listener in self._affected(change, [user_id])
         ]
         for listener, chat_id in left:
             listener.drop(chat_id)
@@ -238,7 +238,7 @@ class Feed:
             for listener in [listener for listener in audience if not listener.put(live)]:
                 self.fall_behind(listener)
 
-    def _concerned(self, change: Change, user_ids: list[int]) -> list[Listener]:
+    def _affected(self, change: Change, user_ids: list[int]) -> list[Listener]:
         """Return the live subscribers of these users that have not seen the change."""
         found = [listener for user_id in user_ids for listener in self._of_user.get(user_id, ())]
         return [listener for listener in found if listener.index < change.index]
@@ -257,7 +257,7 @@ class Feed:
 
     def follow(self, listener: Listener, missed: Missed) -> bool:
         """Make a caught-up subscriber live. Return False if it must read again, e.g. after newer changes."""
-        if missed.index < self._told_index or (listener.only_chat and not missed.chats):
+        if missed.index < self._dispatched_index or (listener.only_chat and not missed.chats):
             return False
         listener.is_live, listener.index = True, missed.index
         self._of_user.setdefault(listener.user_id, {})[listener] = None
@@ -265,7 +265,7 @@ class Feed:
             self._enter(listener, chat_id)
         return True
 
-    def _doubt(self, listener: Listener) -> None:
+    def _reauthorize(self, listener: Listener) -> None:
         """Make the state machine recheck a subscriber's authorization."""
         listener.may_have_ended = True
         self.fall_behind(listener)

@@ -30,7 +30,7 @@ ROUND_S: Final = 1.0
 REPEAT_S: Final = 10.0
 """Time after which a node repeats an unchanged report."""
 
-FORGOTTEN_S: Final = 25.0
+REPORT_EXPIRY_S: Final = 25.0
 """Silence after which the report of another node is dropped: two of its messages were lost."""
 
 GRACE_S: Final = 5.0
@@ -45,7 +45,7 @@ MAX_TYPING: Final = 1000
 LARGE_CHAT: Final = 100
 """Larger chats get no presence updates, whose cost is quadratic in the number of members."""
 
-CHATS_AT_ONCE: Final = 100
+CHATS_PER_ROUND: Final = 100
 """Member lookups per round: about 20 ms. Other chats wait for later rounds."""
 
 
@@ -138,18 +138,20 @@ class Presence:
         while True:
             await self._is_wanted.wait()
             now = trio.current_time()
-            self._of_others = {node: heard for node, heard in self._of_others.items() if now - heard.at < FORGOTTEN_S}
+            self._of_others = {
+                node: heard for node, heard in self._of_others.items() if now - heard.at < REPORT_EXPIRY_S
+            }
             if self._audience or any(heard.present.is_wanted for heard in self._of_others.values()):
-                self._tell_others(now)
+                self._broadcast(now)
                 if self._audience:
-                    await self._tell_listeners()
+                    await self._publish()
                 else:
                     self._last, self._to_look_at = {}, {}
                 await trio.sleep(ROUND_S)
             else:
                 self._is_wanted = trio.Event()
 
-    def _tell_others(self, now: float) -> None:
+    def _broadcast(self, now: float) -> None:
         self._seen = {user: until for user, until in self._seen.items() if until > now}
         self._seen.update(dict.fromkeys(self._feed.users(), now + GRACE_S))
         self._typing = {pair: until for pair, until in self._typing.items() if until > now}
@@ -158,7 +160,7 @@ class Presence:
             self._told = _Heard(now, present)
             self.tell(msgspec.msgpack.encode(present))
 
-    async def _tell_listeners(self) -> None:
+    async def _publish(self) -> None:
         known = [self._told.present, *[heard.present for heard in self._of_others.values()]]
         here = frozenset([user_id for one in known for user_id in one.here])
         typing = frozenset([pair for one in known for pair in one.typing])
@@ -166,10 +168,10 @@ class Presence:
             self._may_differ(chat_id for listener in self._audience for chat_id in listener.chats)
         self._may_differ(chat_id for chat_id, _ in typing ^ self._typing_now)
         self._here, self._typing_now = here, typing
-        for chat_id in [*islice(self._to_look_at, CHATS_AT_ONCE)]:
-            await self._tell_of(chat_id, is_new=self._to_look_at.pop(chat_id))
+        for chat_id in [*islice(self._to_look_at, CHATS_PER_ROUND)]:
+            await self._publish_chat(chat_id, is_new=self._to_look_at.pop(chat_id))
 
-    async def _tell_of(self, chat_id: int, *, is_new: bool) -> None:
+    async def _publish_chat(self, chat_id: int, *, is_new: bool) -> None:
         last = self._last.pop(chat_id, None)
         audience = [listener for listener in self._feed.live_in(chat_id) if listener in self._audience]
         if not audience:

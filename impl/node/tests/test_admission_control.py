@@ -19,7 +19,7 @@ from impl.node.writes import Writes
 
 
 def test_what_is_handed_to_the_core_together_is_bounded():
-    waiting = admission_control.BeforeLog()
+    waiting = admission_control.WriteQueue()
     for token in range(5):
         waiting.add(token, b"x" * (admission_control.MAX_GROUP_BYTES // 2), 0.0)
     waiting.withdraw(1)
@@ -32,8 +32,8 @@ def test_what_is_handed_to_the_core_together_is_bounded():
 
 async def test_a_late_write_is_withdrawn_while_others_that_came_with_it_still_wait(autojump_clock):
     """Otherwise it could reach the log after its time, and its outcome would be unknown."""
-    waiting, tokens = admission_control.BeforeLog(), Tokens()
-    leader = SimpleNamespace(before_log=waiting, propose=waiting.add, withdraw=waiting.withdraw)
+    waiting, tokens = admission_control.WriteQueue(), Tokens()
+    leader = SimpleNamespace(write_queue=waiting, propose=waiting.add, withdraw=waiting.withdraw)
     writes = Writes(leader, tokens, application())
     async with trio.open_nursery() as nursery:
         nursery.start_soon(tokens.deadlines.run)
@@ -90,7 +90,7 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
     """It takes 0.4 s for 10 messages, so no more than 60 of 200 are done before others have waited for too long."""
     monkeypatch.setattr(driver, limit, room)
     async with chatting(tmp_path) as chat:
-        chat.leader.raft.applying._is_quick = lambda queries: False
+        chat.leader.raft.applying._can_run_inline = lambda queries: False
         chat.leader.raft.applying._run_blocking = InPlace(0.4)
         nodes = [chat.leader] if asked == "leader" else list(chat.cluster.nodes.values())
         refused_before = chat.leader.statistics().writes.refused
@@ -105,7 +105,7 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
 async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, autojump_clock, monkeypatch):
     monkeypatch.setattr(driver, "MAX_IN_LOG", 10)
     async with chatting(tmp_path) as chat:
-        chat.leader.raft.applying._is_quick = lambda queries: False
+        chat.leader.raft.applying._can_run_inline = lambda queries: False
         chat.leader.raft.applying._run_blocking = InPlace(10.0)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sent_at_once, chat, [chat.leader], 2, 10, alone)

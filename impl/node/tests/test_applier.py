@@ -38,7 +38,7 @@ from impl.node.applier import (
     COMMIT_PERIOD_S,
     MAX_APPLY_ENTRIES,
     MAX_BATCH_DELAY_S,
-    MAX_ENTRIES_AT_ONCE,
+    MAX_INLINE_ENTRIES,
     Applying,
 )
 from impl.node.disk_io import HANGS_AFTER_S, DiskRoom, is_full
@@ -231,12 +231,12 @@ async def test_a_few_entries_are_applied_at_once_and_more_when_the_task_has_its_
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applying.run)
         await trio.testing.wait_all_tasks_blocked()
-        task.applying.take(no_ops(1, MAX_ENTRIES_AT_ONCE))
-        assert len(task.replies) == task.applying.applied_index == MAX_ENTRIES_AT_ONCE
-        task.applying.take(no_ops(MAX_ENTRIES_AT_ONCE + 1, 2 * MAX_ENTRIES_AT_ONCE + 1))
-        assert task.applying.statistics().backlog == MAX_ENTRIES_AT_ONCE + 1
+        task.applying.take(no_ops(1, MAX_INLINE_ENTRIES))
+        assert len(task.replies) == task.applying.applied_index == MAX_INLINE_ENTRIES
+        task.applying.take(no_ops(MAX_INLINE_ENTRIES + 1, 2 * MAX_INLINE_ENTRIES + 1))
+        assert task.applying.statistics().backlog == MAX_INLINE_ENTRIES + 1
         await trio.testing.wait_all_tasks_blocked()
-        assert len(task.replies) == task.applying.applied_index == 2 * MAX_ENTRIES_AT_ONCE + 1
+        assert len(task.replies) == task.applying.applied_index == 2 * MAX_INLINE_ENTRIES + 1
         nursery.cancel_scope.cancel()
 
 
@@ -253,19 +253,19 @@ async def test_entries_that_nobody_waits_for_are_applied_together(autojump_clock
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applying.run)
         await trio.testing.wait_all_tasks_blocked()
-        task.applying.take(log[:1], at_leisure=True)
-        task.applying.take(log[1:2], at_leisure=True)
+        task.applying.take(log[:1], may_delay=True)
+        task.applying.take(log[1:2], may_delay=True)
         assert [await applied_after(0.9 * MAX_BATCH_DELAY_S), await applied_after(0.2 * MAX_BATCH_DELAY_S)] == [0, 2]
-        task.applying.take(log[2:3], at_leisure=True)
+        task.applying.take(log[2:3], may_delay=True)
         assert await task.applying.query(FindUser("ann"), 3)
         assert task.machine.applied_index == 3
-        task.applying.take(log[3:4], at_leisure=True)
+        task.applying.take(log[3:4], may_delay=True)
         task.applying.take(log[4:5])
         assert await applied_after(0) == 5
-        task.applying.take(log[5 : 5 + MAX_APPLY_ENTRIES], at_leisure=True)
+        task.applying.take(log[5 : 5 + MAX_APPLY_ENTRIES], may_delay=True)
         assert await applied_after(0) == 5 + MAX_APPLY_ENTRIES
         assert task.machine.statistics().batches == 4
-        task.applying.take([Entry(6 + MAX_APPLY_ENTRIES, 1, NO_OP, NORMAL)], at_leisure=True)
+        task.applying.take([Entry(6 + MAX_APPLY_ENTRIES, 1, NO_OP, NORMAL)], may_delay=True)
         assert await task.applying.query(FindUser("ann"), 0)
         assert task.machine.applied_index == 6 + MAX_APPLY_ENTRIES, "a stale read ends the wait for a batch"
         nursery.cancel_scope.cancel()
@@ -400,7 +400,7 @@ async def test_a_snapshot_for_which_there_is_no_room_is_restored_once_there_is(a
         machine.apply(no_ops(1, base.index))
 
     monkeypatch.setattr(task.applying, "_restore", restore)
-    monkeypatch.setattr(task.applying, "_tell_restored", restored.append)
+    monkeypatch.setattr(task.applying, "_on_restored", restored.append)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applying.run)
         task.applying.take_snapshot(Base(5, 1))

@@ -9,14 +9,14 @@ import trio
 import trio.testing
 
 from impl.node import futures
-from impl.node.futures import Overtaken, Slots, TimeIsUp, Tokens
+from impl.node.futures import DeadlineExceeded, Overtaken, Slots, Tokens
 
 
 async def ended(waiting):
     """When, and how."""
     try:
         outcome = await waiting.wait()
-    except (Overtaken, TimeIsUp) as error:
+    except (Overtaken, DeadlineExceeded) as error:
         outcome = type(error)
     return trio.current_time(), outcome
 
@@ -49,7 +49,13 @@ async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autoj
                 assert waiting.put(latest, "done")
             assert not waiting.put(latest, "late")
             nursery.cancel_scope.cancel()
-    assert found == {0: (5.0, TimeIsUp), 1: (1.0, TimeIsUp), 2: (2.0, "done"), 3: (3.0, TimeIsUp), 4: (0.0, TimeIsUp)}
+    assert found == {
+        0: (5.0, DeadlineExceeded),
+        1: (1.0, DeadlineExceeded),
+        2: (2.0, "done"),
+        3: (3.0, DeadlineExceeded),
+        4: (0.0, DeadlineExceeded),
+    }
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -64,7 +70,7 @@ async def test_deadlines_are_kept_and_forgotten_whatever_ends_before(seed, autoj
             if answered < deadline:
                 await trio.sleep_until(answered)
                 return
-            if await ended(slot) != (deadline, TimeIsUp):
+            if await ended(slot) != (deadline, DeadlineExceeded):
                 late.append(deadline)
 
     async with trio.open_nursery() as nursery:

@@ -17,7 +17,7 @@ from harness.simulation.disk import SimulatedDisk
 from impl.node import group_commit as persistence_module
 from impl.node.disk_io import RETRY_S, DiskRoom
 from impl.node.group_commit import SYNC_BUCKETS_S, Persistence, merged
-from impl.node.worker_thread import OwnThread, WithoutThread
+from impl.node.worker_thread import InlineWorker, OwnThread
 from impl.raft.events import DiskSpace, Event, Persist, Persisted
 from impl.raft.messages import Base, Configuration, Entry, HardState
 from impl.storage.identity import Identity
@@ -50,7 +50,7 @@ class FullDisk:
         self.disk.capacity_bytes = 0
         self.posted: list[Event] = []
         self.persistence = Persistence(
-            self.wal, WithoutThread(at_once), DiskRoom(self.posted.append), self.posted.append
+            self.wal, InlineWorker(at_once), DiskRoom(self.posted.append), self.posted.append
         )
 
     def recovered(self) -> tuple[HardState, Base | None, int]:
@@ -99,7 +99,7 @@ async def test_a_base_begins_a_frame_of_its_own(autojump_clock):
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     posted: list[Event] = []
-    persistence = Persistence(wal, WithoutThread(at_once), DiskRoom(posted.append), posted.append)
+    persistence = Persistence(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append)
     base = Base(20, 1, Configuration(), 0)
     persistence.take(Persist(1, HardState(1, 1), entries(1, 3, 10)))
     persistence.take(Persist(2, None, (), base))
@@ -119,7 +119,7 @@ async def test_batches_that_pile_up_are_one_frame_without_what_later_ones_replac
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     posted = []
-    persistence = Persistence(wal, WithoutThread(at_once), DiskRoom(posted.append), posted.append)
+    persistence = Persistence(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append)
     replacing = (Entry(2, 2, b"new"), Entry(3, 2, b"new"))
     persistence.take(Persist(1, HardState(2, 3), entries(1, 4, 10)))
     persistence.take(Persist(2, None, replacing))
@@ -157,7 +157,7 @@ async def test_a_frame_holds_what_fits_and_at_least_one_batch(autojump_clock, mo
     wal, _ = Wal.open(SimulatedDisk(), DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     clock_s = iter((0.0, 0.003, 10.0, 10.003, 20.0, 30.0)).__next__
     posted = []
-    persistence = Persistence(wal, WithoutThread(at_once), DiskRoom(posted.append), posted.append, clock_s)
+    persistence = Persistence(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append, clock_s)
     for number, size_bytes in enumerate((10, 10, 10, 40, 10), 1):
         persistence.take(Persist(number, None, entries(number, 1, size_bytes)))
     assert persistence.statistics().waiting_batches == 5
@@ -181,7 +181,7 @@ def test_a_disk_is_full_until_every_writer_has_found_room():
         for writer in ("log", "state machine", "log"):
             room.lacks(writer, full)
         room.found("log")
-        assert (room.is_full, room.is_lacked_by("log"), room.is_lacked_by("state machine")) == (True, False, True)
+        assert (room.is_full, room.is_full_for("log"), room.is_full_for("state machine")) == (True, False, True)
         assert posted == [DiskSpace(True)]
         room.found("state machine")
         room.found("log")
@@ -198,7 +198,7 @@ def test_a_log_that_was_never_written_is_closed_like_any_other():
     disk = SimulatedDisk()
     for _ in range(2):
         wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
-        Persistence(wal, WithoutThread(at_once), DiskRoom(lambda _: None), lambda _: None).close()
+        Persistence(wal, InlineWorker(at_once), DiskRoom(lambda _: None), lambda _: None).close()
 
 
 class HangingFile:

@@ -10,7 +10,7 @@ import trio
 from msgspec import structs
 
 from impl.node.membership import known, peers_of, urls_of
-from impl.node.node import PLACES_LOST
+from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
 from impl.raft.messages import Configuration, Member, TimeoutNow
@@ -26,7 +26,7 @@ async def until_removed(node):
 
 def places_lost(logged):
     """What nodes have said in the log of the loss of their places, in short."""
-    words = {text: place for place, text in PLACES_LOST.items()}
+    words = {text: place for place, text in MEMBERSHIP_LOST_MESSAGES.items()}
     return [words[line["event"]] for line in logged if line["event"] in words]
 
 

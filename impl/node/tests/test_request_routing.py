@@ -39,7 +39,7 @@ class Place:
             5, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, has_effect=False
         )
         self.many = RequestKind(
-            6, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, carry_out_all=self.carry_out_all
+            6, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, execute_batch=self.execute_batch
         )
         kinds = self.alone, self.asking, self.many
         self.requests = Requests(node_id, "run", self.driver, Tokens(), self.send, kinds, GROUP)
@@ -55,12 +55,12 @@ class Place:
         return self.is_connected
 
     async def carry_out(self, request, deadline):
-        (outcome,) = await self.carry_out_all([(request, deadline)])
+        (outcome,) = await self.execute_batch([(request, deadline)])
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
 
-    async def carry_out_all(self, requests):
+    async def execute_batch(self, requests):
         self.done.append((trio.current_time(), requests))
         return [self.answers.pop(0) if self.answers else request.upper() for request, _ in requests]
 
@@ -189,7 +189,7 @@ async def test_requests_of_other_nodes_that_arrive_together_are_carried_out_toge
     [
         (LEADER, 99, b"what", "bad-request", "kind 99 is of another release"),
         (LEADER, 4, b"", "bad-request", "empty"),
-        (FOLLOWER, 4, b"what", "not-leader", "found no leader"),
+        (FOLLOWER, 4, b"what", "not-leader", "is not the leader"),
     ],
 )
 async def test_a_request_that_cannot_be_carried_out_is_refused(asked, kind, body, reason, words):

@@ -177,7 +177,7 @@ async def test_requests_between_nodes_have_the_same_numbers_in_every_release(tmp
             1: ("view", False),
             2: ("change", True),
             3: ("transfer", False),
-            4: ("write_together", True),
+            4: ("write_batch", True),
         }
 
 

@@ -51,7 +51,7 @@ async def test_a_new_group_that_others_can_reach_asks_everybody_to_log_in(tmp_pa
 async def test_the_secret_in_the_file_counts_however_often_it_takes_to_found_the_group(
     tmp_path, autojump_clock, monkeypatch
 ):
-    monkeypatch.setattr(auth_bootstrap, "FOUNDING_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(auth_bootstrap, "BOOTSTRAP_TIMEOUT_S", 0.05)
     async with Reachable(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         with capture_logs() as logs:

@@ -4,8 +4,8 @@ import socket
 import threading
 from contextlib import suppress
 
-from impl.chat.out_of_process.proxy import MachineApart
-from impl.chat.out_of_process.server import Serving
+from impl.chat.out_of_process.proxy import StateMachineProxy
+from impl.chat.out_of_process.server import StateMachineServer
 from impl.chat.state_machine import ChatStateMachine
 
 
@@ -13,7 +13,7 @@ class InThread:
     """Stands for ``impl.chat.out_of_process.proxy.Process``."""
 
     def __init__(self, database, *, is_child=True, machine_class=ChatStateMachine):
-        self.serving = Serving(database, machine_class)
+        self.serving = StateMachineServer(database, machine_class)
         self._connections = []
         self._threads = []
 
@@ -43,7 +43,7 @@ def served(machine):
 
 def opened(process, path, origin=None):
     """The node's side, ready for entries."""
-    machine = MachineApart(path, process)
+    machine = StateMachineProxy(path, process)
     machine.take()
     machine.open(origin or machine.origin)
     return machine

@@ -15,8 +15,8 @@ from contextlib import closing
 import pytest
 
 from impl.chat.out_of_process.protocol import Applied, Ended, Standing
-from impl.chat.out_of_process.proxy import MachineApart, Process
-from impl.chat.out_of_process.server import Serving, address_of, listen
+from impl.chat.out_of_process.proxy import Process, StateMachineProxy
+from impl.chat.out_of_process.server import StateMachineServer, address_of, listen
 from impl.chat.out_of_process.tests.in_thread import InThread, opened
 from impl.chat.state_machine import ChatStateMachine, StateMachineStatistics
 from impl.chat.store.database import StateUnusable
@@ -35,7 +35,7 @@ def replies_to(log):
     return replies
 
 
-class Dies(Serving):
+class Dies(StateMachineServer):
     """Dies at one of its answers: before it does what is asked, or when that is done and nobody has been told."""
 
     answers_left = -1
@@ -150,7 +150,7 @@ class Slow:
 
 @pytest.mark.parametrize(("credit_bytes", "most"), [(0, 1), (20_000, 1), (40_000, 2), (200_000, 13)])
 def test_entries_are_sent_ahead_as_far_as_the_credit_allows(credit_bytes, most, tmp_path):
-    machine = MachineApart(tmp_path / "chat.db", InThread(tmp_path / "chat.db"))
+    machine = StateMachineProxy(tmp_path / "chat.db", InThread(tmp_path / "chat.db"))
     machine._credit_bytes = credit_bytes
     machine._entries = [Entry(index, 1, b"x" * 5_000) for index in range(1, 40)]
     process = Slow(credit_bytes)

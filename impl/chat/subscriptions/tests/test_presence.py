@@ -37,7 +37,7 @@ class Listening:
 
 
 async def test_members_are_told_by_all_nodes(tmp_path, autojump_clock, monkeypatch):
-    for name, seconds in (("FORGOTTEN_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 2.0), ("TYPING_S", 4.0)):
+    for name, seconds in (("REPORT_EXPIRY_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 2.0), ("TYPING_S", 4.0)):
         monkeypatch.setattr(presence, name, seconds)
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
         cluster, ann = chat.cluster, chat.user
@@ -84,9 +84,9 @@ async def test_members_are_told_by_all_nodes(tmp_path, autojump_clock, monkeypat
 
         await listen(2, bob)
         await cluster.crash(2)
-        await trio.sleep(presence.FORGOTTEN_S - presence.REPEAT_S - 1)
+        await trio.sleep(presence.REPORT_EXPIRY_S - presence.REPEAT_S - 1)
         assert of_ann.told[-1] == told([ann, bob])
-        await trio.sleep(presence.FORGOTTEN_S)
+        await trio.sleep(presence.REPORT_EXPIRY_S)
         assert of_ann.told[-1] == told([ann])
 
         await ask(await cluster.leader(), Leave(ann, chat.chat, "t3"))
