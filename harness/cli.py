@@ -45,8 +45,8 @@ if TYPE_CHECKING:
 SEEDS = 1_000_000
 """Upper bound of randomly chosen seeds, which keeps them easy to type."""
 
-Seed = Annotated[int | None, typer.Option("--seed", min=0, help="Decides the faults; drawn and shown if left out.")]
-Bug = Annotated[str, typer.Option("--bug", help=f"Run nodes with a planted bug: {', '.join(DEMONSTRATED)}.")]
+Seed = Annotated[int | None, typer.Option("--seed", min=0, help="Seed of the fault schedule; random by default.")]
+Bug = Annotated[str, typer.Option("--bug", help=f"Run nodes with an injected bug: {', '.join(DEMONSTRATED)}.")]
 Duration = Annotated[
     float,
     typer.Option(
@@ -56,11 +56,11 @@ Duration = Annotated[
         help="Seconds of workload and faults; longer if the machine is busy.",
     ),
 ]
-Nodes = Annotated[int, typer.Option("--nodes", min=1, max=MAX_NODES, help="How many nodes.")]
+Nodes = Annotated[int, typer.Option("--nodes", min=1, max=MAX_NODES, help="Number of nodes.")]
 Trace = Annotated[
-    bool, typer.Option("--trace", help="Nodes write down their steps in traces/, for `telegraft model trace`.")
+    bool, typer.Option("--trace", help="Record the nodes' steps in traces/, for `telegraft model trace`.")
 ]
-NoReport = Annotated[bool, typer.Option("--no-report", help="Write no report.html.")]
+NoReport = Annotated[bool, typer.Option("--no-report", help="Do not write report.html.")]
 RunDir = Annotated[Path, typer.Argument(help="The folder of a run, for example runs/latest.")]
 
 harness_app = typer.Typer(
@@ -121,21 +121,19 @@ def run_command(
         bool,
         typer.Option(
             "--sessions",
-            help="Clients log in, and delete chats and accounts: nothing that has ended may be used or shown.",
+            help="Clients log in and delete chats and accounts; checks that revoked access stays revoked.",
         ),
     ] = False,
     secured: Annotated[
         bool,
-        typer.Option(
-            "--secured", help="--sessions in a group as one puts it on a network: TLS, and no request without a token."
-        ),
+        typer.Option("--secured", help="Like --sessions, with TLS and a token required for every request."),
     ] = False,
-    name: Annotated[str, typer.Option("--name", help="The folder of runs of this kind.")] = "run",
+    name: Annotated[str, typer.Option("--name", help="The subfolder of --out for this run.")] = "run",
     clients: Annotated[int, typer.Option("--clients", min=1, max=MAX_CLIENTS)] = 8,
     chats: Annotated[
-        int, typer.Option("--chats", min=1, max=64, help="How many chats; not used with --system or --state-machine.")
+        int, typer.Option("--chats", min=1, max=64, help="Number of chats; not used with --system or --state-machine.")
     ] = 4,
-    rate: Annotated[float, typer.Option("--rate", min=0.1, max=1000, help="Operations per second and client.")] = 25.0,
+    rate: Annotated[float, typer.Option("--rate", min=0.1, max=1000, help="Operations per second per client.")] = 25.0,
     faults: Annotated[
         str,
         typer.Option(
@@ -150,10 +148,10 @@ def run_command(
         typer.Option("--state-machine", exists=True, dir_okay=False, help="A program for the nodes to replicate."),
     ] = None,
     model: Annotated[
-        str, typer.Option("--model", help="With --state-machine or --system: what clients ask, and what is right.")
+        str, typer.Option("--model", help="With --state-machine or --system: the model to generate and check.")
     ] = "",
     system: Annotated[
-        str, typer.Option("--system", help="Test another system than Telegraft: its name, or an adapter.py of yours.")
+        str, typer.Option("--system", help="The system to test: its name, or the path of an adapter (.py).")
     ] = "",
     option: Annotated[
         list[str] | None, typer.Option("--option", metavar="NAME[=VALUE]", help="An option of the system.")
@@ -163,7 +161,7 @@ def run_command(
         typer.Option("--lose-unsynced", help="A killed node also loses its unsynced writes."),
     ] = False,
     list_systems: Annotated[
-        bool, typer.Option("--list-systems", help="Say which systems can be tested, and what is missing for them.")
+        bool, typer.Option("--list-systems", help="List the available systems and their missing dependencies.")
     ] = False,
     junit: Junit = None,
     markdown: Markdown = None,
@@ -175,22 +173,21 @@ def run_command(
         typer.echo(listed())
         return
     if state_machine is not None and model not in ("", "kv"):
-        raise typer.BadParameter(f"there are no clients for {model!r}: only for kv", param_hint="--model")
+        raise typer.BadParameter(f"invalid model {model!r}; --state-machine supports only kv", param_hint="--model")
     if model not in ("", "chat") and state_machine is None and not system:
         raise typer.BadParameter(
-            f"{model!r} is for the clients of --state-machine or --system: name one of them. A run without them is one "
-            "with Telegraft's chat, which has a model of its own",
+            f"model {model!r} requires --state-machine or --system; the default workload always uses the chat model",
             param_hint="--model",
         )
     if state_machine is not None and (sessions or bug in IN_SESSIONS):
         raise typer.BadParameter(
-            "only clients of the chat log in, not those of a state machine of yours",
+            "sessions require the chat workload and cannot be used with --state-machine",
             param_hint="--sessions" if sessions else "--bug",
         )
     if secured:
         check_secured(alone=not system and state_machine is None)
     if not system and option:
-        raise typer.BadParameter("only systems named with --system have options", param_hint="--option")
+        raise typer.BadParameter("--option requires --system", param_hint="--option")
     wanted = families(faults)
     if lose_unsynced and wanted and "kill" not in wanted:
         raise typer.BadParameter(
@@ -216,7 +213,7 @@ def run_command(
         )
     except ValueError:
         raise typer.BadParameter(
-            f"{name!r} cannot name a folder: use letters, digits, dots, dashes and underscores", param_hint="--name"
+            f"invalid name {name!r}; use letters, digits, dots, dashes and underscores", param_hint="--name"
         ) from None
     if state_machine is not None:
         params = CustomParams(**params.model_dump(), state_machine=str(state_machine.resolve()), model="kv")
@@ -240,11 +237,11 @@ def run_command(
 def new_system_command(
     path: Annotated[Path, typer.Argument(help="The file to write, for example my_service.py.", dir_okay=False)],
 ) -> None:
-    """Write an adapter to fill in, with which the harness tests a service of yours."""
+    """Create an adapter template for testing your own service."""
     from importlib.resources import files
 
     if path.suffix != ".py":
-        raise typer.BadParameter(f"{path} has to end in .py", param_hint="PATH")
+        raise typer.BadParameter(f"{path} must end in .py", param_hint="PATH")
     try:
         with path.open("x", encoding="utf-8") as file:
             file.write((files("harness.systems") / "template.txt").read_text(encoding="utf-8"))
@@ -261,8 +258,7 @@ def new_system_command(
 
 @harness_app.command("replay")
 def replay_command(run_dir: RunDir, json: JsonOption = False, out: Out = RUNS, no_report: NoReport = False) -> None:
-    """Run again what a run folder says: same seed, same faults at the same instants, or the same day. The machine's
-    timing differs."""
+    """Repeat a recorded run with the same seed and fault schedule. Process timing may differ."""
     from harness.run.folder import NotARunFolder, load_params, load_schedule
 
     try:
@@ -275,7 +271,7 @@ def replay_command(run_dir: RunDir, json: JsonOption = False, out: Out = RUNS, n
 
 @harness_app.command("report")
 def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
-    """Write the report.html of a run folder again, from its history and its verdict."""
+    """Regenerate a run's report.html from its history and verdict."""
     from harness.report import ReportError, write_report
 
     try:
@@ -292,12 +288,12 @@ def day_command(
     json: JsonOption = False,
     duration_scale: Annotated[
         float,
-        typer.Option("--duration-scale", min=0.02, max=20.0, help="Of the pauses and of the data; 1 is 200 MB."),
+        typer.Option("--duration-scale", min=0.02, max=20.0, help="Scales pauses and data size; 1 is 200 MB."),
     ] = 1.0,
     out: Out = RUNS,
     no_report: NoReport = False,
 ) -> None:
-    """A scripted day under load: grow, shrink, replace, restart, full and slow disks, 200 MB of snapshot."""
+    """Run a scripted day under load: membership changes, restarts, full and slow disks, a 200 MB snapshot."""
     from harness.chat.day.params import DayParams
 
     params = DayParams(seed=chosen(seed), duration_scale=duration_scale)
@@ -327,7 +323,7 @@ def carry_out(
     import trio
     from rich.console import Console
 
-    from harness.run.display import LivePicture, PlainLines
+    from harness.run.display import LiveDisplay, PlainLines
     from harness.run.runner import run
     from harness.run.summary import headline_text, show
     from harness.systems.registry import SystemUnknown
@@ -335,7 +331,7 @@ def carry_out(
 
     started = time.monotonic()
     words = Console(stderr=True)
-    display = LivePicture(words) if words.is_terminal and not words.is_dumb_terminal else PlainLines(words)
+    display = LiveDisplay(words) if words.is_terminal and not words.is_dumb_terminal else PlainLines(words)
     try:
         outcome = trio.run(lambda: run(params, out, display, kind_of(params), report=report, schedule=schedule))
     except KeyboardInterrupt:
@@ -380,7 +376,7 @@ def known(bug: str) -> str:
         near = difflib.get_close_matches(bug, DEMONSTRATED, n=1)
         hint = f"did you mean {near[0]}? " if near else ""
         listed = "; ".join(f"{name} ({what})" for name, what in DEMONSTRATED.items())
-        raise typer.BadParameter(f"there is no planted bug {bug!r}: {hint}Known are {listed}", param_hint="--bug")
+        raise typer.BadParameter(f"unknown bug {bug!r}; {hint}expected one of {listed}", param_hint="--bug")
     return bug
 
 
@@ -389,9 +385,9 @@ def check_secured(*, alone: bool) -> None:
     from importlib.util import find_spec
 
     if not alone:
-        raise typer.BadParameter("only runs with the chat can be secured", param_hint="--secured")
+        raise typer.BadParameter("--secured requires the chat workload", param_hint="--secured")
     if find_spec("cryptography") is None:
-        words = "certificates are made by a package that is not installed: pip install cryptography"
+        words = "generating certificates requires an optional package: pip install cryptography"
         raise typer.BadParameter(words, param_hint="--secured")
 
 
@@ -404,7 +400,7 @@ def families(text: str) -> tuple[str, ...]:
     strange = [name for name in names if name not in known]
     if strange:
         raise typer.BadParameter(
-            f"there is no fault family {strange[0]!r}: known are {', '.join(known)}, or all or none",
+            f"unknown fault family {strange[0]!r}; expected one of {', '.join(known)}, all, none",
             param_hint="--faults",
         )
     return tuple(name for name in known if name in names)

@@ -18,7 +18,7 @@ class DiskState(msgspec.Struct, frozen=True):
     slow_ms: int = 0  # added to every sync
     hung: bool = False
 
-    def and_also(self, other: DiskState) -> DiskState:
+    def combine(self, other: DiskState) -> DiskState:
         """Combine two states, keeping the longer sync delay."""
         return DiskState(self.full or other.full, max(self.slow_ms, other.slow_ms), self.hung or other.hung)
 
@@ -38,7 +38,7 @@ class DiskControl:
         """The combination of all active faults."""
         state = IN_ORDER
         for held in self._held.values():
-            state = state.and_also(held)
+            state = state.combine(held)
         return state
 
     def hold(self, holder: Hashable, state: DiskState) -> None:

@@ -68,7 +68,7 @@ class PrefixedStream(trio.abc.HalfCloseableStream):
         await self._inner.aclose()
 
 
-class OtherRequests(trio.abc.ReceiveStream):
+class ForwardedRequests(trio.abc.ReceiveStream):
     """A client's request stream with the intercepted requests answered and filtered out."""
 
     def __init__(self, client: trio.abc.HalfCloseableStream, answer_to: AnswerTo) -> None:
@@ -241,7 +241,7 @@ class Link:
     async def _connect_and_pump(self, connection: Connection) -> None:
         sent: trio.abc.ReceiveStream = connection.near
         if self.answer_to is not None:
-            sent = others = OtherRequests(connection.near, self.answer_to)
+            sent = others = ForwardedRequests(connection.near, self.answer_to)
             try:
                 await others.wait()
             except (trio.BrokenResourceError, trio.ClosedResourceError):

@@ -1,13 +1,8 @@
-/* Shows a program a wall clock that the harness can step while the program runs.
+/* LD_PRELOAD library that lets the harness step a running program's wall clock.
 
-Theory of operation
--------------------
-This library stands before the C library's functions that tell the time of day. They add the number of seconds that is
-in a mapped file, which harness/cluster/preload.py changes. As when a real clock is set, the monotonic clock
-runs on.
-
-A wait until a time of day is one for the kernel, which knows nothing of the step: its end is translated when the wait
-begins. So a step neither prolongs nor ends a wait that has begun. */
+It wraps libc's wall-clock functions and adds an offset in seconds from a mapped file, which harness/cluster/preload.py
+updates. The monotonic clock is unaffected. An absolute deadline is translated when a wait begins, so a step neither
+extends nor ends a wait in progress. */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>

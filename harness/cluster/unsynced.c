@@ -1,11 +1,7 @@
-/* Remembers what a program has written to its files and not synced, so that the harness can undo it after a kill.
+/* LD_PRELOAD library that keeps an undo log of unsynced writes, so that a kill can simulate a power failure.
 
-Theory of operation
--------------------
-SIGKILL leaves the page cache intact: what was written is still there, synced or not. A power failure is not as kind. This
-library stands before the C library's functions that write to files and sync them. Before each write it appends the bytes
-that will be overwritten to a journal, and after each sync a note of the part of the journal that is settled by it.
-harness/cluster/unsynced.py undoes the rest.
+It wraps libc's write and sync functions. Before each write it appends the old bytes to a journal, and after each sync
+it records which part of the journal is durable. harness/cluster/unsynced.py rolls back the rest.
 
 A write that is not seen here (by mmap, or within the C library's own buffered files) cannot be lost, so writable shared
 mappings are recorded and the harness gives no verdict. A sync that is not seen would lose synced bytes, so every function
@@ -59,7 +55,7 @@ __attribute__((constructor)) static void begin(void) {
     }
 }
 
-/* A signal handler that writes while its thread has the lock would wait for itself: signals wait. */
+/* A signal handler that writes while its thread has the lock would deadlock, so signals are blocked. */
 static void take(sigset_t *before) {
     sigset_t all;
     sigfillset(&all);
@@ -211,7 +207,7 @@ int fsync(int fd) { return synced(fd, SYS_fsync); }
 
 int fdatasync(int fd) { return synced(fd, SYS_fdatasync); }
 
-/* Of these nobody knows which files they reach: all. */
+/* The files that these calls sync are unknown, so all count as synced. */
 static void all_settled(uint64_t size) {
     struct statx none = {0};
     note(ALL_SYNCED, &none, size);

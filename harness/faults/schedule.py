@@ -29,7 +29,7 @@ LEAD_IN_S = 2.0
 LEAD_OUT_S = 1.0
 """Fault-free time at the end; at most a twentieth of the run."""
 
-BREATH_S = (0.7, 1.8)
+GAP_S = (0.7, 1.8)
 
 FAULT_S = (2.0, 3.5)
 """Duration range of faults that take nodes out of the quorum. A Telegraft election takes a few tenths of a second,
@@ -121,7 +121,7 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
     return Schedule(params.seed, params.duration_s, faults)
 
 
-def undisturbed(duration_s: float) -> tuple[float, float]:
+def fault_interval(duration_s: float) -> tuple[float, float]:
     """Return the start and the end of the interval in which faults may be active, in seconds."""
     return min(LEAD_IN_S, duration_s / 10), duration_s - min(LEAD_OUT_S, duration_s / 20)
 
@@ -130,7 +130,7 @@ def draw_slots(
     rng: random.Random, duration_s: float, fault_s: tuple[float, float] = FAULT_S, wanted: int = 1
 ) -> list[Slot]:
     """Draw non-overlapping slots: at least ``wanted`` if they fit, and always at least one."""
-    begin_s, end_s = undisturbed(duration_s)
+    begin_s, end_s = fault_interval(duration_s)
     slots: list[Slot] = []
     at_s = begin_s
     while True:
@@ -138,9 +138,9 @@ def draw_slots(
         if at_s + length_s > end_s:
             break
         slots.append(Slot(at_s, length_s))
-        at_s += length_s + rng.uniform(*BREATH_S)
+        at_s += length_s + rng.uniform(*GAP_S)
     room_s = end_s - begin_s
-    fitting = min(wanted, int((room_s + BREATH_S[0]) // (fault_s[0] + BREATH_S[0])))
+    fitting = min(wanted, int((room_s + GAP_S[0]) // (fault_s[0] + GAP_S[0])))
     if fitting > max(len(slots), 1):
         return packed_slots(rng, Slot(begin_s, room_s), fault_s, fitting)
     return slots or [Slot(begin_s, max(room_s * 0.8, fault_s[0] if fault_s[0] <= room_s else 0.0))]
@@ -148,7 +148,7 @@ def draw_slots(
 
 def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], count: int) -> list[Slot]:
     """Draw exactly ``count`` slots within ``room``, scaling each fault's and gap's excess over its minimum."""
-    ranges = ([fault_s, BREATH_S] * count)[:-1]
+    ranges = ([fault_s, GAP_S] * count)[:-1]
     extras_s = [rng.uniform(0, high - low) for low, high in ranges]
     scale = min(1.0, (room.duration_s - sum(low for low, _ in ranges)) / sum(extras_s))
     lengths_s = [low + extra_s * scale for (low, _), extra_s in zip(ranges, extras_s, strict=True)]
@@ -205,7 +205,7 @@ def one_per_window(
 ) -> Iterator[Slot]:
     """Split the fault interval into equal windows of about ``window_s`` and yield a random slot in each. Use at least
     ``wanted`` windows if each is then still twice as long as the shortest fault."""
-    begin_s, end_s = undisturbed(duration_s)
+    begin_s, end_s = fault_interval(duration_s)
     room_s = end_s - begin_s
     windows = max(1, int(room_s // window_s), min(wanted, int(room_s // (2 * length_s[0]))))
     width_s = room_s / windows

@@ -58,7 +58,7 @@ def node_logs(run: RecordedRun) -> str:
         logs = log_timestamps.read(run.folder / "nodes") if run.core else {}
     except ValueError as error:
         raise ReportError(f"{error}. Remove the file: the report can do without it.") from error
-    spans = stretches(run)
+    spans = intervals(run)
     found: dict[int, list[Line]] = {}
     for node, growth in sorted(logs.items()):
         path = run.folder / "nodes" / f"{node}.log"
@@ -77,11 +77,11 @@ def node_logs(run: RecordedRun) -> str:
     if hidden:
         words += f" {plural(hidden, 'more line')} of frequent kinds {'is' if hidden == 1 else 'are'} left out."
     return section(
-        "node-logs", "The nodes’ logs at that time", f'<p class="note">{words}</p>{_table(kept, meanwhile(run, spans))}'
+        "node-logs", "The nodes’ logs at that time", f'<p class="note">{words}</p>{_table(kept, events_in(run, spans))}'
     )
 
 
-def stretches(run: RecordedRun) -> list[tuple[int, int]]:
+def intervals(run: RecordedRun) -> list[tuple[int, int]]:
     """Return the sorted, non-overlapping time intervals to show."""
     found: list[tuple[int, int]] = []
     for op in run.core:
@@ -113,13 +113,13 @@ def lines_of(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Line
         cut = 1 if content[:1] == b"\n" else content.find(b"\n") + 1 or len(content)
         offset, content = first - 1 + cut, content[cut:]
     for line in content.splitlines(keepends=True):
-        text = words_of(COLOUR.sub("", line.decode(errors="replace")).expandtabs(4).strip())
+        text = format_line(COLOUR.sub("", line.decode(errors="replace")).expandtabs(4).strip())
         if text:
             yield Line(growth.written_at(offset), offset, text)
         offset += len(line)
 
 
-def words_of(line: str) -> str:
+def format_line(line: str) -> str:
     """Format a JSON log line as its message and its other fields except the time. Return other lines unchanged."""
     try:
         record = json.loads(line) if line.startswith("{") else None
@@ -147,7 +147,7 @@ def chosen(run: RecordedRun, lines: Iterable[Line]) -> list[Line]:
     return sorted(replace(line, alike=times - 1) for times, line in nearest[:LINES])
 
 
-def meanwhile(run: RecordedRun, spans: Sequence[tuple[int, int]]) -> list[tuple[int, str]]:
+def events_in(run: RecordedRun, spans: Sequence[tuple[int, int]]) -> list[tuple[int, str]]:
     """Return the time and description of each operation, fault and leader change in these intervals."""
     found: list[tuple[int, str]] = []
     for op in run.core:

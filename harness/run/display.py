@@ -171,7 +171,7 @@ class PlainLines:
         self._console.print(f"{view.now_s:6.1f} s  {text}", markup=False, highlight=False, soft_wrap=True)
 
 
-class LivePicture:
+class LiveDisplay:
     """A live terminal view of the nodes, the operation counts and the latest faults."""
 
     def __init__(self, console: Console) -> None:

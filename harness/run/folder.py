@@ -152,7 +152,7 @@ def load_params(path: Path) -> RunParams:
         # Older folders of scripted days have ``duration_scale`` but no ``kind``.
         name = values.get("kind", "day" if "duration_scale" in values else "run")
         if name not in KINDS:
-            raise ValueError(f"there is no run of kind {name!r}, known are {', '.join(KINDS)}")
+            raise ValueError(f"unknown run kind {name!r}; expected one of {', '.join(KINDS)}")
         kind: type[RunParams] = resolve_name(KINDS[name])
         return kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
     except (FileNotFoundError, NotADirectoryError):

@@ -110,7 +110,7 @@ class Machine:
             "steal": round(stolen / passed, 3) if passed else 0.0,
             "latest_wake_up_s": round(self.late_s, 3),
         }
-        return found | {"busy": busy_words(found) if slowdown(total) >= BUSY_FROM else ""}
+        return found | {"busy": describe_load(found) if slowdown(total) >= BUSY_FROM else ""}
 
     def _ticks(self) -> tuple[int, int]:
         """Return the total and the stolen ticks, summed over all CPUs."""
@@ -138,7 +138,7 @@ def slowdown(share: Share) -> float:
     return max(1.0, factor)
 
 
-def busy_words(found: dict[str, Any]) -> str:
+def describe_load(found: dict[str, Any]) -> str:
     """Describe the load of a busy machine in one sentence."""
     return (
         f"the machine was busy: the run's work took {found['slowdown']:.1f} times as long as on an idle one "

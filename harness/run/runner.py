@@ -104,7 +104,7 @@ async def run(
         running = kind(params, schedule, folder, recorder, display)
         async with trio.open_nursery() as beside:
             beside.start_soon(running.refresh_display)
-            beside.start_soon(running.heed_signals)
+            beside.start_soon(running.handle_signals)
             beside.start_soon(running.machine.watch)
             await running.live()
             recorder.end()
@@ -380,7 +380,7 @@ class Run(ABC, Generic[C]):
             self.display.refresh(self.view)
             await trio.sleep(REFRESH_S)
 
-    async def heed_signals(self) -> None:
+    async def handle_signals(self) -> None:
         """Cancel the current phase on SIGINT or SIGTERM. On a second signal, also kill the nodes."""
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
             async for _ in signals:

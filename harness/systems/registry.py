@@ -55,8 +55,7 @@ def load(system: str) -> type[System]:
     point = _points().get(system)
     if point is None:
         raise SystemUnknown(
-            f"no system is called {system!r}. Known are {', '.join(names())}; an adapter of your own is named by its "
-            "path, which ends in .py"
+            f"unknown system {system!r}; expected one of {', '.join(names())}, or the path of an adapter (.py)"
         )
     try:
         found = point.load()
@@ -130,9 +129,7 @@ def params_for(
     Each option is ``name`` or ``name=value``. Unless ``chose_faults``, unsupported fault families are dropped.
     """
     if sys.platform != "linux":
-        raise SystemUnusable(
-            "other systems are tested on Linux alone, which tells who is connected with whom", "--system"
-        )
+        raise SystemUnusable("--system requires Linux, to attribute connections to processes", "--system")
     if system.endswith(".py"):
         path = Path(system).resolve()
         if not path.is_file():
@@ -146,13 +143,13 @@ def params_for(
     if model not in adapter.models or model not in MIXES:
         known = ", ".join(name for name in adapter.models if name in MIXES)
         where = f"The adapter's attribute `models` lists those it supports, out of {', '.join(MIXES)}"
-        raise SystemUnusable(f"there are no clients for the model {model!r}: known are {known}. {where}", "--model")
+        raise SystemUnusable(f"unsupported model {model!r}; expected one of {known}. {where}", "--model")
     chosen: dict[str, str] = {}
     for option in options:
         name, _, value = option.partition("=")
         if name not in adapter.options:
             known = "; ".join(f"{known} ({what})" for known, what in adapter.options.items()) or "none"
-            raise SystemUnusable(f"there is no option {name!r}: known are {known}", "--option")
+            raise SystemUnusable(f"unknown option {name!r}; available options: {known}", "--option")
         chosen[name] = value or "true"
     try:
         create(system, model, chosen)

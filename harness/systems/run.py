@@ -34,12 +34,12 @@ from harness.systems.system import Site, System
 from harness.systems.violation_text import contradiction_lines, lost_writes
 from linearizability.explanation import DRAWN_MOST
 
-ASKING_TIMEOUT_S = 5.0
+HEALTH_CHECK_TIMEOUT_S = 5.0
 """Timeout for one health check, which may be slow while the system is unhealthy."""
 
 POLL_S = 0.3
 
-TELLING_S = 5.0
+STATUS_INTERVAL_S = 5.0
 """Minimum interval between status lines while waiting for the system to become healthy."""
 
 LEADER_POLL_S = 0.3
@@ -63,8 +63,8 @@ class SystemWatch(Watch):
         while True:
             found, error = None, None
             with trio.move_on_after(LEADER_TIMEOUT_S * self._time_scale):
-                found, error = await _asked(self._system.leader, self._cluster)
-            self.problem = _told("leader", found, error)
+                found, error = await _query(self._system.leader, self._cluster)
+            self.problem = _describe_call("leader", found, error)
             for node, view in self.views.items():
                 view.answers = self._cluster.nodes[node].state == "up"
                 view.role = "leader" if node == found else ""
@@ -73,7 +73,7 @@ class SystemWatch(Watch):
             await trio.sleep(LEADER_POLL_S * self._time_scale)
 
 
-async def _asked(question: Callable[[dict[int, Site]], Any], cluster: SystemCluster) -> tuple[Any, Exception | None]:
+async def _query(question: Callable[[dict[int, Site]], Any], cluster: SystemCluster) -> tuple[Any, Exception | None]:
     """Call an adapter function and return (result, error). Any error is expected while nodes are down."""
     try:
         return await call_adapter(question, cluster.sites), None
@@ -81,7 +81,7 @@ async def _asked(question: Callable[[dict[int, Site]], Any], cluster: SystemClus
         return None, error
 
 
-def _told(function: str, answer: Any, error: Exception | None) -> str:
+def _describe_call(function: str, answer: Any, error: Exception | None) -> str:
     """Describe the outcome of an adapter call."""
     ended = f"returned {answer!r}" if error is None else f"failed: {describe_error(error)}"
     return f"`{function}` of the adapter {ended}"
@@ -115,7 +115,7 @@ class SystemRun(Run[SystemCluster]):
 
     async def run_clients(self, cluster: SystemCluster, params: RunParams) -> None:
         self.enter("waiting until all nodes work together")
-        if why := await self._missing(cluster, at_start=True):
+        if why := await self._wait_until_healthy(cluster, at_start=True):
             tails = "\n".join(f"node {number}:\n{node.log_tail()}" for number, node in cluster.nodes.items())
             raise SetUpFailed(f"the nodes did not work together{why}; the nodes' logs end:\n{tails}")
         await self._set_up(cluster)
@@ -140,13 +140,13 @@ class SystemRun(Run[SystemCluster]):
             except Exception as error:
                 raise SetUpFailed(f"`set_up` of the adapter failed: {describe_error(error)}") from error
         if setting_up.cancelled_caught:
-            raise SetUpFailed(f"what clients need was not made within {self.system.patience_s:g} s")
+            raise SetUpFailed(f"`set_up` of the adapter did not finish within {self.system.patience_s:g} s")
 
     async def _check_recovery(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
         """Wait for progress and read every key. Without progress, find out whether the data is gone."""
         succeeded = self.recorder.operations_succeeded
         self.enter(f"{'healed; ' if self.params.faults else ''}waiting until all nodes work together")
-        if why := await self._missing(cluster):
+        if why := await self._wait_until_healthy(cluster):
             self.liveness = f"the nodes did not work together again{why}"
         self.liveness = self.liveness or await workload.wait_for_progress()
         self.enter("reading every key through each node")
@@ -176,7 +176,7 @@ class SystemRun(Run[SystemCluster]):
                 "; whether data was lost is not known: `set_up` may delete data, or did not restore service"
             )
 
-    async def _missing(self, cluster: SystemCluster, *, at_start: bool = False) -> str:
+    async def _wait_until_healthy(self, cluster: SystemCluster, *, at_start: bool = False) -> str:
         """Wait until the cluster is healthy and return "", or return why it is not.
 
         Give up early if a node has crashed, or if ``is_whole`` raises ``NotImplementedError`` at the start.
@@ -186,19 +186,19 @@ class SystemRun(Run[SystemCluster]):
         with self.machine.move_on_after(self.system.patience_s):
             while True:
                 answer, error = None, None
-                with trio.move_on_after(ASKING_TIMEOUT_S) as asking:
-                    answer, error = await _asked(self.system.is_whole, cluster)
+                with trio.move_on_after(HEALTH_CHECK_TIMEOUT_S) as asking:
+                    answer, error = await _query(self.system.is_whole, cluster)
                 if answer:
                     return ""
-                said = _told("is_whole", answer, error)
+                said = _describe_call("is_whole", answer, error)
                 if asking.cancelled_caught:
-                    said = f"`is_whole` of the adapter took more than {ASKING_TIMEOUT_S:g} s"
+                    said = f"`is_whole` of the adapter took more than {HEALTH_CHECK_TIMEOUT_S:g} s"
                 if at_start and isinstance(error, NotImplementedError):
                     return f": {said}"
                 ended = [str(number) for number, node in cluster.nodes.items() if node.crashed]
                 if ended:
                     return f": node {' and node '.join(ended)} ended by itself"
-                if said != shown and trio.current_time() - shown_s >= TELLING_S:
+                if said != shown and trio.current_time() - shown_s >= STATUS_INTERVAL_S:
                     shown, shown_s = said, trio.current_time()
                     self._note(f"after {shown_s - began_s:.0f} s: {said}", "")
                 await trio.sleep(POLL_S)
@@ -207,7 +207,7 @@ class SystemRun(Run[SystemCluster]):
     def findings(self, judgement: Judgement) -> Findings:
         found = super().findings(judgement)
         if self.cluster is not None:
-            found.problems += self._leaks(self.cluster, found)
+            found.problems += self._bypass_problems(self.cluster, found)
         if in_vain := never_succeeded(found.operations):
             found.problems += failures(self.folder.history, in_vain)
         if self.params.is_first_look and not found.interrupted:
@@ -223,7 +223,7 @@ class SystemRun(Run[SystemCluster]):
             self._of_violation = {"lost": found.lost, "contradiction": lines}
         return found
 
-    def _leaks(self, cluster: SystemCluster, found: Findings) -> Iterator[str]:
+    def _bypass_problems(self, cluster: SystemCluster, found: Findings) -> Iterator[str]:
         """Describe the traffic that bypassed the proxies."""
         links = cast("SharedProxies", cluster.links)
         advice = "Tell each node the addresses of others from `advertise`, and its own real ports to nobody"

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from harness.faults.schedule import BREATH_S, LEAD_IN_S, LEAD_OUT_S
+from harness.faults.schedule import GAP_S, LEAD_IN_S, LEAD_OUT_S
 from harness.systems import registry
 from impl.runtime.output import crash_guard
 from impl.runtime.shutdown import ending_with_this_process
@@ -26,7 +26,7 @@ from linearizability.explanation import DRAWN_MOST
 ROUNDS = 5
 DURATION_S = 30.0
 
-BESIDE_TWO_FAULTS_S = LEAD_IN_S + BREATH_S[1] + LEAD_OUT_S
+FAULT_FREE_S = LEAD_IN_S + GAP_S[1] + LEAD_OUT_S
 """Fault-free time in a run with two faults: an isolated follower (for stale reads) and a killed leader."""
 
 AS_EXPECTED, WRONG, TOO_LITTLE = 0, 1, 3
@@ -36,16 +36,16 @@ AS_EXPECTED, WRONG, TOO_LITTLE = 0, 1, 3
 def main(arguments: Sequence[str]) -> int:
     """Run all cases, print a Markdown table, and return the exit code. A usage error raises ``SystemExit(2)``."""
     parser = argparse.ArgumentParser(prog="python -m harness.systems.verdicts", description=__doc__)
-    parser.add_argument("systems", nargs="*", help="their names; all that are installed if left out")
+    parser.add_argument("systems", nargs="*", help="system names (default: all installed systems)")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
-    parser.add_argument("--seed", type=int, default=1, help="of the first round")
+    parser.add_argument("--seed", type=int, default=1, help="seed of the first round")
     parser.add_argument(
-        "--duration", type=float, help=f"of each run, in seconds; {DURATION_S:g}, or room for two faults"
+        "--duration", type=float, help=f"seconds per run (default: {DURATION_S:g}, or enough for two faults)"
     )
     parser.add_argument("--out", type=Path, default=Path("runs"))
     given = parser.parse_args(arguments)
     if unknown := set(given.systems) - set(registry.names()):
-        parser.error(f"there is no system {min(unknown)}: known are {', '.join(registry.names())}")
+        parser.error(f"unknown system {min(unknown)}; expected one of {', '.join(registry.names())}")
     statuses = set()
     for name in given.systems:
         if missing := registry.load(name)().missing():
@@ -55,7 +55,7 @@ def main(arguments: Sequence[str]) -> int:
     for name, option in cases(given.systems or registry.names()):
         seeds = range(given.seed, given.seed + given.rounds)
         adapter = registry.load(name)
-        duration_s = given.duration or max(DURATION_S, 2 * adapter.fault_s[1] + BESIDE_TWO_FAULTS_S)
+        duration_s = given.duration or max(DURATION_S, 2 * adapter.fault_s[1] + FAULT_FREE_S)
         records = [one_run(name, option, seed, duration_s, given.out) for seed in seeds]
         expected = adapter.expected.get(option, "")
         statuses.update(status_of(record, expected) for record in records)

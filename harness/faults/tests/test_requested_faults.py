@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 from harness import cli
 from harness.chat.run import ChatRun
 from harness.faults.nemesis import Nemesis
-from harness.faults.schedule import BREATH_S, Schedule, draw_schedule, undisturbed
+from harness.faults.schedule import GAP_S, Schedule, draw_schedule, fault_interval
 from harness.faults.tests.test_nemesis import plan, target
 from harness.faults.tests.test_optional_families import params as system_params
 from harness.recorder import Recorder
@@ -115,8 +115,8 @@ def test_every_family_is_scheduled_where_the_duration_allows(params):
     for seed in range(60):
         faults = draw_schedule(params.model_copy(update={"seed": seed})).faults
         assert {fault.family for fault in faults} == set(params.faults)
-        assert max(fault.end_ms for fault in faults) <= undisturbed(params.duration_s)[1] * 1000 + 1
+        assert max(fault.end_ms for fault in faults) <= fault_interval(params.duration_s)[1] * 1000 + 1
         full = [f for f in faults if f.family in QUORUM and shortest_s <= f.duration_ms / 1000 <= longest_s]
         assert {fault.family for fault in full} == set(params.faults) & set(QUORUM)
         gaps_ms = [later.start_ms - one.end_ms for one, later in itertools.pairwise(full)]
-        assert all(gap_ms < 0 or gap_ms >= BREATH_S[0] * 1000 - 2 for gap_ms in gaps_ms)  # < 0: a nested fault
+        assert all(gap_ms < 0 or gap_ms >= GAP_S[0] * 1000 - 2 for gap_ms in gaps_ms)  # < 0: a nested fault

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from harness.faults.registry import FAMILIES
-from harness.faults.schedule import draw_schedule, undisturbed
+from harness.faults.schedule import draw_schedule, fault_interval
 from harness.run.params import FAMILY_NAMES, RunParams
 
 SEEDS = range(150)
@@ -55,7 +55,7 @@ def test_at_most_two_faults_that_remove_nodes_overlap_and_never_of_one_family() 
 @pytest.mark.parametrize("duration_s", [2.0, 4.0, 10.0, 30.0, 120.0])
 def test_faults_stay_inside_the_disturbed_part_of_the_run(duration_s: float) -> None:
     for seed in range(40):
-        begin_s, end_s = undisturbed(duration_s)
+        begin_s, end_s = fault_interval(duration_s)
         faults = draw_schedule(RunParams(seed=seed, duration_s=duration_s)).faults
         assert faults
         assert all(begin_s * 1000 - 1 <= fault.start_ms and fault.end_ms <= end_s * 1000 + 1 for fault in faults)

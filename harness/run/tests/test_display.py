@@ -13,7 +13,7 @@ import trio.testing
 from rich.console import Console
 
 from harness.recorder import Recorder
-from harness.run.display import FAULT_COLOUR, LivePicture, PlainLines, View
+from harness.run.display import FAULT_COLOUR, LiveDisplay, PlainLines, View
 from harness.run.params import RunParams
 from harness.run.summary import show
 
@@ -109,7 +109,7 @@ async def test_plain_lines_are_plain_and_progress_comes_every_few_seconds(
 
 async def test_a_live_picture_shows_the_run_at_every_stage(autojump_clock: trio.testing.MockClock) -> None:
     console = Console(file=io.StringIO(), width=100, force_terminal=True)
-    picture, seen = LivePicture(console), view()
+    picture, seen = LiveDisplay(console), view()
     picture.phase(seen)
     seen.workload_began = trio.current_time()
     seen.events.append((1.0, "SIGSTOP of node 1", FAULT_COLOUR))
@@ -123,7 +123,7 @@ async def test_a_live_picture_shows_the_run_at_every_stage(autojump_clock: trio.
         assert part in text
 
 
-@pytest.mark.parametrize("kind", [PlainLines, LivePicture])
+@pytest.mark.parametrize("kind", [PlainLines, LiveDisplay])
 def test_the_addresses_for_people_are_printed_once_as_soon_as_there_are_any(kind):
     console = Console(file=io.StringIO(), width=40)
     display, seen = kind(console), view()
@@ -151,7 +151,7 @@ async def test_times_on_the_console_are_those_of_the_history(autojump_clock: tri
     PlainLines(Console(file=stream)).event(seen, "kill -9 of node 2", FAULT_COLOUR)
     assert json.loads(written.getvalue())["time"] / 1e9 == pytest.approx(12)
     assert stream.getvalue() == "  12.0 s  kill -9 of node 2\n"
-    picture = LivePicture(Console(file=stream))
+    picture = LiveDisplay(Console(file=stream))
     picture.close()
     Console(file=stream, width=100).print(picture.picture(seen))
     assert "  12 of 32 s\n" in re.sub(" +\n", "\n", stream.getvalue())
@@ -160,7 +160,7 @@ async def test_times_on_the_console_are_those_of_the_history(autojump_clock: tri
 async def test_progress_never_exceeds_its_total(autojump_clock: trio.testing.MockClock) -> None:
     recorder = Recorder(io.BytesIO(), lanes=2, clock_ns=lambda: round(trio.current_time() * 1e9))
     seen = View(RunParams(seed=3), planned_s=130, recorder=recorder, workload_began=trio.current_time())
-    picture = LivePicture(Console(file=io.StringIO()))
+    picture = LiveDisplay(Console(file=io.StringIO()))
     picture.close()
     for wait_s, progress in ((130, "  130 of 130 s"), (62, "starting  192 s")):
         await trio.sleep(wait_s)

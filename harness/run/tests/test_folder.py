@@ -57,7 +57,7 @@ def test_a_day_comes_back_as_a_day(tmp_path: Path) -> None:
 
 def test_a_run_of_a_kind_that_is_not_known_is_not_taken_for_another(tmp_path: Path) -> None:
     (tmp_path / "params.json").write_text('{"kind": "week", "seed": 1}')
-    with pytest.raises(NotARunFolder, match="no run of kind 'week', known are run, day"):
+    with pytest.raises(NotARunFolder, match="unknown run kind 'week'; expected one of run, day"):
         load_params(tmp_path)
 
 

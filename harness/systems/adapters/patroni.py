@@ -76,7 +76,7 @@ class Patroni(PostgreSQL):
 
     def is_whole(self, sites: Mapping[int, Site]) -> bool:
         for site in sites.values():
-            members = _told(site.bind["status"], "/cluster")["members"]
+            members = _get_json(site.bind["status"], "/cluster")["members"]
             states = sorted(member["state"] for member in members)
             if states != ["running", *["streaming"] * (len(sites) - 1)]:
                 return False
@@ -85,7 +85,7 @@ class Patroni(PostgreSQL):
     def leader(self, sites: Mapping[int, Site]) -> int | None:
         for node, site in sites.items():
             try:
-                _told(site.bind["status"], "/primary")
+                _get_json(site.bind["status"], "/primary")
             except OSError:  # it does not lead, or it is down
                 continue
             return node
@@ -97,7 +97,7 @@ class Patroni(PostgreSQL):
         postgresql.create_tables(sites[leader])
 
     def connect(self, site: Site) -> Any:
-        members = _told(site.advertise["status"], "/cluster")["members"]
+        members = _get_json(site.advertise["status"], "/cluster")["members"]
         leading = [int(member["name"][1:]) for member in members if member["role"] == "leader"]
         if not leading:
             raise NotDone("no node leads")
@@ -129,7 +129,7 @@ def _version() -> str:
     return programs.version(*postgresql.as_its_user(), "sh", "-c", '"$0" --version', programs.find("patroni"))
 
 
-def _told(port: int, path: str) -> Any:
+def _get_json(port: int, path: str) -> Any:
     """Query Patroni's REST API. Raises ``OSError``, including for an error status."""
     with WITHOUT_PROXY.open(f"http://{HOST}:{port}{path}", timeout=STATUS_TIMEOUT_S) as answer:
         return json.load(answer)

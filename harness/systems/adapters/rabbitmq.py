@@ -165,12 +165,12 @@ class RabbitMQ(System):
         async with _opened(SLOW_STATUS_TIMEOUT_S) as http:
             for site in sites.values():
                 (site.directory / MAY_START).touch()
-                await _told(http, site, f"health/checks/port-listener/{site.bind['client']}")
+                await _get_json(http, site, f"health/checks/port-listener/{site.bind['client']}")
             for site in sites.values():
-                nodes = await _told(http, site, "nodes?columns=name,running")
+                nodes = await _get_json(http, site, "nodes?columns=name,running")
                 if sum(node["running"] for node in nodes) != len(sites):
                     return False
-            queues = await _told(http, sites[min(sites)], "queues?columns=online,messages_unacknowledged")
+            queues = await _get_json(http, sites[min(sites)], "queues?columns=online,messages_unacknowledged")
         for queue in queues:
             if len(queue.get("online", ())) != len(sites) or queue.get("messages_unacknowledged") != 0:
                 return False
@@ -186,7 +186,7 @@ class RabbitMQ(System):
 
         async def ask(site: Site) -> None:
             with suppress(httpx2.HTTPError):
-                led.update(queue.get("leader", "") for queue in await _told(http, site, "queues?columns=leader"))
+                led.update(queue.get("leader", "") for queue in await _get_json(http, site, "queues?columns=leader"))
 
         async with _opened() as http, trio.open_nursery() as nursery:
             for site in sites.values():
@@ -245,7 +245,7 @@ class RabbitMQ(System):
             if is_new:
                 return value
         if not self._is_at_rest:
-            raise NotDone("the queue has nothing to give, but messages may come back from broken connections")
+            raise NotDone("the queue is empty, but messages may come back from broken connections")
         return None
 
     def missing(self) -> str:
@@ -267,7 +267,7 @@ def _opened(timeout_s: float = STATUS_TIMEOUT_S) -> httpx2.AsyncClient:
     return httpx2.AsyncClient(timeout=timeout_s, trust_env=False, auth=(USER, USER))
 
 
-async def _told(http: httpx2.AsyncClient, site: Site, what: str) -> Any:
+async def _get_json(http: httpx2.AsyncClient, site: Site, what: str) -> Any:
     """Query a node's management API. Raises ``HTTPError``."""
     answer = await http.get(f"http://{HOST}:{site.bind['status']}/api/{what}")
     answer.raise_for_status()

@@ -107,7 +107,7 @@ class Redis(System):
         connection = _opened(port, TIMEOUT_S)
         if connection.execute_command("ROLE")[0] != "master":
             connection.close()
-            raise NotDone("the node that the sentinel names is no master")
+            raise NotDone("the node reported by the sentinel is not a master")
         connection.node = _node_of(port, site.sites)
         return connection
 

@@ -63,7 +63,7 @@ async def test_a_queue_of_rabbitmq_counts_as_empty_when_no_message_can_come_back
             return [{"online": ["n1", "n2", "n3"], "messages_unacknowledged": unacknowledged[0]}]
         return [{"running": True}] * 3
 
-    monkeypatch.setattr(rabbitmq, "_told", told)
+    monkeypatch.setattr(rabbitmq, "_get_json", told)
     monkeypatch.setattr(rabbitmq, "monotonic", lambda: clock_s[0])
     sites = {node: Site(node, tmp_path, {"client": 1}, {}) for node in (1, 2, 3)}
     assert await system.is_whole(sites)
@@ -83,7 +83,7 @@ async def test_a_node_of_rabbitmq_starts_when_the_one_before_it_serves(monkeypat
             raise httpx2.ConnectError("refused")
         return [{"running": node in serving} for node in sites]
 
-    monkeypatch.setattr(rabbitmq, "_told", told)
+    monkeypatch.setattr(rabbitmq, "_get_json", told)
     sites = {node: Site(node, tmp_path / str(node), {"client": 1}, {}) for node in (1, 2, 3)}
     for site in sites.values():
         site.directory.mkdir()

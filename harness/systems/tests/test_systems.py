@@ -69,10 +69,16 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
 @pytest.mark.parametrize(
     ("system", "model", "options", "faults", "said"),
     [
-        ("nothing", "", [], (), "no system is called 'nothing'. Known are chat"),
+        ("nothing", "", [], (), "unknown system 'nothing'; expected one of chat"),
         ("missing.py", "", [], (), "there is no file missing.py"),
-        (str(SMALL), "queue", [], (), "no clients for the model 'queue': known are register.*`models`"),
-        (str(SMALL), "", ["speed"], (), r"no option 'speed': known are bug \(memory, unsynced, clock or cache\)"),
+        (str(SMALL), "queue", [], (), "unsupported model 'queue'; expected one of register.*`models`"),
+        (
+            str(SMALL),
+            "",
+            ["speed"],
+            (),
+            r"unknown option 'speed'; available options: bug \(memory, unsynced, clock or cache\)",
+        ),
         (str(SMALL), "", [], ("disk-full",), "disk-full needs a node of Telegraft"),
     ],
 )
@@ -84,10 +90,10 @@ def test_what_cannot_be_tested_is_refused_in_words(system, model, options, fault
 @pytest.mark.parametrize(
     ("chosen", "option", "said"),
     [
-        (["--model", "kv"], "--model", "for the clients of --state-machine or --system: name one of them"),
-        (["--model", "chat", "--option", "x"], "--option", "only systems named with --system have options"),
-        (["--state-machine", str(SMALL), "--sessions"], "--sessions", "only clients of the chat log in"),
-        (["--state-machine", str(SMALL), "--bug", "late-log-out"], "--bug", "only clients of the chat log in"),
+        (["--model", "kv"], "--model", "model 'kv' requires --state-machine or --system"),
+        (["--model", "chat", "--option", "x"], "--option", "--option requires --system"),
+        (["--state-machine", str(SMALL), "--sessions"], "--sessions", "sessions require the chat workload"),
+        (["--state-machine", str(SMALL), "--bug", "late-log-out"], "--bug", "sessions require the chat workload"),
         (["--lose-unsynced", "--faults", "pause"], "--lose-unsynced", "lost at a kill"),
         (["--system", str(SMALL), "--trace"], "--trace", "does not record traces"),
         (["--system", str(SMALL), "--lose-unsynced", "--faults", "pause"], "--lose-unsynced", "lost at a kill"),
@@ -298,7 +304,7 @@ async def test_nobody_waits_for_nodes_that_cannot_become_whole(a_run, tmp_path, 
         path.write_text(f"{SMALL.read_text()}\n\n{more}")
         run = a_run(path)
         node = SimpleNamespace(crashed=crashed)
-        return run._missing(SimpleNamespace(sites={}, nodes={1: node}), at_start=True)
+        return run._wait_until_healthy(SimpleNamespace(sites={}, nodes={1: node}), at_start=True)
 
     replaced = "async def is_whole(self, sites):\n    {}\nSmallStore.is_whole = is_whole\n"
     began_s = trio.current_time()
