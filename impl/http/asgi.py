@@ -1,16 +1,9 @@
-"""Answers the requests of a connection by calling an ASGI application.
+"""Adapt HTTP connections to an ASGI application.
 
-Theory of operation
--------------------
-``Call`` is one request. The application runs in the task of the connection, and each piece of its answer is written at
-once: ``send`` returns when the client, or the kernel, has taken the piece. An answer of one piece is written together
-with its head.
-
-*Streams.* An answer may last as long as the client stays. The application need not run for all that time: it hands the
-stream over to a function that sends the rest (``Handover``).
-
-*A client that has left.* ``receive`` reports this, and ``send`` cancels the application. So an application that writes
-without end need not call ``receive`` at the same time.
+The application runs in the connection's task. ``send`` writes each piece of the response immediately, the first
+together with the head. For a long-lived stream, the application can return early and leave the rest to a callback
+(``Handover``). After a disconnect, ``receive`` reports it and ``send`` cancels the application, so an application that
+only writes need not poll ``receive``.
 """
 
 from __future__ import annotations
@@ -39,26 +32,24 @@ HANDOVER = "telegraft.handover"
 
 
 Run = Callable[[ClientStream, bytes], Awaitable[None]]
-"""A function that gets the stream to a client and the head of the answer, which it sends first."""
+"""A callback that takes the client stream and the response head, which it must send first."""
 
 
 class Handover:
-    """Lets an application hand the body of its answer over to another function."""
+    """ASGI extension that lets an application delegate its response body to a callback."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self.run: Run | None = None
-        """Set after ``http.response.start``, and called when the application has returned. The connection ends with
-        it."""
+        """Set after ``http.response.start``. Called once the application returns; the connection then closes."""
 
     def prepare(self) -> str:
-        """To be called before the answer begins. Returns why the server has no room for a stream; empty if it has
-        room."""
+        """Claim a stream slot before the response starts. Return the reason for a refusal, or an empty string."""
         return self._connection.change_to_stream()
 
 
 def responding(app: ASGIApp) -> Respond:
-    """Answers requests by calling the application."""
+    """Return a request handler that calls ``app``."""
 
     async def respond(connection: Connection, head: Head, body: Body) -> None:
         await Call(connection, head, body).run(app)
@@ -67,30 +58,30 @@ def responding(app: ASGIApp) -> Respond:
 
 
 class BadAnswer(Exception):
-    """The application's answer is not valid HTTP."""
+    """The application's response is not valid HTTP."""
 
 
 class Call:
-    """One call of an application."""
+    """The ASGI call for one request."""
 
     def __init__(self, connection: Connection, head: Head, body: Body) -> None:
         self._connection = connection
         self._head = head
         self._body = body
         self._body_taken = False
-        self._malformed = False  # the body
+        self._malformed = False  # whether the request body is malformed
         self._has_left = False
         self._start: Message | None = None
         self._has_begun = False
         self._is_done = False
         self._has_no_body = False
         self._in_chunks = False
-        self._bytes_left: int | None = None  # of the answer, if it states its length
+        self._bytes_left: int | None = None  # of the response, if it has a Content-Length
         self._handover = Handover(connection)
 
     async def run(self, app: ASGIApp) -> None:
-        """Raises ``Malformed`` for a malformed body, and ``trio.BrokenResourceError`` if the client has left or its
-        answer was cut."""
+        """Call the application. Raises ``Malformed`` for a malformed body, and ``trio.BrokenResourceError`` if the
+        client disconnected or the response was cut short."""
         try:
             await app(self._scope(), self._receive, self._send)
         except Exception:
@@ -104,7 +95,7 @@ class Call:
         if self._is_done:
             return
         if self._has_begun or self._has_left:
-            await self._connection.stream.abort()  # the client sees that the answer was cut
+            await self._connection.stream.abort()  # lets the client see that the response is incomplete
             raise trio.BrokenResourceError
         if self._malformed:
             raise Malformed
@@ -130,7 +121,7 @@ class Call:
         }
 
     async def _receive(self) -> Message:
-        """The body, in one piece unless it is large; after it, the message that the client has left."""
+        """Return the body, in one piece unless it is large; after that, wait for a disconnect."""
         try:
             if not self._body_taken:
                 await self._connection.read_body(self._body)
@@ -165,10 +156,10 @@ class Call:
         except trio.BrokenResourceError:
             self._connection.scope.cancel()
         if not self._is_done:
-            await trio.lowlevel.checkpoint()  # an application that writes without end must let other tasks run
+            await trio.lowlevel.checkpoint()  # an application that writes forever must not starve other tasks
 
     async def _begin(self, piece: bytes, more: bool) -> None:
-        """The head of the answer, and the first piece of its body."""
+        """Send the response head and the first piece of the body."""
         if self._start is None:
             raise BadAnswer("a body came before its head")
         status, lines = self._start["status"], []
@@ -191,13 +182,13 @@ class Call:
                 self._in_chunks = True
                 head += b"transfer-encoding: chunked\r\n"
             else:
-                self._connection.is_last = True  # the end of the connection is the end of the answer
+                self._connection.is_last = True  # closing the connection delimits the response
         framed = self._framed(piece, more)
         self._has_begun = True
         await self._connection.stream.send(self._connection.begin_answer(self._head, status, head) + framed)
 
     def _framed(self, piece: bytes, more: bool) -> bytes:
-        """A piece of the body in its transfer encoding. Raises ``BadAnswer``."""
+        """Apply the transfer encoding to a piece of the body. Raises ``BadAnswer``."""
         if self._has_no_body:
             return b""
         if self._in_chunks:

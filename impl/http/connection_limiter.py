@@ -1,18 +1,11 @@
-"""The bound on a server's connections: each takes a place, and an idle one gives its place to a new one.
+"""Limit a server's connections, in total and per client address, evicting idle ones to admit new ones.
 
-Theory of operation
--------------------
-Each connection costs a file descriptor and memory, so a server has a bounded number of places, and one client address
-gets at most a part of them: a client that opens connections without end leaves room for others.
+Each connection takes a slot (``Place``), and is idle while it has no request in progress. When no slot is free, the
+longest-idle connection is closed, as RFC 9112, section 9.5, allows: one from the same address if that address is at its
+limit, otherwise any. A connection that just became idle may have a request in transit, so it is spared for
+``IDLE_MIN_S``. A new connection waits up to ``PATIENCE_S`` and is then rejected.
 
-A connection is *idle* while no request of it is in progress; one whose request has not arrived yet is idle, too. If
-there is no place for a new connection, the one that has been idle for longest is closed: of the same address if that
-address has all it may have, otherwise of any. Clients expect this: HTTP lets a server close an idle connection at any
-time (RFC 9112, section 9.5). One that has just become idle may have its next request on the way, so a new connection
-waits until another has been idle for ``IDLE_MIN_S``, and is refused if that takes longer than ``PATIENCE_S``.
-
-*Streams* are answers that last for as long as the client stays. They have places of their own, more than there are for
-other connections, because they need less: so neither takes the room of the other.
+Streams (open-ended responses) are cheaper and have their own, larger pool, so neither kind can starve the other.
 """
 
 from __future__ import annotations
@@ -22,23 +15,21 @@ from collections import Counter
 import trio
 
 IDLE_MIN_S = 0.5
-"""The time that a connection has to be idle before it is closed for another one: longer than a request takes to
-arrive."""
+"""Minimum idle time before eviction: longer than a request takes to arrive."""
 
 PATIENCE_S = 1.0
-"""The time that a new connection waits for a place before it is refused: meanwhile requests end, and connections become
-idle."""
+"""How long a new connection waits for a slot while other requests finish."""
 
 WAIT_S = 0.1
-"""The pause between two searches for an idle connection."""
+"""Polling interval while waiting for a slot."""
 
 
 class NoPlace(Exception):
-    """There is no place for a new connection; the message says which connections have them."""
+    """No slot is free; the message names the limit that was reached."""
 
 
 class Place:
-    """The place of one connection."""
+    """The slot of one connection."""
 
     def __init__(self, stream: trio.abc.AsyncResource, address: str, places: Places | None = None) -> None:
         self.stream = stream
@@ -49,7 +40,7 @@ class Place:
 
 
 class Places:
-    """``count`` places, of which one client address gets at most ``for_address``; the same for streams."""
+    """A pool of ``count`` connection slots, at most ``for_address`` per address, and a similar pool for streams."""
 
     def __init__(self, count: int, for_address: int, streams: int = 0, streams_for_address: int = 0) -> None:
         self._count = count
@@ -61,21 +52,21 @@ class Places:
         self._taken: dict[Place, None] = {}
         self._addresses: Counter[str] = Counter()
         self.evicted = 0
-        """Idle connections that were closed for others."""
+        """The number of idle connections closed to admit new ones."""
 
     @property
     def most_of_an_address(self) -> int:
-        """Places of the client address that has the most."""
+        """The largest number of connection slots held by one address."""
         return max(self._addresses.values(), default=0)
 
     def fault(self, address: str) -> str:
-        """The reason why there is no free place for a connection from an address; empty if there is one."""
+        """Return why no slot is free for this address, or an empty string if one is."""
         if self._has_all(address):
             return f"The address {address or 'of this client'} has {self._for_address:,} connections open"
         return f"The node has {self._count:,} connections open" if len(self._taken) >= self._count else ""
 
     async def take(self, stream: trio.abc.AsyncResource, address: str) -> Place:
-        """A place for a new connection. Raises ``NoPlace``."""
+        """Acquire a slot for a new connection. Raises ``NoPlace``."""
         with trio.move_on_after(PATIENCE_S):
             while self.fault(address):
                 idle = self._longest_idle(address if self._has_all(address) else None)
@@ -83,7 +74,7 @@ class Places:
                     await self._evict(idle)
                 else:
                     await trio.sleep(WAIT_S)
-        if fault := self.fault(address):  # asked again: the time may have ended while a connection was closed
+        if fault := self.fault(address):  # check again: the timeout may have expired during an eviction
             raise NoPlace(fault)
         place = Place(stream, address, self)
         self._taken[place] = None
@@ -91,8 +82,7 @@ class Places:
         return place
 
     def change_to_stream(self, place: Place) -> str:
-        """Exchange the place of a connection for a place for streams. Returns why there is none; empty if it was
-        exchanged."""
+        """Exchange a connection slot for a stream slot. Return the reason for a refusal, or an empty string."""
         if self._stream_addresses[place.address] >= self._streams_for_address:
             return f"The address {place.address or 'of this client'} has {self._streams_for_address:,} streams open"
         if len(self._streams) >= self._streams_max:
@@ -103,7 +93,7 @@ class Places:
         return ""
 
     def release(self, place: Place) -> None:
-        """The connection has ended. Nothing happens if its place was taken back before."""
+        """Free a slot. Idempotent."""
         for taken, addresses in (self._taken, self._addresses), (self._streams, self._stream_addresses):
             if place in taken:
                 del taken[place]
@@ -118,8 +108,8 @@ class Places:
             await self._evict(idle)
 
     async def close_idle(self, since: float) -> float:
-        """Close the connections that have been idle since then, or for longer. Returns the time at which the next one
-        became idle; now if there is none."""
+        """Close connections idle since ``since`` or earlier. Return when the oldest remaining idle connection became
+        idle, or the current time if there is none."""
         for place in list(self._taken):
             if place.is_idle and place.since <= since:
                 await trio.aclose_forcefully(place.stream)
@@ -130,7 +120,7 @@ class Places:
         return self._addresses[address] >= self._for_address
 
     def _longest_idle(self, address: str | None) -> Place | None:
-        """The place that has been idle for longest, of one address or of all."""
+        """Return the longest-idle slot of ``address``, or of any address if it is None."""
         idle = (place for place in self._taken if place.is_idle and address in (None, place.address))
         return min(idle, key=lambda place: place.since, default=None)
 

@@ -1,10 +1,7 @@
-"""The counters of one HTTP server, read as one frozen record.
+"""Connection and request counters of an HTTP server.
 
-Theory of operation
--------------------
-The server counts connections, and each connection its requests. A request is open from its head to the end of its
-answer; an answer is counted, under its status, when it begins. So ``answers`` lacks open requests, requests whose
-clients left before there was an answer, and requests whose heads could not be read.
+A request is open from its head to the end of its response, and a response is counted when it starts. ``answers``
+therefore omits pending requests, those whose client disconnected first, and those with an unreadable head.
 """
 
 from __future__ import annotations
@@ -17,23 +14,23 @@ import msgspec
 
 
 class HttpStatistics(msgspec.Struct, frozen=True):
-    """One server at one instant; counters since it was made."""
+    """A snapshot of the counters, which are cumulative since the server started."""
 
     open_connections: int  # now
     connections: int  # accepted, without the refused ones
-    refused_connections: int  # without a place: answered 503, or closed without an answer
-    stalled_connections: int  # aborted because the client stopped reading its answer
-    failed_connections: int  # ended by an error of the server's own
+    refused_connections: int  # no free slot: sent a 503, or closed without a response
+    stalled_connections: int  # aborted because the client stopped reading
+    failed_connections: int  # ended by a server error
     open_requests: int  # now
     answers: Mapping[int, int]  # by HTTP status
     evicted_connections: int = 0  # idle ones that were closed to make room for others
-    address_connections: int = 0  # now, of the client address that has the most
-    connections_max: int = 0  # at one time
-    address_connections_max: int = 0  # of one client address
+    address_connections: int = 0  # now, of the client address with the most connections
+    connections_max: int = 0  # the limit on open connections
+    address_connections_max: int = 0  # the limit per client address
 
 
 class Traffic:
-    """The counters of one server; all on trio's thread."""
+    """The mutable counters of one server. Use only from the trio thread."""
 
     def __init__(self) -> None:
         self.open_connections = 0

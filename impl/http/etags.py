@@ -1,13 +1,7 @@
-"""``ETag`` and ``If-None-Match``: a client that polls does not get the same answer twice.
+"""``ETag`` and ``If-None-Match`` support, so that polling clients do not download unchanged responses.
 
-Theory of operation
--------------------
-The tag of an answer is a digest of its body. So it changes whenever the answer does, and an answer 304 (RFC 9110,
-section 15.4.5) is never wrong. The digest is cryptographic: nobody can write a message with which a page would keep its
-tag.
-
-The node still carries out the query, with the consistency that the client asks for. This saves the transfer to the
-client, and the client's work.
+The tag is a cryptographic digest of the body, so a 304 (RFC 9110, section 15.4.5) is never wrong, even for crafted
+messages. The query still runs at the requested consistency; only the transfer and the client's work are saved.
 """
 
 from __future__ import annotations
@@ -20,16 +14,16 @@ DIGEST_BYTES: Final = 12
 """The size of the digest: finding two bodies with the same tag takes 2**48 attempts."""
 
 BODIES_KEPT: Final = 256
-"""Answers whose tag is cached: many clients get the same one."""
+"""Size of the tag cache. Many clients get the same response."""
 
 BODY_KEPT_BYTES: Final = 64 * 1024
-"""The size up to which an answer is kept for this: all of them take 16 MiB at most."""
+"""The largest body that is cached, which limits the cache to 16 MiB."""
 
 IF_NONE_MATCH = b"if-none-match"
 
 
 def etag_of(body: bytes) -> bytes:
-    """The value of ``ETag`` for an answer with this body."""
+    """Return the ``ETag`` value for a response body."""
     return _known_tag(body) if len(body) <= BODY_KEPT_BYTES else _tag(body)
 
 
@@ -41,7 +35,8 @@ _known_tag = lru_cache(BODIES_KEPT)(_tag)
 
 
 def is_known(etag: bytes, if_none_match: bytes) -> bool:
-    """Whether the client has the answer, by the value of ``If-None-Match`` (empty without this header). It is a list of
-    tags, which a compressing proxy may have made weak. No tag has quotation marks inside, so a search for the text
-    finds this one."""
+    """Return whether ``If-None-Match`` (empty if absent) matches ``etag``.
+
+    A substring search suffices, as tags have no inner quotes, and it also matches tags that a proxy has made weak.
+    """
     return etag in if_none_match or if_none_match == b"*"

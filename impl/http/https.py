@@ -1,6 +1,6 @@
-"""HTTPS on the port of a server: TLS for its clients, and an explanation for a client that speaks plain HTTP.
+"""HTTPS for the server, with an explanatory error for clients that use plain HTTP.
 
-The handshake is a part of a connection's first read, so the limits on connections and on idle ones hold for it, too.
+The handshake is part of a connection's first read, so connection limits and idle timeouts cover it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class Https:
         self._faults = Faults("no TLS with a client")
 
     def stream(self, inner: trio.abc.Stream, *, send_timeout_s: float) -> ClientStream:
-        """The stream to a client that has just connected."""
+        """Wrap a newly accepted connection."""
         return _HttpsStream(inner, self, send_timeout_s)
 
     def report(self, fault: ssl.SSLError) -> None:
@@ -51,7 +51,7 @@ class _HttpsStream(ClientStream):
                 return await self._in_clear(data)
             self._has_begun = True
             said = self._decrypt(self._codec, data)
-            if not self._codec.is_ready:  # later, output of TLS is sent with the next answer
+            if not self._codec.is_ready:  # after the handshake, TLS output goes out with the next response
                 with suppress(trio.BrokenResourceError):
                     await super().send(self._codec.to_send())
             if said is not None:
@@ -63,8 +63,7 @@ class _HttpsStream(ClientStream):
         return self._decrypt(self._codec, data) if data and self._codec is not None else data
 
     def _decrypt(self, codec: Codec, data: bytes) -> bytes | None:
-        """The decrypted data; empty if the client has ended the connection, ``None`` if the bytes hold no complete
-        data."""
+        """Return the plaintext, ``b""`` if the connection has ended, or ``None`` if more data is needed."""
         try:
             return codec.decrypt(data) or (b"" if codec.has_ended else None)
         except ssl.SSLError as fault:
@@ -72,7 +71,7 @@ class _HttpsStream(ClientStream):
             return b""
 
     async def _in_clear(self, data: bytes) -> bytes:
-        """The data of a client that begins without TLS, if this is allowed; otherwise the client is refused."""
+        """Return a plaintext client's data if plain HTTP is allowed; otherwise reject the client."""
         self._codec = None
         if self._https.allow_plain:
             return data
@@ -84,7 +83,7 @@ class _HttpsStream(ClientStream):
         await super().send(self._encrypted(data))
 
     async def send_last(self, data: bytes = b"") -> None:
-        if data and not self._has_begun:  # the client is refused before it has said anything
+        if data and not self._has_begun:  # rejected before the handshake
             with trio.move_on_after(LAST_ANSWER_TIMEOUT_S):
                 await self.receive()
         with suppress(trio.BrokenResourceError):

@@ -1,8 +1,7 @@
-"""The application of a node, which a thread imports and builds while the node already serves.
+"""Build the ASGI application in a thread while the node already serves.
 
-Starlette, the models' schemas and the library for metrics are a fifth of what a node has to import, and sending and
-reading messages takes none of them (``impl.api.fast_path``). A request that comes early and needs the application waits
-for it; the event loop does not.
+Starlette, the schemas and the metrics library are a fifth of a node's imports, and ``impl.api.fast_path`` needs none of
+them. Early requests that need the application wait for it without blocking the event loop.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class LateApplication:
-    """An ASGI application that answers once ``build`` has returned."""
+    """An ASGI application that holds requests until ``build`` has returned."""
 
     def __init__(self, make: Callable[[], ASGIApp]) -> None:
         self._make = make
@@ -25,7 +24,7 @@ class LateApplication:
         self._is_built = trio.Event()
 
     async def build(self) -> None:
-        """Make the application. Raises the exceptions of the function that makes it."""
+        """Call ``make`` in a worker thread, propagating its exceptions."""
         self._app = await trio.to_thread.run_sync(self._make)
         self._is_built.set()
 

@@ -1,4 +1,4 @@
-"""Every bound of the HTTP API, with its reason. A request beyond one is refused with a problem that names the bound."""
+"""The limits of the HTTP API and their rationale. A request that exceeds one gets an error that names it."""
 
 from __future__ import annotations
 
@@ -7,12 +7,11 @@ BODY_MAX_BYTES = 64 * 1024
 bytes) takes 48,000 bytes; the rest is room for the JSON around it."""
 
 BATCH_MAX_MESSAGES = 512
-"""Messages in one request. They are proposed at once: the leader's other writes wait until these are encoded, some
-milliseconds."""
+"""Messages per batch request. Encoding them blocks the leader's other writes for a few milliseconds."""
 
 BATCH_MAX_BYTES = 128 * 1024
-"""The size of the body of such a request: 512 messages of 150 characters. Of a larger body the server holds at most
-this and the data of one read at a time: 192 MiB for all connections."""
+"""The body size of a batch request: 512 messages of 150 characters. The server buffers at most this plus one read per
+connection, 192 MiB in total."""
 
 BODY_TIMEOUT_S = 10.0
 """The time from the request's head to the last byte of its body. A slow modem sends 64 KiB in 10 s; a client that sends
@@ -30,36 +29,34 @@ USERNAME_PATTERN = r"^[a-z0-9][a-z0-9._-]*$"
 and each can stand in a URL, a file name and a mention without quoting."""
 
 PASSWORD_MIN_CHARACTERS = 10
-"""The length of a password, in Unicode code points. There are no rules for its characters: such rules make passwords
-worse."""
+"""In Unicode code points. There are no composition rules, because they make passwords worse."""
 
 PASSWORD_MAX_CHARACTERS = 256
-"""Long enough for any phrase and any password manager; the whole of it counts."""
+"""Enough for any passphrase or password manager. Passwords are never truncated."""
 
 LABEL_MAX_CHARACTERS = 100
 """The length of a session's label: the name of a device, or of a program."""
 
 TOKEN_LASTS_MAX_S = 10 * 365 * 24 * 60 * 60
-"""The longest lifetime of a program's token. A token that is made without a lifetime does not end."""
+"""The longest explicit lifetime of an API token. A token created without a lifetime never expires."""
 
 ATTEMPTS_OF_ACCOUNT = (10, 6.0)
-"""Log-ins to one account: ten at once, then one in six seconds. That is 14,400 guesses a day."""
+"""Login rate limit per account: a burst of 10, then one every 6 seconds, or 14,400 guesses a day."""
 
 ATTEMPTS_OF_ADDRESS = (50, 1.0)
-"""Log-ins and registrations of one address, behind which there may be an office: fifty at once, then one a second."""
+"""Login and registration rate limit per address, which an office may share: a burst of 50, then one per second."""
 
 WRITES_AT_ONCE_S = 10.0
-"""A user who was silent may write at once what the rate of its writes allows in this time: a script may begin with
-thousands of messages."""
+"""The burst size of the per-user write rate limit, in seconds' worth of writes. A script may start with thousands."""
 
 NAME_MAX_CHARACTERS = 64
-"""The length of the name that a user shows, in Unicode code points: as long as a username."""
+"""The length of a display name, in Unicode code points: the same as a username."""
 
 ABOUT_MAX_CHARACTERS = 200
-"""The length of a user's text about itself: a line or two. A look-up of 250 users stays below half a megabyte."""
+"""The length of a user's profile text. A lookup of 250 users stays below half a megabyte."""
 
 LINE_PATTERN = r"^[^\x00-\x1f\x7f\x85\u2028\u2029]*$"
-"""One line of text: a name with a line break in it could pass for a message of somebody else."""
+"""A single line of text. A name with a line break could impersonate another user's message."""
 
 CHAT_NAME_MAX_CHARACTERS = 200
 """The length of a chat's name, in Unicode code points: a line of text."""
@@ -72,48 +69,48 @@ PAGE_MAX_ITEMS = 250
 fit one frame between nodes (8 MiB) when a follower passes it on: 250 texts of 4,000 four-byte characters are 4 MB."""
 
 PAGE_DEFAULT_ITEMS = 100
-"""Messages in a page when the client does not say: a screenful or two."""
+"""The default page size: a screenful or two."""
 
 CREDITS_MAX = 1_000_000
-"""Messages that a client may allow at once on a WebSocket: more than it will get in a while."""
+"""The most flow-control credits (messages) that a WebSocket client may grant at once."""
 
 SYNC_WAIT_MAX_S = 30
-"""The time that a request may wait for new messages: common proxies give up a request after 60 s."""
+"""The longest long-poll wait. Common proxies time out after 60 s."""
 
 SEARCH_MAX_CHARACTERS = 200
-"""The length of the text of a search."""
+"""The length of a search query."""
 
 REQUEST_ID_MAX_CHARACTERS = 128
 """The length of a client's ``X-Request-Id``, which every log line of the request has. A longer one is replaced."""
 
 REQUEST_TIMEOUT_S = 4.0
-"""The time that the chat service has to answer one command. It covers several elections, so that a request outlives a
-change of leader, and is shorter than the timeout of common HTTP clients (5 s), so that they see the answer."""
+"""The timeout for one command. It spans several elections, so a request survives a leader change, and is below the 5 s
+timeout of common HTTP clients, so they see the response."""
 
 RETRY_AFTER_S = 1
 """The value of ``Retry-After`` with a 503: the usual upper bound of an election, in whole seconds."""
 
 BODY_DRAIN_MAX_BYTES = 1024 * 1024
-"""The part of a too large body that is read and dropped before the request is refused: a client that still writes when
-its connection is closed sees a reset instead of the refusal. With a larger body the client does see the reset."""
+"""How much of an oversized body is read and discarded. A client that is still sending when the connection closes sees a
+reset instead of the error response."""
 
 MEMBERS_MAX = 32
-"""Members of a group, learners included: five to nine are common."""
+"""Members of a cluster, including learners. Five to nine are common."""
 
 ADDRESS_MAX_CHARACTERS = 300
 """The length of a host:port or a URL: a host name has at most 253 characters."""
 
 ADDRESS_PATTERN = r"^[\x21-\x7e]*$"
-"""Visible ASCII: the URL of the leader is a header of every answer."""
+"""Visible ASCII, because the leader's URL is sent in a header of every response."""
 
 CHANGE_TIMEOUT_S = 10.0
-"""The time for a change of the group, which commits two entries, or for a transfer of leadership to begin."""
+"""The timeout for a membership change, which commits two entries, or for a leadership transfer to start."""
 
 SNAPSHOT_TIMEOUT_S = 60.0
 """The time to take a snapshot: a gigabyte on a moderate disk."""
 
 SNAPSHOT_PIECE_BYTES = 256 * 1024
-"""Bytes of a snapshot that are read and sent at once when it is downloaded."""
+"""The chunk size of a snapshot download."""
 
 MADE_ID_BYTES = 16
-"""The size of an id that the server makes for a request or a transaction without one: 128 random bits never collide."""
+"""The size of server-generated request and transaction ids. 128 random bits make collisions negligible."""

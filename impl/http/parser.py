@@ -1,15 +1,12 @@
-"""A request of HTTP/1.1, read out of bytes: its head, and its body under the bounds of ``impl.http.limits``.
+"""Parse HTTP/1.1 request heads and bodies.
 
-Theory of operation
--------------------
-If two servers on the path of a request disagree about its end, a client can smuggle a second request in the first. So
-this module refuses every ambiguity, even where RFC 9112 lets a server guess: two different lengths, a length beside
-``Transfer-Encoding``, any coding but ``chunked``, a line that ends in a bare CR or LF, a header that continues in the
-next line, a space before a colon. ``test_parsing`` compares it with h11.
+To prevent request smuggling, every ambiguity is rejected, even where RFC 9112 allows leniency: conflicting lengths, a
+length with ``Transfer-Encoding``, any coding but ``chunked``, a bare CR or LF, line folding, and a space before a
+colon. ``test_parser`` compares the results with h11.
 
-h11 itself takes 170 us for a request, this module 5 to 12. httptools takes 7, but it leaves out the body of a request
-that offers to change the protocol, as Java's client does with its first, and then reads that body as a request; and it
-knows a fixed list of methods, where the application answers every other with 405."""
+h11 takes 170 us per request and this module 5 to 12. httptools takes 7, but treats the body of an upgrade request (such
+as the first from Java's client) as the next request, and rejects unknown methods, which should get a 405.
+"""
 
 from __future__ import annotations
 
@@ -19,23 +16,22 @@ from functools import lru_cache
 from impl.http.limits import BATCH_MAX_BYTES
 
 LINE_MAX_BYTES = 1024
-"""The size of a line between the chunks of a body: a number, and extensions that nobody uses."""
+"""The maximum length of a chunk-size or trailer line."""
 
 HEADS_KEPT = 1024
-"""Requests whose parsed headers are cached: a client often sends the same headers again."""
+"""Size of the cache of parsed header blocks. Clients often repeat the same headers."""
 
 KEPT_MAX_BYTES = 1024
-"""The greatest size of headers that are cached together. Parsed, they take up to 16 times as much: 16 MiB in all."""
+"""The largest header block that is cached. Parsing expands it up to 16 times, so the cache takes at most 16 MiB."""
 
 LINES_KEPT = 1024
-"""Single headers that are cached: often only one of them changes, such as the length of a body. With 16 KiB each, these
-take 32 MiB."""
+"""Size of the cache of single header lines, for when only one header changes. At 16 KiB each, it takes 32 MiB."""
 
 TEXT = bytes(code for code in range(256) if code == 0x09 or 0x20 <= code != 0x7F)
 """The bytes that a line may contain. Bytes above ASCII are allowed in values, and have no meaning."""
 
 ONCE = (b"host", b"content-length", b"transfer-encoding")
-"""Headers that say where a request goes or ends: two of a kind contradict each other, except for two equal lengths."""
+"""Routing and framing headers that must not be repeated, except for identical ``Content-Length`` values."""
 
 _TOKEN = rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
 _REQUEST_LINE = re.compile(rb"(" + _TOKEN + rb") ([\x21-\x7e]+) HTTP/1\.([0-9])")
@@ -50,7 +46,7 @@ TLS_HANDSHAKE = b"\x16"
 
 
 class Malformed(Exception):
-    """The bytes are not a request of HTTP/1.1. The message tells the client why."""
+    """The bytes are not a valid HTTP/1.1 request. The message is sent to the client."""
 
     def __init__(self, why: str = "could not read this") -> None:
         super().__init__(f"The node speaks HTTP/1.1 (RFC 9112): {why}.")
@@ -64,10 +60,9 @@ class Fields:
     def __init__(self, lines: bytes, minor_version: int) -> None:
         """Raises ``Malformed``."""
         self.headers = list(map(_header, lines.split(b"\r\n"))) if lines else []
-        """In the order of arrival, with names in lower case and values without surrounding space. Not to be changed:
-        requests with the same headers share this list."""
+        """In order of arrival, with lowercase names and stripped values. Shared between requests; do not modify."""
         self.noted: object = None
-        """The quick way's reading of these headers, cached for the next request with the same ones."""
+        """A cache in which the fast path stores its interpretation of these headers."""
         named = dict(self.headers)
         if len(named) < len(self.headers):
             named = self._combined()
@@ -78,13 +73,13 @@ class Fields:
         if b"transfer-encoding" in named and not minor_version:
             raise Malformed("HTTP/1.0 has no Transfer-Encoding")
         self.length = _length(named)
-        """Bytes of the body; ``None`` for one in chunks."""
+        """The body length in bytes, or ``None`` if it is chunked."""
         wishes = named.get(b"connection", b"").lower()
         self.keeps_alive = b"close" not in wishes if minor_version else b"keep-alive" in wishes
         self.expects_continue = named.get(b"expect", b"").lower() == b"100-continue"
 
     def _combined(self) -> dict[bytes, bytes]:
-        """The headers by name, the values of one name as a list with commas. Drops a length that is repeated."""
+        """Return the headers by name, joining repeated ones with commas. Drops a duplicate ``Content-Length``."""
         named: dict[bytes, bytes] = {}
         headers, self.headers = self.headers, []
         for name, value in headers:
@@ -122,7 +117,7 @@ def _length(named: dict[bytes, bytes]) -> int | None:
 
 
 class Head:
-    """The line and the headers of one request."""
+    """The request line and headers."""
 
     __slots__ = ("method", "target", "minor_version", "fields")
 
@@ -138,19 +133,21 @@ class Head:
         self.fields = (_fields if len(lines) <= KEPT_MAX_BYTES else Fields)(lines, self.minor_version)
 
     def new_body(self) -> Body:
-        """The body of this request, none of which has arrived."""
+        """Return an empty body parser for this request."""
         length = self.fields.length
         return ChunkedBody() if length is None else Body(length)
 
 
 def is_text(data: bytes, line_breaks: int) -> bool:
-    """Whether there is nothing but text and ``line_breaks`` CRLFs: no bare CR or LF, no control character."""
+    """Return whether ``data`` is text with exactly ``line_breaks`` CRLFs and no bare CR, LF or control character."""
     return data.translate(None, TEXT) == b"\r\n" * line_breaks
 
 
 def check_beginning(data: bytes) -> None:
-    """Raises ``Malformed`` if the data cannot be the beginning of a head: a client that speaks another protocol, or
-    uses other line ends, would otherwise wait in vain for an answer."""
+    """Raise ``Malformed`` if ``data`` cannot start a request head.
+
+    Otherwise a client that uses another protocol or other line endings would wait for a response that never comes.
+    """
     if data[:1] == TLS_HANDSHAKE:
         raise Malformed("this port is not encrypted, so write http:// in place of https://")
     begun = data.removesuffix(b"\r")
@@ -159,7 +156,7 @@ def check_beginning(data: bytes) -> None:
 
 
 class Body:
-    """The body of one request while it arrives."""
+    """An incremental parser for a request body of known length."""
 
     __slots__ = ("kept", "seen_bytes", "is_complete", "_left")
 
@@ -193,7 +190,7 @@ class Body:
 
 
 class ChunkedBody(Body):
-    """The body of a request that does not state its length."""
+    """An incremental parser for a chunked request body."""
 
     __slots__ = ("_line", "_read_line")
 
@@ -239,7 +236,7 @@ class ChunkedBody(Body):
         self._read_line = self._size
 
     def _trailer(self, line: bytes) -> None:
-        """Headers after the last chunk: they are dropped, as RFC 9110, section 6.5.1, allows."""
+        """Discard a trailer field, as RFC 9110, section 6.5.1, allows."""
         if not is_text(line, 0):
             raise Malformed
         self.is_complete = not line

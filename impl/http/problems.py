@@ -1,11 +1,7 @@
-"""RFC 9457 problems: the only format in which the HTTP API reports errors.
+"""RFC 9457 problem details, the only error format of the HTTP API.
 
-Theory of operation
--------------------
-Code that finds something wrong raises ``Problem``; ``impl.api.app`` turns it into a response. A ``Kind`` holds status,
-URN and title, and the documentation of the API is generated from it. Only ``detail`` (what to do next, in this case)
-and extension members are written where the error is found. Headers that belong to a status (``HEADERS``) are sent with
-each problem of that status.
+Code raises ``Problem``, and ``impl.api.app`` turns it into a response. A ``Kind`` holds the status, URN and title, from
+which the API documentation is generated. The raising code adds only ``detail`` (what to do next) and extension members.
 """
 
 from __future__ import annotations
@@ -90,16 +86,16 @@ HEADERS: Mapping[int, Mapping[str, str]] = {
     429: {"Retry-After": str(RETRY_AFTER_S)},
     503: {"Retry-After": str(RETRY_AFTER_S)},
 }
-"""The headers of each problem with this status: how a request can identify the caller (RFC 9110, section 15.5.2), which
-protocol to speak, and when to try again. A problem may replace a value."""
+"""Default headers by status: how to authenticate (RFC 9110, section 15.5.2), which protocol to use, and when to retry.
+"""
 
 NO_STORE = "no-store"
 NO_CACHE = {"Cache-Control": NO_STORE}
-"""A header of every answer that does not set it: no cache may store the answer (RFC 9111, section 5.2.2.5)."""
+"""The default for every response: caches must not store it (RFC 9111, section 5.2.2.5)."""
 
 
 class Problem(Exception):
-    """One problem that happened; raised by endpoints, answered by the application."""
+    """An API error, raised by an endpoint and turned into a response by the application."""
 
     def __init__(
         self,
@@ -116,12 +112,12 @@ class Problem(Exception):
         self.headers = {**HEADERS.get(kind.status, {}), **(headers or {})}
 
     def body(self) -> bytes:
-        """The problem as JSON in ASCII: a detail may quote anything that a client sent."""
+        """Return the problem as JSON, escaped to ASCII because ``detail`` may quote arbitrary client input."""
         known = {"type": self.kind.type, "title": self.kind.title, "status": self.kind.status, "detail": self.detail}
         return json.dumps(known | self.members).encode("ascii")
 
     def response(self) -> Response:
-        from starlette.responses import Response  # the quick way writes its answers without it
+        from starlette.responses import Response  # imported lazily: the fast path does not need it
 
         return Response(
             self.body(), status_code=self.kind.status, headers=self.headers, media_type=wire.PROBLEM_MEDIA_TYPE
@@ -129,25 +125,25 @@ class Problem(Exception):
 
 
 def unauthenticated(detail: str) -> Problem:
-    """401 for a request that does not identify the caller, or does so wrongly."""
+    """Return a 401 for missing or invalid credentials."""
     return Problem(UNAUTHENTICATED, detail)
 
 
 def invalid(errors: list[tuple[str, str]]) -> Problem:
-    """422 for fields at fault, each as (name, what is wrong with it)."""
+    """Return a 422 for invalid fields, given as (name, error) pairs."""
     detail = "; ".join(f"{field}: {what}" for field, what in errors)
     return Problem(INVALID_REQUEST, detail, members={"errors": [{"field": f, "detail": what} for f, what in errors]})
 
 
 def unknown_chat(text: str) -> Problem:
-    """404 for a chat id that cannot be one. No ``as_of``, because this is not an answer of the state machine."""
+    """Return a 404 for a malformed chat id. It has no ``as_of``, because the state machine was not consulted."""
     return Problem(
         UNKNOWN_CHAT, f"{text[:64]!r} is no chat id: chat ids are decimal numbers, as POST /v1/chats answers."
     )
 
 
 def no_such_user(text: str) -> Problem:
-    """404 for an id that no user has."""
+    """Return a 404 for an unknown user id."""
     return Problem(
         NO_SUCH_USER,
         f"No user has the id {text[:64]!r}: GET /v1/users?username=... finds the id of a name.",
@@ -155,10 +151,10 @@ def no_such_user(text: str) -> Problem:
 
 
 def no_such_message(text: str) -> Problem:
-    """404 for a text that cannot be a sequence number."""
+    """Return a 404 for a malformed sequence number."""
     return Problem(NO_SUCH_MESSAGE, f"{text[:64]!r} is no sequence number: messages of a chat are counted 1, 2, 3 ...")
 
 
 def no_such_session(text: str) -> Problem:
-    """404 for an id that no session can have."""
+    """Return a 404 for a malformed session id."""
     return Problem(NO_SUCH_SESSION, f"{text[:64]!r} is no id of a session: GET /v1/sessions lists them.")

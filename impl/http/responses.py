@@ -1,4 +1,4 @@
-"""Answers in the format of HTTP/1.1, and the server's own answers."""
+"""Encode HTTP/1.1 responses, including the server's own error responses."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from impl.http.exchange import Answer
 from impl.http.problems import Problem
 
 WITHOUT_BODY = (204, 304)
-"""Statuses of answers that never have a body."""
+"""Status codes whose responses never have a body."""
 
 Headers = tuple[tuple[bytes, bytes], ...]
 """Names in lower case, and values."""
@@ -22,23 +22,23 @@ _PROBLEM_LINES = b"content-type: %b\r\ncache-control: no-store\r\n" % wire.PROBL
 
 
 def encoded(named: Iterable[tuple[str, str]]) -> Headers:
-    """Headers in the format of ASGI."""
+    """Convert headers to ASGI format."""
     return tuple((name.lower().encode("ascii"), value.encode("latin-1")) for name, value in named)
 
 
 def header_lines(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """Headers in the format of HTTP/1.1."""
+    """Encode headers as HTTP/1.1 lines."""
     return b"".join(b"%b: %b\r\n" % header for header in headers)
 
 
 def internal_error() -> Answer:
-    """The answer to a request that ended with an exception."""
+    """Return the 500 response for an unhandled exception."""
     problem = Problem(problems.INTERNAL, "This is a bug of the node; its log says more.")
     return Answer(problem.kind.status, _PROBLEM_LINES, problem.body())
 
 
 def last_answer(problem: Problem) -> bytes:
-    """The whole answer to a client whose connection is then closed."""
+    """Encode a complete error response with ``Connection: close``."""
     status, body = problem.kind.status, problem.body()
     own = header_lines(encoded([*problem.headers.items(), ("Connection", "close")]))
     head = status_line(status) + _PROBLEM_LINES + own + length_line(status, len(body)) + date_line()
@@ -46,7 +46,7 @@ def last_answer(problem: Problem) -> bytes:
 
 
 def length_line(status: int, size_bytes: int) -> bytes:
-    """The header ``Content-Length``; nothing for an answer that never has a body (RFC 9110, section 8.6)."""
+    """Return the ``Content-Length`` line, or nothing for a status without a body (RFC 9110, section 8.6)."""
     return b"" if status in WITHOUT_BODY else b"content-length: %d\r\n" % size_bytes
 
 

@@ -1,15 +1,9 @@
-"""The stream to one client, as the server reads and writes it: no write waits for ever, and it can be cut at any
-moment.
+"""The server's stream to one client, with write timeouts and immediate abort.
 
-Theory of operation
--------------------
-On a socket, an answer is written at once: the kernel nearly always has room for it, and then no deadline is needed and
-no other task gets its turn in between. The rest is written in pieces, each with its own deadline, so that a client has
-to read at a minimum rate, however long the answer is. A read waits for the socket first, since a client sends its next
-request after it has the answer to the last.
-
-These shortcuts do not exist for a stream in memory, nor on Windows, where a socket is not a file. There the stream's
-own methods are used.
+A response is first written directly to the socket, which nearly always succeeds and needs no deadline or task switch.
+Any remainder is sent in pieces with a deadline each, which enforces a minimum read rate. Reads wait for readiness
+first, since the next request rarely arrives before the response is sent. In-memory streams and Windows sockets use the
+ordinary stream methods instead.
 """
 
 from __future__ import annotations
@@ -34,11 +28,11 @@ READ_BYTES = 64 * 1024
 """Bytes that are read at once: a whole request, as a rule."""
 
 LAST_ANSWER_TIMEOUT_S = 1.0
-"""The time that a client has to take its last answer, and to close, if it may still be sending. Closing before would
-reset the connection, and the client might not see the answer."""
+"""How long to wait for the client to read the final response and close. Closing while it still sends would reset the
+connection and could lose the response."""
 
 GONE = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
-"""The exceptions of an operation when the client has left, or the server has closed the connection."""
+"""Exceptions that mean that either side has closed the connection."""
 
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)  # SO_LINGER: on, for 0 s
 
@@ -68,7 +62,7 @@ class ClientStream(trio.abc.AsyncResource):
                 try:
                     return os.read(self._file, READ_BYTES)
                 except BlockingIOError:
-                    pass  # something else than data has made it readable
+                    pass  # spurious wakeup
         except GONE:
             pass
         return b""
@@ -92,7 +86,7 @@ class ClientStream(trio.abc.AsyncResource):
             self._woken.set()
 
     def receive_now(self) -> bytes | None:
-        """As ``receive``, without waiting; ``None`` if nothing has arrived, or if only ``receive`` can tell."""
+        """Like ``receive``, but return ``None`` instead of waiting, and always for a stream without a descriptor."""
         if self._file is None or self._file == -1:
             return None if self._file is None else b""
         try:
@@ -103,7 +97,7 @@ class ClientStream(trio.abc.AsyncResource):
             return b""
 
     async def send(self, data: bytes) -> None:
-        """Raises ``trio.BrokenResourceError`` when the client has left, or takes no piece for ``send_timeout_s``."""
+        """Send ``data``. Raises ``trio.BrokenResourceError`` if the client disconnects or a piece times out."""
         try:
             try:
                 sent = 0 if self._file is None else os.write(self._file, data)
@@ -160,8 +154,7 @@ class ClientStream(trio.abc.AsyncResource):
 
     @cached_property
     def addresses(self) -> tuple[Address | None, Address | None]:
-        """(the client's, the server's), as (host, port); ``None`` for a stream in memory, and for a client that has
-        left."""
+        """The (host, port) of client and server; ``None`` for an in-memory or disconnected stream."""
         if isinstance(self._inner, trio.SocketStream):
             with suppress(OSError):
                 return self._inner.socket.getpeername()[:2], self._inner.socket.getsockname()[:2]

@@ -1,6 +1,6 @@
-"""The format of a token: ``tgs_<session>_<secret>``. Nodes write and read it, and clients find their session in it.
+"""The token format ``tgs_<session>_<secret>``, shared by nodes and clients. The prefix is for secret scanners.
 
-The prefix lets scanners for leaked secrets recognise it. Nothing here imports the web framework.
+Must not import the web framework.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ def token_of(session_id: int, secret: str) -> str:
 
 
 def read_token(token: str) -> tuple[int, str]:
-    """The id of the token's session, and its secret. Raises ``ValueError`` for a text that is no token."""
+    """Return a token's session id and secret. Raises ``ValueError`` if it is malformed."""
     found = _TOKEN.fullmatch(token)
     if found is None:
         raise ValueError("this is no token of a session")

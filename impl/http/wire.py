@@ -1,13 +1,7 @@
-"""The names that both ends of the HTTP API use: headers, problem types, paths. Constants only, importable by clients.
+"""Constants shared by the HTTP server and its clients. Must not import the web framework, to keep clients light.
 
-Theory of operation
--------------------
-A client library has to recognise what the server wrote, so both import the names from here. Nothing in this module
-imports the web framework: the client stays as light as its HTTP library.
-
-A problem (RFC 9457) is recognised by its ``type``, a URN that never changes once published; ``title`` and ``detail``
-are for people and may be reworded. A problem whose members include both ``reason`` and ``as_of`` is a *rejection* by
-the state machine, and these two members are exactly the reply ``Rejected(reason, as_of)``.
+A problem (RFC 9457) is identified by its ``type``, a URN that never changes; ``title`` and ``detail`` may be reworded.
+A problem with both ``reason`` and ``as_of`` is the state machine's reply ``Rejected(reason, as_of)``.
 """
 
 from __future__ import annotations
@@ -18,10 +12,10 @@ USER_HEADER = "Telegraft-User"
 """Request: the id of the calling user, in decimal. Stands in for authentication, see ``impl.api.auth.identity``."""
 
 AUTHENTICATE = f"Bearer, {USER_HEADER}"
-"""The value of ``WWW-Authenticate`` with a 401: how a request can say who is calling."""
+"""The ``WWW-Authenticate`` value of a 401: the supported authentication schemes."""
 
 TXN_HEADER = "Idempotency-Key"
-"""Request: the transaction id of a write whose path has no place for one."""
+"""Request: the transaction id of a write that has none in its path."""
 
 REQUEST_ID_HEADER = "X-Request-Id"
 """Request and response: names one request in the logs of client and server."""
@@ -53,10 +47,10 @@ PROBLEM_MEDIA_TYPE = "application/problem+json"
 PROBLEM_PREFIX = "urn:telegraft:problem:"
 
 NOT_DONE = PROBLEM_PREFIX + "not-done"
-"""503: certainly without effect, now and later; ``reason`` says why."""
+"""503: the request did not and will not take effect; see ``reason``."""
 
 OUTCOME_UNKNOWN = PROBLEM_PREFIX + "outcome-unknown"
-"""504: may have been carried out, or may still be."""
+"""504: the request may have taken effect, or may still do so."""
 
 # --- text and numbers --------------------------------------------------------------------------------------------
 

@@ -1,7 +1,6 @@
-"""Small files that are replaced whole: one line of JSON, for people, and one with its checksum.
+"""Read and atomically replace small files that hold one line of JSON and one line with its checksum.
 
-New content is written to a draft, which is synced and then renamed: after a crash the file has the old content or the
-new one.
+New content is written to a draft (a temporary file), synced and renamed, so a crash leaves the old or the new content.
 """
 
 from __future__ import annotations
@@ -24,14 +23,13 @@ class _FormatOnly(msgspec.Struct, frozen=True):
 
 
 def encode_line(value: msgspec.Struct) -> bytes:
-    """The content of a file that holds ``value``, a struct with a field ``format``."""
+    """Return the file content for ``value``, a struct with a ``format`` field."""
     line = msgspec.json.encode(value)
     return line + b"\n" + _checksum_line(line)
 
 
 def decode_line(file: Path, content: bytes, kind: type[T], what: str, *, oldest: int, newest: int) -> T:
-    """The value in the content of a file. Raises ``FormatTooNew``, ``FormatTooOld``, or ``LogDamaged``, naming
-    ``what``."""
+    """Decode file content. Raises ``FormatTooNew``, ``FormatTooOld``, or ``LogDamaged`` that names ``what``."""
     line, _, checksum_line = content.partition(b"\n")
     if checksum_line != _checksum_line(line):
         raise LogDamaged(file, 0, f"{what} does not match its checksum")
@@ -47,7 +45,7 @@ def decode_line(file: Path, content: bytes, kind: type[T], what: str, *, oldest:
 
 
 def read_if_there(disk: Disk, file: Path) -> bytes | None:
-    """The content of a file; None if there is none. Raises ``StorageFailed``."""
+    """Return the content of a file, or None if it does not exist. Raises ``StorageFailed``."""
     try:
         return disk.read_file(file)
     except FileNotFoundError:
@@ -57,7 +55,7 @@ def read_if_there(disk: Disk, file: Path) -> bytes | None:
 
 
 def replace_file(disk: Disk, file: Path, draft: Path, content: bytes) -> None:
-    """Give a file this content, durably. Raises ``StorageFailed``, or ``DiskFull``, which leaves the file unchanged."""
+    """Replace a file durably. Raises ``StorageFailed``, or ``DiskFull``, which leaves the file unchanged."""
     remove_draft(disk, draft)
     make_draft(disk, draft, content, len(content)).close()
     name_draft(disk, draft, file)

@@ -1,30 +1,22 @@
-"""The format of the log: segment headers, frames and records. Only bytes and values, no files.
+"""Encode and decode the log's segment headers, frames and records. Does no I/O.
 
-Theory of operation
--------------------
-A segment is a header and then frames, back to back, each padded with zeros to a multiple of 8 bytes. Little-endian.
+A segment is a header followed by frames, each zero-padded to a multiple of 8 bytes. Integers are little-endian.
 
     segment header   magic 8s | format u32 | length u32 | crc u32 | zero u32 | body (msgpack array) | padding
     frame            magic 3s | kind u8 | length u32 | sequence u64 | previous crc u32 | crc u32 | body | padding
 
-``length`` is that of the body in bytes, without header and padding. ``sequence`` counts the frames of the whole log
-from 1. Every crc is CRC-32C.
+``length`` is the size of the body without padding. ``sequence`` numbers the frames across all segments.
 
-A frame's crc covers all of the frame but itself, padding included, and starts from a seed made of the identity of the
-log. It has two purposes. A frame is *recognised by itself*: its own bytes show whether it is whole and belongs to this
-log, so frames can be found after a damaged one. And it is *chained*: it contains the crc of the frame before, so a
-whole frame in the wrong place (an old copy, a misdirected write, a lost write in between) does not match its
-predecessor. The first frame of a segment continues from the crc of the segment's header, which in turn holds the crc of
-the last frame of the segment before.
+A frame's CRC covers all its other bytes, including padding, and is seeded with the log's identity. A frame can thus be
+validated on its own, and found after a damaged one. Frames are also chained: each contains its predecessor's CRC, which
+exposes stale copies, misdirected writes and lost writes. A segment's first frame chains to the header, and the header
+to the last frame of the previous segment.
 
-The header also holds the state of the log where the segment begins: hard state, base, index and term of the last
-entry. So a segment can be the first of a log whose older ones have been removed.
+The header stores the log's state at the start of the segment (hard state, base, last index and term), so older segments
+can be removed. It also stores the preallocated, zero-filled size, to distinguish truncation from a torn write.
 
-A segment is allocated before it is used: after its last frame it is filled with zeros. Its header holds the size with
-which it was made, so that a file that was truncated later is not taken for one whose last write was torn.
-
-Later formats keep the first 24 bytes of the segment header and the range that its crc covers, so that any release can
-tell a newer file from a damaged one.
+Future formats must keep the header's first 24 bytes and the range its CRC covers, so that every release can distinguish
+a newer file from a damaged one.
 """
 
 from __future__ import annotations
@@ -72,11 +64,11 @@ assert MAX_BODY_BYTES % ALIGNMENT_BYTES == 0
 
 
 class NotRecognised(ValueError):
-    """The bytes are not a whole frame or header; the message says what is wrong with them."""
+    """The bytes are not a valid frame or header; the message gives the reason."""
 
 
 class OtherFormat(Exception):
-    """The bytes are a whole segment header of format ``version``, which this release does not read."""
+    """The segment header is intact but has format ``version``, which this release cannot read."""
 
     def __init__(self, version: int) -> None:
         super().__init__(f"format {version}")
@@ -94,9 +86,9 @@ class RecordTooLarge(ValueError):
 
 
 class Record(msgspec.Struct, frozen=True, array_like=True):
-    """The content of one append, atomically: first the base, then the hard state, then the entries.
+    """The content of one atomic append, applied in the order base, hard state, entries.
 
-    ``drops``: the log did not hold the entry of the base's index and term, so all of its entries were dropped.
+    ``drops`` is true if the log had no entry with the base's index and term, so all its entries were dropped.
     """
 
     hard_state: HardState | None
@@ -106,7 +98,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SegmentHeader(msgspec.Struct, frozen=True, array_like=True):
-    """The node that the segment belongs to, where in the log it begins, and the state of the log there."""
+    """A segment's owner, its position in the log, and the log's state at that position."""
 
     cluster: str
     node_id: int
@@ -126,7 +118,7 @@ class SegmentHeader(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Frame(NamedTuple):
-    """One frame as found: ``offset`` to ``end`` in the bytes it was read from, padding included."""
+    """A decoded frame, which spans ``offset`` to ``end`` of the input, including padding."""
 
     kind: int
     sequence: int
@@ -145,12 +137,12 @@ _SEGMENT_NAME = re.compile(r"log-(\d{20})\.segment", re.ASCII)
 
 
 def segment_name(first_sequence: int) -> str:
-    """The file name of a segment; names sort as the segments do."""
+    """Return the file name of a segment. Names sort in log order."""
     return f"log-{first_sequence:020d}.segment"
 
 
 def first_sequence_of(name: str) -> int | None:
-    """The first sequence in the name of a segment; None for any other name."""
+    """Return the sequence number in a segment's file name, or None for any other name."""
     match = _SEGMENT_NAME.fullmatch(name)
     return int(match[1]) if match else None
 
@@ -167,7 +159,7 @@ def _padding(size_bytes: int) -> bytes:
 
 
 def encode_segment_header(header: SegmentHeader, *, version: int = FORMAT_VERSION) -> tuple[bytes, int]:
-    """The bytes of a segment header, and the crc from which its first frame continues."""
+    """Return the encoded header and the CRC that the segment's first frame chains to."""
     body = _encoder.encode(header)
     preamble = _SEGMENT_PREAMBLE.pack(SEGMENT_MAGIC, version, len(body))
     padded_body = body + _padding(len(body))
@@ -176,10 +168,7 @@ def encode_segment_header(header: SegmentHeader, *, version: int = FORMAT_VERSIO
 
 
 def decode_segment_header(data: bytes) -> tuple[SegmentHeader, int, int]:
-    """The header at the start of ``data``, its size in bytes, and its crc.
-
-    Raises ``NotRecognised``, or ``OtherFormat`` for a whole header of another release.
-    """
+    """Return the header at the start of ``data``, its size and its CRC. Raises ``NotRecognised``, ``OtherFormat``."""
     if len(data) < SEGMENT_PREAMBLE_BYTES:
         raise NotRecognised("the header is not complete")
     magic, version, length = _SEGMENT_PREAMBLE.unpack_from(data)
@@ -209,17 +198,17 @@ def decode_segment_header(data: bytes) -> tuple[SegmentHeader, int, int]:
 
 
 def frame_seed(identity: Identity) -> int:
-    """The initial value for the checksums of this log, so that frames of another log are not recognised in it."""
+    """Return the CRC seed for this log, which makes frames of other logs invalid in it."""
     return _checksum(_encoder.encode((identity.cluster, identity.node_id, identity.group, identity.incarnation)))
 
 
 def frame_bytes(body_bytes: int) -> int:
-    """The size of the frame for a body of this size, both in bytes."""
+    """Return the size of the frame for a body of the given size."""
     return FRAME_HEADER_BYTES + body_bytes + -body_bytes % ALIGNMENT_BYTES
 
 
 def encode_frame(seed: int, sequence: int, previous_crc: int, body: bytes, *, kind: int = RECORD) -> tuple[bytes, int]:
-    """The bytes of a frame, a multiple of 8, and its crc. Raises ``RecordTooLarge``."""
+    """Return the padded frame and its CRC. Raises ``RecordTooLarge``."""
     if len(body) > MAX_BODY_BYTES:
         raise RecordTooLarge(len(body))
     prefix = _FRAME_PREFIX.pack(FRAME_MAGIC, kind, len(body), sequence, previous_crc)
@@ -229,10 +218,7 @@ def encode_frame(seed: int, sequence: int, previous_crc: int, body: bytes, *, ki
 
 
 def decode_frame(seed: int, data: bytes, offset: int) -> Frame:
-    """The frame at ``offset``, recognised by its own bytes. The caller checks whether it belongs there.
-
-    Raises ``NotRecognised``.
-    """
+    """Decode the frame at ``offset``, without checking its place in the chain. Raises ``NotRecognised``."""
     if len(data) - offset < FRAME_HEADER_BYTES:
         raise NotRecognised("a frame breaks off in its header")
     magic, kind, length, sequence, previous_crc = _FRAME_PREFIX.unpack_from(data, offset)
@@ -246,19 +232,19 @@ def decode_frame(seed: int, data: bytes, offset: int) -> Frame:
         raise NotRecognised("a frame breaks off in its body")
     (crc,) = _CRC.unpack_from(data, offset + _FRAME_PREFIX.size)
     prefix_crc = _checksum(data[offset : offset + _FRAME_PREFIX.size], seed)
-    padded_body = data[body_offset:end]  # the only copy: at recovery all bytes of the log pass here
+    padded_body = data[body_offset:end]  # the only copy; recovery passes every byte of the log through here
     if _checksum(padded_body, prefix_crc) != crc:
         raise NotRecognised("a frame does not match its checksum")
     return Frame(kind, sequence, previous_crc, crc, offset, end, memoryview(padded_body)[:length])
 
 
 def find_frame(seed: int, data: bytes, start: int, first_sequence: int) -> Frame | None:
-    """The first whole frame at or after ``start`` whose sequence is ``first_sequence`` or later.
+    """Return the first valid frame from ``start`` on with a sequence number of at least ``first_sequence``.
 
-    Checks every offset, aligned or not: bytes may have been lost or inserted. Earlier sequences are skipped: the
-    payload of a torn frame may contain old frames of this log.
+    Unaligned offsets are checked too, since bytes may have been lost or inserted. Lower sequence numbers are skipped,
+    since the payload of a torn frame may contain old frames of this log.
     """
-    # This bounds the sequence of a later frame: all frames in between need room.
+    # The frames in between take space, which bounds the sequence number.
     last_sequence = first_sequence + (len(data) - start) // FRAME_HEADER_BYTES
     offset = data.find(FRAME_MAGIC, start)
     while offset != -1:
@@ -279,10 +265,10 @@ def find_frame(seed: int, data: bytes, start: int, first_sequence: int) -> Frame
 def encode_record(
     hard_state: HardState | None, entries: Sequence[Entry], base: Base | None = None, *, drops: bool = False
 ) -> bytes:
-    """The body of a frame of kind ``RECORD``: a ``Record`` as a msgpack array."""
+    """Encode a ``Record`` as a msgpack array, the body of a ``RECORD`` frame."""
     return _encoder.encode((hard_state, entries, base, drops))
 
 
 def decode_record(body: bytes | memoryview) -> Record:
-    """The record in the body of a frame. Raises ``ValueError``."""
+    """Decode the body of a ``RECORD`` frame. Raises ``ValueError``."""
     return _record_decoder.decode(body)

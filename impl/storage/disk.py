@@ -1,24 +1,18 @@
-"""The interface to the disk: a dozen synchronous operations, and what each guarantees about a power loss.
+"""The synchronous disk interface, its durability guarantees, and its implementation on real files.
 
-Theory of operation
--------------------
-Everything that must survive goes through ``Disk`` and ``DiskFile``, which have two implementations: ``RealDisk`` here,
-and a simulated one for tests, which loses writes, tears them, fails and fills up. The guarantees are those of POSIX:
+All persistent data goes through ``Disk`` and ``DiskFile``. Tests substitute a simulated disk that loses and tears
+writes, fails and fills up. All operations block (call them from a worker thread) and raise ``OSError``. As in POSIX:
 
-- written data is durable after ``DiskFile.sync`` has returned; before that, a crash may leave any mixture of old and
-  new;
-- a file's name is durable after ``Disk.sync_directory`` of its directory, whatever was done to the file itself;
-- ``rename`` is atomic: after a crash a name refers to the old file or to the new one;
-- after an error of ``write`` or ``sync`` the state of all bytes since the last successful ``sync`` is unknown, and
-  remains so after a second ``sync`` that succeeds (the kernel may have dropped the dirty pages).
+- Data is durable once ``DiskFile.sync`` returns. Before that, a crash may leave any mix of old and new bytes.
+- A file's name is durable only after ``Disk.sync_directory`` on its directory.
+- ``rename`` is atomic: after a crash, the name refers to the old file or the new one.
+- After a failed ``write`` or ``sync``, all bytes since the last successful ``sync`` are in an unknown state, even if a
+  later ``sync`` succeeds: the kernel may have dropped the dirty pages.
 
-*Memory for the entries of a log.* A log is opened file by file, and its entries stay in memory. The first use of newly
-allocated memory takes as long as reading from a good disk. So the thread that reads ahead makes this first use, while
-its caller decodes the previous file, and the memory of a decoded file is reused for later entries. This needs one heap
-for all threads (``mallopt``; without it the caller takes 1.4 times as long), and the caller must hold each file until
-the next one is read: otherwise the file after that would take the memory that is meant for entries.
-
-All operations block; callers on trio run them in a worker thread. All errors are ``OSError``.
+*Read-ahead.* Touching newly allocated memory is as slow as reading from a fast disk. So a thread reads the next segment
+while the caller decodes the current one, and the memory of decoded segments is reused for entries. This needs one heap
+for all threads (``mallopt``; otherwise opening takes 1.4 times as long). The caller must hold each file's content until
+the next is read, or the following file would take the memory meant for entries.
 """
 
 from __future__ import annotations
@@ -45,7 +39,7 @@ _M_ARENA_MAX = -8
 
 
 class AlreadyLocked(Exception):
-    """Another process has the lock. ``holder`` is the text that it wrote into the file, or empty."""
+    """Another process holds the lock. ``holder`` is the text it wrote into the lock file, if any."""
 
     def __init__(self, path: Path, holder: str) -> None:
         super().__init__(f"{path} is locked{f' by {holder}' if holder else ''}")
@@ -65,9 +59,10 @@ class DiskFile(Protocol):
         ...
 
     def allocate(self, size_bytes: int) -> None:
-        """Fill an empty file with ``size_bytes`` zeros. Later writes within this size need no more room, and their
-        ``sync`` writes only data. Not durable yet. If the disk is full, this call fails, and an unknown part of the
-        zeros is written."""
+        """Fill an empty file with zeros, so that later writes need no more space and ``sync`` writes only data.
+
+        Not durable yet. On a full disk this fails after writing an unknown number of zeros.
+        """
         ...
 
     def sync(self) -> None:
@@ -81,38 +76,37 @@ class DiskFile(Protocol):
 
 class DiskLock(Protocol):
     def release(self) -> None:
-        """Release the lock. The system does so itself when the process ends, however it ends."""
+        """Release the lock. The operating system also releases it when the process ends."""
         ...
 
 
 class Disk(Protocol):
     def list_directory(self, path: Path) -> list[str]:
-        """The names in a directory, sorted. ``FileNotFoundError`` if there is none."""
+        """Return the sorted names in a directory. Raises ``FileNotFoundError``."""
         ...
 
     def make_directory(self, path: Path) -> None:
-        """Make one directory; its parent must exist. ``FileExistsError`` if the name is taken."""
+        """Create a directory whose parent exists. Raises ``FileExistsError``."""
         ...
 
     def read_file(self, path: Path) -> bytes:
-        """The whole content of a file. ``FileNotFoundError`` if there is none."""
+        """Return the content of a file. Raises ``FileNotFoundError``."""
         ...
 
     def read_ahead(self, path: Path) -> None:
-        """A hint: this file is read next by ``read_file``, and not written before. The disk may begin to read it while
-        the caller still works on another one."""
+        """Hint that ``read_file`` will read this file next, with no write before, so it can be prefetched."""
         ...
 
     def read_at(self, path: Path, offset: int, size_bytes: int) -> bytes:
-        """At most ``size_bytes`` from ``offset``: less only at the end of the file. ``FileNotFoundError``."""
+        """Read ``size_bytes`` from ``offset``, fewer only at the end of the file. Raises ``FileNotFoundError``."""
         ...
 
     def file_size(self, path: Path) -> int:
-        """The size of a file in bytes. ``FileNotFoundError`` if there is none."""
+        """Return the size of a file in bytes. Raises ``FileNotFoundError``."""
         ...
 
     def open_file(self, path: Path, *, create: bool = False) -> DiskFile:
-        """Open a file for writing; with ``create`` it must not exist yet (``FileExistsError``), without it must."""
+        """Open an existing file for writing, or with ``create`` a new one (``FileExistsError`` if it exists)."""
         ...
 
     def rename(self, old: Path, new: Path) -> None:
@@ -123,7 +117,7 @@ class Disk(Protocol):
         ...
 
     def remove(self, path: Path) -> None:
-        """Remove a file. ``FileNotFoundError`` if there is none."""
+        """Remove a file. Raises ``FileNotFoundError``."""
         ...
 
     def sync_directory(self, path: Path) -> None:
@@ -131,9 +125,9 @@ class Disk(Protocol):
         ...
 
     def lock(self, path: Path) -> DiskLock:
-        """Take the exclusive lock that this file stands for, making the file if need be. Does not wait.
+        """Lock a file exclusively without waiting, creating it if needed.
 
-        Raises ``AlreadyLocked`` while another process, or another caller in this process, holds it.
+        Raises ``AlreadyLocked`` if another process, or another caller in this one, holds the lock.
         """
         ...
 
@@ -151,10 +145,10 @@ class RealFile:
         os.ftruncate(self._descriptor, size_bytes)
 
     def allocate(self, size_bytes: int) -> None:
-        if hasattr(os, "posix_fallocate"):  # reserves all of the room, or fails before anything is written
+        if hasattr(os, "posix_fallocate"):  # reserves all the space, or fails before anything is written
             os.posix_fallocate(self._descriptor, 0, size_bytes)
-        # Blocks that are only reserved change from "unwritten" to "written" at their first use. This is metadata, which
-        # every fdatasync would have to write. So the zeros are written now.
+        # The first write to a merely reserved block changes metadata, which fdatasync would then have to flush. Writing
+        # the zeros now avoids that.
         for offset in range(0, size_bytes, _ZEROS_BYTES):
             self.write(offset, bytes(min(_ZEROS_BYTES, size_bytes - offset)))
 
@@ -195,10 +189,10 @@ class RealDisk:
         return path.read_bytes() if content is None else content
 
     def read_ahead(self, path: Path) -> None:
-        # POSIX_FADV_WILLNEED would not do: on Linux it takes about as long as the reading itself before it returns.
+        # POSIX_FADV_WILLNEED does not help: on Linux it blocks about as long as the read itself.
         _share_one_heap()
         self._ahead = {}
-        with suppress(OSError):  # ``read_file`` meets the same error
+        with suppress(OSError):  # ``read_file`` will raise the same error
             self._ahead[path] = _ReadAhead(path)
 
     def read_at(self, path: Path, offset: int, size_bytes: int) -> bytes:
@@ -257,18 +251,17 @@ def _share_one_heap() -> None:
 
 
 class _ReadAhead:
-    """A file that is read by a thread of its own, which then ends. Raises ``OSError``."""
+    """Reads one file in a background thread. The constructor raises ``OSError``."""
 
     def __init__(self, path: Path) -> None:
         self._content: bytes | None = None
         self._descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         self._size_bytes = os.fstat(self._descriptor).st_size
         self._thread = Thread(target=self._read, name=f"read ahead {path.name}", daemon=True)
-        self._thread.start()  # returns when that thread lets others run: it has its memory then, and waits for the disk
+        self._thread.start()  # returns once the thread releases the GIL: it has its buffer and waits for the disk
 
     def _read(self) -> None:
-        """Read in a single call: after each call this thread waits for the interpreter lock, which its caller rarely
-        releases."""
+        """Read in one call: after each call this thread must wait for the GIL, which the caller rarely releases."""
         try:
             with suppress(OSError):
                 content = os.read(self._descriptor, self._size_bytes)
@@ -278,6 +271,6 @@ class _ReadAhead:
             os.close(self._descriptor)
 
     def content(self) -> bytes | None:
-        """The content; None if reading failed: ``read_file`` then meets the error."""
+        """Wait for the content. Return None if the read failed; ``read_file`` then repeats it."""
         self._thread.join()
         return self._content

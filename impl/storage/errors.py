@@ -1,9 +1,7 @@
-"""Errors of a data directory. Each message ends with what to do next.
+"""Storage errors, with messages that advise the operator what to do next.
 
-``StorageFailed``: an operation of the disk failed. The process must stop, because after a failed write or fsync the
-content of the disk is unknown until the log has been read again from the start. ``DiskFull`` is temporary: the process
-continues once there is room. All other errors are found at a start: the node does not start, and the directory is not
-changed.
+``StorageFailed`` is fatal: after a failed write or fsync, the disk's content is unknown until the log is reopened.
+``DiskFull`` is temporary. Errors found at startup keep the node from starting and leave the directory unchanged.
 """
 
 from __future__ import annotations
@@ -12,8 +10,7 @@ import errno
 from pathlib import Path
 
 NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
-"""The file system is full, the quota of the account is used up, or the file would pass the largest size that the
-process may write (``ulimit -f``)."""
+"""The errno values for a full file system, an exhausted quota and the file size limit (``ulimit -f``)."""
 
 KEEP_AND_REPLACE = (
     "Nothing was changed. Look with `telegraft doctor`; then restore the directory from an exact copy of this node's "
@@ -24,12 +21,12 @@ KEEP_AND_REPLACE = (
 
 
 def lacks_room(error: BaseException) -> bool:
-    """Whether an operation failed only because there was no room: it succeeds once there is some."""
+    """Return whether an operation failed only for lack of space."""
     return isinstance(error, OSError) and error.errno in NO_ROOM
 
 
 def how_to_make_room(error: OSError) -> str:
-    """An instruction, without a full stop."""
+    """Return advice on freeing space, without a final period."""
     if error.errno == errno.EDQUOT:
         return "free some space, or raise the disk quota of the node's account"
     if error.errno == errno.EFBIG:
@@ -38,14 +35,11 @@ def how_to_make_room(error: OSError) -> str:
 
 
 class StorageError(Exception):
-    """Any error of this package."""
+    """Base class of storage errors."""
 
 
 class StorageFailed(StorageError):
-    """An operation of the disk failed. The log takes no more work; the process must end and start again.
-
-    ``operation`` is a word ("write", "sync", ...), ``file`` the path it was about, ``error`` the system's error.
-    """
+    """A disk ``operation`` ("write", "sync", ...) on ``file`` failed. The process must restart to use the log again."""
 
     def __init__(self, operation: str, file: Path, error: OSError) -> None:
         if lacks_room(error):
@@ -62,10 +56,9 @@ class StorageFailed(StorageError):
 
 
 class DiskFull(StorageError):
-    """There is no room for a frame or the next segment of the log, or for the next piece of a snapshot (``file``).
+    """There is no space for ``needed_bytes`` in ``file``: a frame, a new segment or a snapshot chunk.
 
-    Nothing was written: existing data is unchanged and usable, and the same call works once there is room.
-    ``needed_bytes``: the size that was asked for.
+    Existing data is unchanged and usable, and the call can be retried once there is space.
     """
 
     def __init__(self, file: Path, needed_bytes: int, error: OSError) -> None:
@@ -79,10 +72,9 @@ class DiskFull(StorageError):
 
 
 class LogDamaged(StorageError):
-    """Durable bytes are not those that were written. ``offset`` in bytes from the start of ``file``.
+    """Durable data is corrupt at byte ``offset`` of ``file``.
 
-    ``good_frames`` and ``good_index``: the number of whole frames before the damage, and the index of the last entry in
-    them; None if they were not counted.
+    ``good_frames`` counts the intact frames before the damage and ``good_index`` is their last entry; None if unknown.
     """
 
     def __init__(
@@ -100,7 +92,7 @@ class LogDamaged(StorageError):
 
 
 class EntriesLost(StorageError):
-    """The log ends at entry ``last_index``, before ``applied_index``, up to which the state machine has applied it."""
+    """The log ends at ``last_index``, but the state machine has applied entries up to ``applied_index``."""
 
     def __init__(self, directory: Path, last_index: int, applied_index: int) -> None:
         super().__init__(
@@ -114,7 +106,7 @@ class EntriesLost(StorageError):
 
 
 class SnapshotNeeded(StorageError):
-    """The log begins after entry ``base_index``, and no snapshot holds the state up to there."""
+    """The log starts after ``base_index``, and no snapshot covers the entries before."""
 
     def __init__(self, directory: Path, base_index: int) -> None:
         super().__init__(
@@ -125,15 +117,14 @@ class SnapshotNeeded(StorageError):
 
 
 class SnapshotMissing(StorageError):
-    """The snapshot does not exist, or no longer does, or was damaged and set aside (``why``)."""
+    """The snapshot does not exist, or was quarantined as damaged (see ``why``)."""
 
     def __init__(self, file: Path, why: str = "") -> None:
         super().__init__(f"there is no snapshot {file} (any more){f': {why}' if why else ''}")
 
 
 class SnapshotDamaged(StorageError):
-    """The content of a snapshot is not what was written. ``offset``, in bytes from the start of ``file``, is that of
-    the first damaged block (or header, or footer); ``problem`` names it."""
+    """A snapshot is corrupt. ``offset`` is the position of the first damaged header, block or footer in ``file``."""
 
     def __init__(self, file: Path, offset: int, problem: str) -> None:
         super().__init__(
@@ -157,7 +148,7 @@ class NotFormatted(StorageError):
 
 
 class SetAsideCutShort(NotFormatted):
-    """The former content of the directory is in ``folder``, and the directory was not formatted again."""
+    """A quarantine was interrupted: the files were moved to ``folder``, but the directory was not reformatted."""
 
     def __init__(self, directory: Path, folder: Path) -> None:
         StorageError.__init__(
@@ -170,7 +161,7 @@ class SetAsideCutShort(NotFormatted):
 
 
 class RemainsOfANode(StorageError):
-    """A node has run here. Its log and its identity are gone, and the files ``names`` are left."""
+    """The log and the identity file are missing, but the files ``names`` show that a node has run here."""
 
     def __init__(self, directory: Path, names: list[str]) -> None:
         super().__init__(
@@ -226,7 +217,7 @@ class WrongIdentity(StorageError):
 
 
 class DirectoryInUse(StorageError):
-    """Another process works in the directory: ``holder``, if it is known."""
+    """Another process (``holder``, if known) has locked the directory."""
 
     def __init__(self, directory: Path, holder: str) -> None:
         super().__init__(
@@ -236,9 +227,9 @@ class DirectoryInUse(StorageError):
 
 
 class disk_operation:
-    """Turn an ``OSError`` of the enclosed disk operation into ``StorageFailed``, which names operation and file.
+    """Context manager that converts ``OSError`` to ``StorageFailed``.
 
-    A class, because the log does this several times for each batch, and a generator takes three times as long.
+    It runs several times per batch, and a generator-based one would take three times as long.
     """
 
     __slots__ = ("_file", "_operation")

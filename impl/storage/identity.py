@@ -1,28 +1,16 @@
-"""The node that a data directory belongs to, and the lock that keeps other processes out.
+"""Record which node owns a data directory, and lock the directory against other processes.
 
-Theory of operation
--------------------
-A node that starts in another node's directory would use that node's term and vote, or overwrite them. So the directory
-is formatted (see ``formatting``): the file ``identity`` holds the cluster, node id, group and incarnation, and every
-start compares them. The lock file keeps a second process out; the system releases the lock when its holder ends, so
-there are no stale locks to clear by hand.
+A node started in another node's directory would use or overwrite that node's term and vote. So the ``identity`` file
+stores the cluster, node id, Raft group and incarnation, and every start checks them. The identity and the lock cover
+the whole directory, including the chat state. The lock ends with its process, so it is never stale.
 
-The *incarnation* numbers the data directories that a node has had. A node that lost its directory comes back with
-another incarnation under the same node id. Its group knows members by both numbers, and so does not mistake the new
-directory for the one that had voted and acknowledged entries.
-
-The *directory id* is drawn at random whenever a directory is formatted. All founding members have incarnation 1 (they
-must agree before they have connected), so an operator who initialises one twice makes two directories of the same
-incarnation. The directory id tells them apart: nodes exchange it when they connect, and accept only the first one that
-they have seen for each incarnation (see ``pins``).
-
-*Format 3* has the directory id. A directory of format 2 is given an id at its next start, and then has format 3.
-
-*Accounts.* ``has_accounts`` says that the group was founded by a release that has accounts. A founding member gets it
-when it is formatted, and one that joins learns it from its peers. Groups without it are older, or were founded by a
-release that did not write it: their clients may know nothing but the header with a user's id.
-
-Lock and identity cover the whole directory: the process that has opened the log also owns the chat state in it.
+- The *incarnation* distinguishes a node's successive data directories. Members are known by node id and incarnation, so
+  a replacement directory is not mistaken for the one that voted and acknowledged entries.
+- The *directory id* is chosen at random when formatting. All initial members have incarnation 1, as they must agree
+  before they connect, so only this id exposes one that was initialized twice (see ``peer_pins``). It is new in format
+  3; a format 2 directory is upgraded at its next start.
+- ``has_accounts`` records that the cluster was bootstrapped by a release with accounts. Initial members get it when
+  formatted; joining nodes learn it from peers. Without it, clients may support only the user id header.
 """
 
 from __future__ import annotations
@@ -51,9 +39,9 @@ IDENTITY_FORMAT = 3
 OLDEST_IDENTITY_FORMAT = 2
 
 DIRECTORY_ID_BYTES = 16
-"""128 random bits: never drawn twice."""
+"""128 random bits make collisions negligible."""
 
-#: If the sync of a parent directory fails with one of these, it belongs to the system: formatting has not made it.
+#: A parent directory whose sync fails with one of these belongs to the system; formatting did not create it.
 _NOT_OURS = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL)
 
 FIRST_INCARNATION = 1
@@ -63,12 +51,12 @@ MAX_CLUSTER_NAME_BYTES = 255
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """One replica of one Raft group, to which a data directory belongs."""
+    """Identifies the replica that owns a data directory."""
 
     cluster: str  # 1 to MAX_CLUSTER_NAME_BYTES bytes in UTF-8
     node_id: int  # positive
     group: int = 0
-    incarnation: int = FIRST_INCARNATION  # of founding members; a node that joins draws its own, see new_incarnation
+    incarnation: int = FIRST_INCARNATION  # for initial members; a joining node uses new_incarnation()
 
     def __post_init__(self) -> None:
         if not 1 <= len(self.cluster.encode()) <= MAX_CLUSTER_NAME_BYTES:
@@ -85,12 +73,12 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 def new_incarnation() -> int:
-    """A random incarnation for a directory that is to join a group; never that of a founding member."""
+    """Return a random incarnation for a joining node, never that of an initial member."""
     return FIRST_INCARNATION + 1 + secrets.randbelow(2**63 - FIRST_INCARNATION - 1)
 
 
 def new_directory_id() -> str:
-    """A random id for a new directory: 32 hex digits."""
+    """Return a random directory id of 32 hex digits."""
     return secrets.token_hex(DIRECTORY_ID_BYTES)
 
 
@@ -100,7 +88,7 @@ class IdentityFile(msgspec.Struct, frozen=True):
     identity: Identity
     directory_id: str  # empty in format 2
     format: int = IDENTITY_FORMAT
-    has_accounts: bool = False  # the group was founded by a release that has accounts
+    has_accounts: bool = False  # the cluster was bootstrapped by a release with accounts
 
 
 class _IdentityLine(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -116,7 +104,6 @@ class _IdentityLine(msgspec.Struct, frozen=True, omit_defaults=True):
 def encode_identity(
     identity: Identity, directory_id: str, *, version: int = IDENTITY_FORMAT, has_accounts: bool = False
 ) -> bytes:
-    """The content of the identity file."""
     line = _IdentityLine(
         version, identity.cluster, identity.node_id, identity.group, identity.incarnation, directory_id, has_accounts
     )
@@ -124,7 +111,7 @@ def encode_identity(
 
 
 def decode_identity(file: Path, content: bytes) -> IdentityFile:
-    """The identity file, decoded. Raises ``LogDamaged``, ``FormatTooNew`` or ``FormatTooOld``, naming ``file``."""
+    """Decode the identity file. Raises ``LogDamaged``, ``FormatTooNew`` or ``FormatTooOld``."""
     what = "the identity of the node"
     line = decode_line(file, content, _IdentityLine, what, oldest=OLDEST_IDENTITY_FORMAT, newest=IDENTITY_FORMAT)
     try:
@@ -137,9 +124,9 @@ def decode_identity(file: Path, content: bytes) -> IdentityFile:
 
 
 def lock_directory(disk: Disk, directory: Path, *, make: bool = False) -> DiskLock:
-    """Take the lock of the directory; with ``make``, make it if it is not there, with its parents.
+    """Lock the directory; with ``make``, first create it and its parents if needed.
 
-    Raises ``DirectoryInUse``; ``NotFormatted`` if there is no directory.
+    Raises ``DirectoryInUse``, or ``NotFormatted`` if the directory does not exist.
     """
     if make:
         _make_with_parents(disk, directory)
@@ -158,7 +145,7 @@ def lock_directory(disk: Disk, directory: Path, *, make: bool = False) -> DiskLo
 
 
 def read_identity(disk: Disk, directory: Path) -> Identity | None:
-    """The node that the directory belongs to; None if it has no identity file. Needs no lock.
+    """Return the directory's owner, or None if there is no identity file. Needs no lock.
 
     Raises ``LogDamaged``, ``FormatTooNew``, ``FormatTooOld``, ``StorageFailed``.
     """
@@ -167,16 +154,16 @@ def read_identity(disk: Disk, directory: Path) -> Identity | None:
 
 
 def read_identity_file(disk: Disk, directory: Path) -> IdentityFile | None:
-    """The whole content of the identity file; None if there is none. Needs no lock. Raises as ``read_identity``."""
+    """Like ``read_identity``, but return all fields of the file."""
     file = directory / IDENTITY_FILE
     content = read_if_there(disk, file)
     return None if content is None else decode_identity(file, content)
 
 
 def settled_directory_id(disk: Disk, directory: Path) -> str:
-    """The directory id. A directory of format 2 has none, and is given one, durably. The caller holds the lock.
+    """Return the directory id, durably assigning one to a format 2 directory. The caller must hold the lock.
 
-    Raises ``NotFormatted``, ``DiskFull``, and as ``read_identity``.
+    Raises ``NotFormatted``, ``DiskFull``, and the errors of ``read_identity``.
     """
     found = read_identity_file(disk, directory)
     if found is None:
@@ -190,8 +177,10 @@ def settled_directory_id(disk: Disk, directory: Path) -> str:
 
 
 def note_accounts(disk: Disk, directory: Path) -> None:
-    """Write down that the group of this node was founded by a release that has accounts. The caller holds the lock, and
-    the directory has its id. Raises ``DiskFull``, without effect, and as ``read_identity``."""
+    """Set ``has_accounts`` in the identity file. The caller must hold the lock, and the directory must have an id.
+
+    Raises ``DiskFull`` without effect, and the errors of ``read_identity``.
+    """
     found = read_identity_file(disk, directory)
     assert found is not None
     content = encode_identity(found.identity, found.directory_id, has_accounts=True)
@@ -199,15 +188,14 @@ def note_accounts(disk: Disk, directory: Path) -> None:
 
 
 def check_identity(disk: Disk, directory: Path, identity: Identity) -> None:
-    """Compare the identity file, which must be there, with ``identity``. Raises as ``read_identity``,
-    and ``WrongIdentity``."""
+    """Raise ``WrongIdentity`` unless the identity file matches. Also raises the errors of ``read_identity``."""
     found = read_identity(disk, directory)
     if found != identity:
         raise WrongIdentity(directory / IDENTITY_FILE, str(found), str(identity))
 
 
 def sync_parents(disk: Disk, directory: Path) -> None:
-    """Make the directory itself durable: this process, or an earlier one that was cut short, has made it."""
+    """Make the directory's path durable; this process or an interrupted one may have just created it."""
     for above in directory.parents:
         with disk_operation("sync", above):
             try:

@@ -1,16 +1,12 @@
-"""Formatting: making a directory ready for a node, once. No log is opened in a directory that is not formatted.
+"""Format (initialize) a data directory. A log can be opened only in a formatted directory.
 
-Theory of operation
--------------------
-A node whose disk was not mounted, or whose data were removed, must not begin again with an empty log: it could vote a
-second time in a term. So a directory is formatted by a command of its own, and never by a start.
+A node whose disk is unmounted or wiped must not start with an empty log, since it could vote twice in a term. So
+formatting is a separate command and never happens at startup.
 
-A directory is formatted if it has the file ``identity``, which comes last: first the drafts of ``identity`` and of the
-first segment, which holds the base, are written and synced; then the segment is renamed; then ``identity`` is,
-atomically. So a draft of ``identity`` without the file itself shows that formatting was interrupted; all files there
-are then its own, and are made again. A log with neither has lost its identity file, and is refused. Files that only a
-running node makes are refused, too, if there is no log: a member that has lost its log must not be initialised as a
-founding member again.
+Drafts of the first segment and of ``identity`` are written and synced, then renamed in that order; the second rename is
+the commit point. A leftover ``identity`` draft marks an interrupted attempt, whose files are recreated. A log with
+neither file nor draft is rejected as damaged. A directory with a running node's files but no log is rejected too: a
+member that lost its log must not be bootstrapped again.
 """
 
 from __future__ import annotations
@@ -52,22 +48,22 @@ from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
 from impl.storage.segments import DRAFT_NAME, make_draft, remove_draft
 
-#: Small enough that making one stops the log for milliseconds only and that space comes back in small steps, large
-#: enough that its two extra syncs vanish beside those of its frames.
+#: Small enough that creating a segment stalls the log for only milliseconds and space is freed in small steps; large
+#: enough that its two extra syncs are negligible.
 DEFAULT_SEGMENT_BYTES = 16 * 1024 * 1024
 
 FIRST_SEQUENCE = 1
 
 STATE_FILE = "chat.db"
-"""The database with the state of the state machine."""
+"""The state machine's database."""
 
 SNAPSHOTS_FOLDER = "snapshots"
 
 MADE_BY_RUNNING = (STATE_FILE, PINS_FILE, SNAPSHOTS_FOLDER)
-"""Files that are in a directory only once its node has run."""
+"""Files that exist only after a node has run in the directory."""
 
 ASIDE = re.compile(r"damaged-(\d+)", re.ASCII)
-"""The name of a folder with files that were set aside (see ``setting_aside``); the newest has the greatest number."""
+"""Matches quarantine folders (see ``quarantine``). The newest has the highest number."""
 
 
 def format_directory(
@@ -80,14 +76,13 @@ def format_directory(
     directory_id: str = "",
     has_accounts: bool = False,
 ) -> None:
-    """Make the directory, with its parents, and in it an empty log that belongs to ``identity`` and begins at ``base``.
-    The directory id is drawn, unless a simulation gives one. ``has_accounts``: see ``identity``.
+    """Create the directory, its parents, and an empty log owned by ``identity``. Atomic with respect to crashes.
 
-    ``base`` of a founding member: at index 0, with the founding configuration; of a node that joins: ``Base()``. With
-    None the log begins without one. After a crash the directory is formatted or it is not.
+    ``base`` holds the initial configuration at index 0 for an initial member, is ``Base()`` for a joining node, or is
+    None for a log without a base. ``directory_id`` defaults to a random id. For ``has_accounts``, see ``identity``.
 
     Raises ``AlreadyFormatted``, ``LogDamaged`` (a log without an identity), ``RemainsOfANode``, ``SetAsideCutShort``
-    (for a founding member), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.
+    (for an initial member), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.
     """
     lock = lock_directory(disk, directory, make=True)
     try:
@@ -120,10 +115,10 @@ def format_directory(
 
 
 def check_formatted(disk: Disk, directory: Path) -> list[str]:
-    """The names of the segments, sorted, of a directory that was formatted.
+    """Check that the directory is formatted, and return its sorted segment names.
 
-    Raises ``NotFormatted``, which may be a ``SetAsideCutShort``; ``LogDamaged`` if either the log or the identity file
-    is missing and no crash can have caused this; ``RemainsOfANode`` if both are missing and a node has run there.
+    Raises ``NotFormatted`` or its subclass ``SetAsideCutShort``; ``LogDamaged`` if the log or the identity file is
+    missing and no crash explains it; ``RemainsOfANode`` if both are missing although a node has run there.
     """
     with disk_operation("list", directory):
         try:
@@ -149,7 +144,7 @@ def check_formatted(disk: Disk, directory: Path) -> list[str]:
 
 
 def last_aside(names: list[str]) -> int:
-    """The number of the newest folder with files that were set aside; 0 if there is none."""
+    """Return the number of the newest quarantine folder, or 0 if there is none."""
     return max((int(match[1]) for name in names if (match := ASIDE.fullmatch(name))), default=0)
 
 

@@ -1,22 +1,14 @@
-"""The record of each peer's data directory: the first one that connected is the only one accepted, for good.
+"""Pin each peer to the first data directory it connects with (trust on first use).
 
-Theory of operation
--------------------
-A founding member that lost its disk and was initialised a second time has the same node id and incarnation as before,
-but has forgotten its votes and entries. No message of Raft tells the two apart. The *directory id* does (see
-``identity``): when a (node id, incarnation) connects for the first time, this node *pins* the directory id that it
-shows, and from then on refuses any other. A pin is durable before the first message of that peer is delivered:
-otherwise a crash could forget which directory this node had relied on.
+An initial member that lost its disk and was initialized again keeps its node id and incarnation but has forgotten its
+votes and entries, and Raft cannot detect that. So this node pins the directory id (see ``identity``) that each (node
+id, incarnation) first presents, and rejects any other. The pin is durable before the peer's first message is delivered,
+so a crash cannot lose it. Nodes exchange pins when they connect, so a joining node also knows members it has not met.
 
-Nodes also exchange their pins when they connect, and record those of others like their own: a node that joins a group
-knows the directories of all members before it has connected to each of them.
+Not detected: an old copy of a directory, which has the same id; and a member that was reinitialized before any running
+node saw its first directory id (a format 2 directory gets one only when it is upgraded).
 
-*What this cannot see*: a founding member that was initialised again before any running node had connected to its first
-directory (or, for a directory of the format before, before its first start with this release); and an old copy of a
-directory, which has the id of the original.
-
-*On disk* this is the file ``pins``: see ``checked_line``. *Bounded*: for each node id the last ``MAX_PINS_OF_A_NODE``
-are kept. Each is for another incarnation, so a pin is dropped only after its node has been replaced that many times.
+The ``pins`` file (see ``checksummed_file``) keeps the last ``MAX_PINS_OF_A_NODE`` incarnations of each node id.
 """
 
 from __future__ import annotations
@@ -55,10 +47,7 @@ class Pins:
     """The pins of one data directory. One thread at a time may call ``add``."""
 
     def __init__(self, disk: Disk, directory: Path) -> None:
-        """Read the record; there is none before the first peer has connected.
-
-        Raises ``LogDamaged``, ``FormatTooNew``, ``StorageFailed``.
-        """
+        """Load the pins, if the file exists. Raises ``LogDamaged``, ``FormatTooNew``, ``StorageFailed``."""
         self._disk = disk
         self._directory = directory
         self.all: tuple[Pin, ...] = self._read()
@@ -73,12 +62,14 @@ class Pins:
         return decode_line(file, content, _PinsLine, what, oldest=PINS_FORMAT, newest=PINS_FORMAT).pins
 
     def directory_of(self, node_id: int, incarnation: int) -> str:
-        """The id of the only directory that is accepted for this incarnation; empty if none has connected yet."""
+        """Return the directory id pinned for this incarnation, or an empty string."""
         return next((pin.directory_id for pin in self.all if pin[:2] == (node_id, incarnation)), "")
 
     def news(self, met: Pin, told: Iterable[Pin] = ()) -> list[Pin]:
-        """The pins that are not recorded yet: that of a peer that has just connected (``met``), and those that it
-        reports (``told``) as far as there is room. Only a peer that connects replaces an earlier incarnation."""
+        """Return the unrecorded pins among a connecting peer's own (``met``) and those it reports (``told``).
+
+        Reported pins are taken only within the per-node limit; only the peer's own pin can evict an older one.
+        """
         found: list[Pin] = []
         count = Counter(pin.node_id for pin in self.all)
         for pin in (met, *told):

@@ -1,16 +1,11 @@
-"""Replacing a damaged directory: its files are moved into a subfolder, and the node joins its group anew.
+"""Move a damaged node's files into a subfolder and reformat the directory so that the node can rejoin.
 
-Theory of operation
--------------------
-The other members have the entries that a damaged log has lost, but the log cannot be repaired in place: this node might
-vote a second time in a term, or be counted for entries that it no longer has. So the directory is formatted for another
-*incarnation* of the node, which has neither voted nor acknowledged anything. The group does not count it until the node
-has been removed and added again; then it receives everything from its peers.
+A damaged log cannot be repaired in place: the node might vote twice in a term or be counted for entries it has lost. So
+it gets a new incarnation, which does not count until the node is removed, added again and caught up by its peers.
 
-Everything that belongs to the node moves into a folder ``damaged-<n>``: state, segments, oldest first, snapshots, and
-the file ``identity`` last. If a crash or a full disk interrupts this, it is done again: until ``identity`` is moved the
-directory is refused as damaged; after that, only the formatting is left to do. Such a directory is formatted to join a
-group, never as a founding member.
+State, segments (oldest first) and snapshots move to ``damaged-<n>``, and ``identity`` moves last. An interrupted run
+can be repeated: until ``identity`` has moved, the directory is rejected as damaged; afterward only formatting remains,
+and always as a joining node, never as an initial member.
 """
 
 from __future__ import annotations
@@ -40,7 +35,7 @@ from impl.storage.initialization import (
 )
 
 OURS = ("log-", "log.", IDENTITY_FILE, *MADE_BY_RUNNING)
-"""The beginnings of the names of a node's files in its directory."""
+"""Name prefixes of the files that belong to a node."""
 
 _HEADER_BYTES = SEGMENT_PREAMBLE_BYTES + MAX_SEGMENT_BODY_BYTES + 8
 
@@ -48,16 +43,16 @@ _HEADER_BYTES = SEGMENT_PREAMBLE_BYTES + MAX_SEGMENT_BODY_BYTES + 8
 class SetAside(msgspec.Struct, frozen=True):
     """The result of ``set_aside``."""
 
-    folder: Path  # where everything is now
+    folder: Path  # the quarantine folder
     before: Identity
     after: Identity  # the same node, another incarnation
 
 
 def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_SEGMENT_BYTES) -> SetAside:
-    """Move the node's files into a subfolder, and format the directory for a node that is to join its group.
+    """Quarantine the node's files and format the directory for a joining node.
 
-    Raises ``NotFormatted`` (nothing is there), ``RemainsOfANode``, ``LogDamaged`` (neither identity nor segments say
-    whose it is), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.
+    Raises ``NotFormatted``, ``RemainsOfANode``, ``LogDamaged`` (neither the identity file nor a segment names the
+    owner), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.
     """
     lock = lock_directory(disk, directory)
     try:
@@ -97,7 +92,7 @@ def replace_incarnation(identity: Identity) -> Identity:
 
 
 def _whose(disk: Disk, directory: Path, names: list[str]) -> Identity:
-    """The identity in the identity file, or else in any segment that can be read."""
+    """Return the directory's owner from the identity file, or else from any readable segment header."""
     unreadable: LogDamaged | None = None
     try:
         found = read_identity(disk, directory)
@@ -114,5 +109,5 @@ def _whose(disk: Disk, directory: Path, names: list[str]) -> Identity:
         except (NotRecognised, OtherFormat):
             continue
     if unreadable is None and not segments:
-        check_formatted(disk, directory)  # it is not: the error says what is there instead
+        check_formatted(disk, directory)  # always raises here, with the specific reason
     raise unreadable or LogDamaged(directory / IDENTITY_FILE, 0, "neither it nor a segment says whose directory it is")

@@ -1,23 +1,16 @@
-"""The rules for the next record of a log, checked before it is written and again when it is read back.
+"""Validate each log record before it is written and again when it is read back.
 
-Theory of operation
--------------------
-``LogEnd`` holds what is needed to check the next record: the hard state, the base, the last index, and where each term
-begins (few numbers, even for a long log). A record that breaks a rule is a bug of the caller when it is about to be
-written, and damage when it is found on the disk:
+A violation is a caller's bug on write, and corruption on read. The rules are:
 
-- the term of the hard state never goes back, and within a term a vote once given stays (Raft paper, figure 2);
-- the index and the term of a base are never lower than those of the previous base. If the log holds an entry of that
-  index and term, the entries after it stay; otherwise all are dropped (section 7, receiver's rules 6 and 7 of
-  InstallSnapshot);
-- entries are dense: the first has an index from one past the base to one past the end, the others follow it one by
-  one;
-- an entry's term is at least that of the entry before it (log matching, section 5.3). It may well be lower than the
-  term of the entry that it replaces: a new leader overwrites entries of a later term that were never committed.
+- The hard state's term never decreases, and a vote never changes within a term (Raft paper, figure 2).
+- The base's index and term never decrease. If the log has an entry with that index and term, later entries are kept;
+  otherwise all are dropped (section 7, InstallSnapshot receiver rules 6 and 7).
+- Entries are contiguous, and the first index is between base + 1 and last index + 1.
+- An entry's term is at least its predecessor's (section 5.3). It may be lower than that of the entry it replaces, since
+  a new leader can overwrite uncommitted entries of a later term.
 
-If the first segments were removed, the log that is read back begins with a *gap*: the terms of the entries between its
-base and the first segment left are unknown. There the rules that need a term are not checked, and the record itself
-says whether the log held the entry of its base.
+Once old segments are removed, replay starts with a *gap* of unknown terms between the base and the first remaining
+segment. Rules that need those terms are skipped, and the record's ``drops`` flag is trusted.
 """
 
 from __future__ import annotations
@@ -29,11 +22,11 @@ from impl.raft.messages import NOBODY, Base, Entry, HardState
 
 
 class Discontinuity(ValueError):
-    """The record cannot follow; the message says which rule it breaks."""
+    """The record cannot follow the log's last record; the message names the violated rule."""
 
 
 def _continue(entries: Sequence[Entry], index: int, term: int) -> bool:
-    """Whether the entries are dense from ``index`` on and all of ``term``."""
+    """Return whether the entries are contiguous from ``index`` and all have ``term``."""
     for entry in entries:
         if entry.index != index or entry.term != term:
             return False
@@ -42,7 +35,7 @@ def _continue(entries: Sequence[Entry], index: int, term: int) -> bool:
 
 
 class LogEnd:
-    """The end of a log, updated with each record. By default that of an empty log."""
+    """The state needed to validate the next record: hard state, base, last index and the first index of each term."""
 
     def __init__(
         self, hard_state: HardState | None = None, base: Base | None = None, last_index: int = 0, last_term: int = 0
@@ -70,14 +63,14 @@ class LogEnd:
         return self._run_terms[-1] if self._run_terms else self.base_term
 
     def term_at(self, index: int) -> int | None:
-        """The term of the entry at ``index``, from that of the base to ``last_index``; None in a gap."""
+        """Return the term at an index between the base and ``last_index``, or None in a gap."""
         if index == self.base_index:
             return self.base_term
         run = bisect_right(self._run_indexes, index)
         return self._run_terms[run - 1] if run else None
 
     def drops(self, base: Base) -> bool | None:
-        """Whether this base drops all entries; None in a gap, where only the record tells."""
+        """Return whether this base drops all entries, or None if it lies in a gap."""
         if base.index > self.last_index:
             return True
         term = self.term_at(base.index)
@@ -91,10 +84,10 @@ class LogEnd:
         *,
         drops: bool = False,
     ) -> None:
-        """Raise ``Discontinuity`` if this record cannot follow."""
+        """Raise ``Discontinuity`` if the record is not valid as the next one."""
         is_plain = base is None and hard_state is None and bool(self._run_terms)
         if is_plain and _continue(entries, self.last_index + 1, self._run_terms[-1]):
-            return  # nearly all records only continue the last term, which takes a fraction of the general check
+            return  # fast path: nearly all records just continue the last term
         if base is not None:
             self._check_base(base, drops=drops)
         if hard_state is not None:
@@ -156,8 +149,7 @@ class LogEnd:
         *,
         drops: bool = False,
     ) -> None:
-        """Add a record that ``check`` has accepted. Entries at or below ``last_index`` first remove those from there
-        on."""
+        """Apply a record that passed ``check``. Entries at or below ``last_index`` replace the log from there on."""
         if base is not None:
             self._follow_base(base, drops=drops)
         if hard_state is not None:

@@ -1,37 +1,26 @@
-"""Reading a log back: which bytes are the log, which are a torn tail, and which are damage.
+"""Replay the log and distinguish its end, a torn tail and corruption. Read-only; ``wal`` acts on the result.
 
-Theory of operation
--------------------
-Each frame is synced before the next is written, each segment before the next is begun, and a segment gets its name when
-it has its whole size and its header. So after a power loss only the very last frame can be incomplete, and everything
-follows from that:
+Each frame is synced before the next is written, each segment before the next is started, and a segment is named only
+once it has its full size and header. So a power loss can leave only the very last frame incomplete:
 
-- *The end of the log* is where only zeros follow in the newest segment.
-- *A torn tail* is a broken frame there with nothing recognisable after it, no longer than one frame up to the last byte
-  that is not zero. It was never acknowledged. It is cut: overwritten with zeros.
-- *Everything else is damage*: a file that is shorter than it was made; a broken frame with a later one after it, or in
-  any segment but the newest (its successor names the frame that it continues, and that one is then missing); a broken
-  header; a whole frame that does not continue the chain; a missing segment; a record that cannot follow the one before
-  it. Damage is reported, never cut.
-- *A segment that has a successor* ends before the frame with which the successor begins. Bytes after that end are
-  ignored, even a whole frame for which a full disk had no room.
+- The *end of the log* is where only zeros follow in the newest segment.
+- A *torn tail* is an invalid frame there, with no valid later frame and at most one frame's length of nonzero data. It
+  was never acknowledged, and is overwritten with zeros.
+- A segment with a successor ends before the successor's first sequence number. Later bytes are ignored, even a complete
+  frame whose write failed on a full disk.
+- *Everything else is damage*, which is reported and never truncated: a shortened file, an invalid header, an invalid
+  frame followed by a valid one or in an older segment, a broken chain, a missing segment, or an invalid record.
 
-Segments before the oldest one may have been removed. The header of the oldest segment holds the state of the log at
-that point; the entries between its base and the segment are a gap. A later base must cover the gap by the end of the
-log, or part of the log is missing.
+If older segments were removed, the oldest header supplies the log's state, and the entries between its base and that
+segment are a gap. A later base must cover the gap, or part of the log is missing.
 
-What this cannot tell apart
----------------------------
-Damage to a durable *last* frame looks like a torn write, and is cut like one: this node then forgets the content of
-that frame, entries or a vote that it may have acknowledged. The same is true of damage to the whole end of the log (no
-more than one frame's length), of an end that was turned to zeros, and of newest segments that were removed. Within the
-fault model (damage to one frame, not the last) nothing is lost silently. A second copy of term and vote would not help:
-to tell damage from a torn write one must know that the frame had been synced, and recording that would take a second
-sync for each frame; and entries would be lost all the same. A torn frame whose payload was forged to contain a later
-frame of this log, right sequence number and checksum included, is taken for damage: the node refuses to start, but
-nothing is lost.
-
-This module only reads; ``wal`` carries out what it found.
+Limitations
+-----------
+Damage to a durable *last* frame looks like a torn write and is discarded, so the node may forget a vote or entries that
+it acknowledged. The same holds for damage within one frame's length of the end, a zeroed end, and deleted newest
+segments. Within the fault model (one damaged frame, not the last) nothing is lost silently. A second copy of term and
+vote would not help: recording that a frame was synced takes a second sync per frame, and entries would still be lost. A
+torn frame whose payload forges a valid later frame counts as damage: the node does not start, but loses nothing.
 """
 
 from __future__ import annotations
@@ -69,10 +58,10 @@ _ZEROS = bytes(64 * 1024)
 
 
 class Tail(msgspec.Struct, frozen=True):
-    """Where the log ends: the newest segment."""
+    """The end of the log in its newest segment."""
 
     name: str
-    size_bytes: int  # of the segment up to the end of its last frame: the bytes after it are torn, or zeros
+    size_bytes: int  # up to the end of the last frame; the rest is torn or zero
     last_frame_offset: int
     last_frame: bytes  # empty if the segment holds none yet
 
@@ -101,7 +90,7 @@ class Recovery:
         self._read = read
         self._identity = identity
         self._seed = frame_seed(identity)
-        self._broken: tuple[Path, int, str] | None = None  # where the frames of the segment before end
+        self._broken: tuple[Path, int, str] | None = None  # the invalid frame that ended the previous segment
 
     @property
     def hard_state(self) -> HardState:
@@ -167,13 +156,13 @@ class Recovery:
         self._broken = (path, offset, problem) if problem and end_of_data(data, offset) > offset else None
 
     def _blame_broken(self) -> None:
-        """The segments do not continue each other: if the one before ends in a broken frame, report that instead."""
+        """Raise ``LogDamaged`` if the previous segment ended in an invalid frame, which explains a discontinuity."""
         if self._broken is not None:
             path, offset, problem = self._broken
             raise self._damage(path, offset, f"{problem}, and later segments exist")
 
     def _read_header(self, path: Path, data: bytes, *, first: bool) -> tuple[int, int]:
-        """Check the header against the log so far. Returns where it ends, and the crc that it continues from."""
+        """Check the header against the log so far. Return its end offset and the CRC it chains to."""
         try:
             header, header_end, crc = decode_segment_header(data)
         except OtherFormat as other:
@@ -211,8 +200,7 @@ class Recovery:
         return segment_header(self._identity, self.next_sequence, previous_crc, self.end, size_bytes)
 
     def _check_torn(self, path: Path, data: bytes, offset: int, problem: str) -> None:
-        """Record the length of the torn tail. Raises ``LogDamaged`` unless it can be a torn write of the very last
-        frame."""
+        """Record the length of the torn tail. Raise ``LogDamaged`` if a torn last frame cannot explain it."""
         end = end_of_data(data, offset)
         self.cut_bytes = end - offset
         if not self.cut_bytes:
@@ -268,7 +256,7 @@ class Recovery:
 def segment_header(
     identity: Identity, first_sequence: int, previous_crc: int, end: LogEnd, size_bytes: int
 ) -> SegmentHeader:
-    """The header of a segment of at least ``size_bytes`` that begins where the log ends in ``end``."""
+    """Return the header for a segment of at least ``size_bytes`` that starts at ``end``."""
     return SegmentHeader(
         cluster=identity.cluster,
         node_id=identity.node_id,
@@ -285,7 +273,7 @@ def segment_header(
 
 
 def end_of_data(data: bytes, start: int) -> int:
-    """One past the last byte from ``start`` on that is not zero; ``start`` if all are."""
+    """Return the offset after the last nonzero byte from ``start`` on, or ``start`` if there is none."""
     end = len(data)
     while end > start:
         block = max(start, end - len(_ZEROS))

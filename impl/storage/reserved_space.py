@@ -1,17 +1,12 @@
-"""Disk space that the log keeps free for the frames that a node must write on a full disk: votes and bases.
+"""Reserve disk space so that votes and bases can be written on a full disk.
 
-Theory of operation
--------------------
-A segment is allocated in full before it is used. On most file systems a write into it then needs no more room. Others
-never overwrite (btrfs, ZFS), or share blocks with a copy (snapshots, reflinks): there each write takes new blocks and
-fails on a full disk like any other. So the log keeps a few reserve files beside its segments. If there is no room for a
-frame without entries (a vote) or with a base, one reserve file is emptied and the frame is written again. The same
-holds for writes that an opening must repeat.
+Segments are preallocated, but with copy-on-write (btrfs, ZFS, file system snapshots, reflinks) every write still needs
+new blocks. If a frame without entries, a frame with a base or a rewrite during recovery fails for lack of space, one
+reserve file is truncated and the write is retried.
 
-There are several files, emptied one at a time, because other files of the node may take the room that becomes free.
-They hold random bytes: the file system could compress other content, or share it between nodes. Once a file was needed,
-all have to be complete again before the log takes entries. An emptied file stays, so that the next process knows that
-the reserve was used.
+Files are released one at a time, because other files may take the freed space. They hold random bytes to defeat
+compression and deduplication. Once one is used, the log accepts no entries until all are restored. A truncated file is
+kept, so that the next process knows the reserve was used.
 """
 
 from __future__ import annotations
@@ -24,21 +19,19 @@ from impl.storage.errors import disk_operation
 from impl.storage.segments import make_draft, remove_draft
 
 FILE_BYTES = 1024 * 1024
-"""The size of one file: a block of 4 KiB for each of 250 votes, or several of the largest records of a copy-on-write
-file system."""
+"""Enough for 250 votes in 4 KiB blocks, or for several of a copy-on-write file system's largest records."""
 
 SEGMENT_PART = 4
-"""The reserve is at most a quarter of a segment's size: 4 files beside segments of 16 MiB, none beside very small
-ones."""
+"""The reserve is at most a quarter of the segment size: 4 files for 16 MiB segments, none for very small ones."""
 
 
 def files_beside(segment_bytes: int) -> int:
-    """The number of reserve files beside segments of this size."""
+    """Return the number of reserve files for this segment size."""
     return segment_bytes // SEGMENT_PART // FILE_BYTES
 
 
 class Reserve:
-    """The reserve files of one log. For one thread at a time."""
+    """The reserve files of one log. Not thread-safe."""
 
     def __init__(self, disk: Disk, directory: Path, segment_bytes: int) -> None:
         self._disk = disk
@@ -71,7 +64,7 @@ class Reserve:
         self.is_spent = False
 
     def release(self) -> bool:
-        """Free the room of one file; False if none is left. Raises ``StorageFailed``."""
+        """Truncate one reserve file. Return False if none is left. Raises ``StorageFailed``."""
         if not self._kept:
             return False
         self.is_spent = True
@@ -80,7 +73,7 @@ class Reserve:
         with disk_operation("truncate", path):
             file = self._disk.open_file(path)
             try:
-                file.truncate(0)  # some file systems have no room to remove a file, unless it is empty
+                file.truncate(0)  # on some full file systems, removing a nonempty file fails
             finally:
                 file.close()
         return True

@@ -1,15 +1,11 @@
-"""The files of a log: how a segment is made, and when it can be removed.
+"""Create the log's segment files and track when they can be removed.
 
-Theory of operation
--------------------
-*Making one.* A segment is made under the name of a draft: allocated in full, filled with zeros, given its header,
-synced, and only then renamed. So a file with the name of a segment has its whole size and a whole header. If the disk
-is full, making the draft fails, and nothing depends on it yet. A write into a segment changes only data, and needs no
-more room if the file system overwrites in place (for others see ``reserve``).
+A segment is created as a draft (a temporary file): zero-filled to its full size, given its header, synced, and only
+then renamed. So a named segment is always complete, and a full disk fails only the draft. Later writes need no more
+space, except on copy-on-write file systems (see ``reserved_space``).
 
-*Removing one.* Entries are replaced from the end of the log, so the entries of the log that are in one segment are one
-range of indexes, and these ranges ascend from segment to segment. Only their upper ends are kept here. A segment can be
-removed when its range, and those of all segments before it, end at or below the base: always from the front.
+Entries are replaced only at the end of the log, so segments hold ascending index ranges, of which the upper ends are
+tracked. Segments are removed oldest first, once their range ends at or below the base.
 """
 
 from __future__ import annotations
@@ -40,7 +36,7 @@ class Segment(msgspec.Struct):
     first_sequence: int
     size_bytes: int  # of the file; frames may fill it
     used_bytes: int  # header and frames
-    previous_crc: int  # that its header continues from
+    previous_crc: int  # the CRC that its header chains to
     frames: int = 0
     first_index: int = 0  # the least index of an entry that was ever written here; 0: there was none
     last_index: int = 0  # upper bound for the entries of the log that are in this segment
@@ -56,18 +52,17 @@ class Segments:
     def __init__(self) -> None:
         self.files: list[Segment] = []
         self.newest: Segment
-        """The last of them, once one has begun."""
+        """The last segment; unset before the first ``begin``."""
 
     def begin(self, segment: Segment) -> None:
-        """Add a new file, without frames. If the newest file has no frames either, it had the same name and is
-        replaced."""
+        """Add an empty segment. If the newest is empty too, it has the same name and is replaced."""
         if self.files and not self.newest.frames:
             self.files.pop()
         self.files.append(segment)
         self.newest = segment
 
     def follow(self, size_bytes: int, entries: Sequence[Entry], *, drops: bool) -> None:
-        """A frame of ``size_bytes`` was appended to the newest segment."""
+        """Record that a frame of ``size_bytes`` was appended to the newest segment."""
         newest = self.newest
         if drops:
             self._cut(0)
@@ -83,11 +78,11 @@ class Segments:
     def _cut(self, last_index: int) -> None:
         for segment in reversed(self.files):
             if 0 < segment.last_index <= last_index:
-                return  # the ranges ascend (but for files without entries): no older one reaches further
+                return  # nonempty ranges ascend, so no older segment extends further
             segment.last_index = min(segment.last_index, last_index)
 
     def removable(self, base_index: int) -> int:
-        """The number of the oldest files that are no longer needed once a base at ``base_index`` is durable."""
+        """Return how many of the oldest segments are obsolete once a base at ``base_index`` is durable."""
         count = 0
         while count + 1 < len(self.files) and self.files[count].last_index <= base_index:
             count += 1
@@ -122,7 +117,7 @@ def make_draft(disk: Disk, path: Path, content: bytes, size_bytes: int) -> DiskF
 
 
 def name_draft(disk: Disk, draft: Path, path: Path) -> None:
-    """Give a draft its name. Raises ``StorageFailed``, or ``DiskFull`` after removing the draft."""
+    """Rename a draft to ``path``. Raises ``StorageFailed``, or ``DiskFull`` after removing the draft."""
     try:
         disk.rename(draft, path)
     except OSError as error:

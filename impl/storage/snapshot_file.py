@@ -1,15 +1,11 @@
-"""The file of a snapshot: its bytes, and how they are checked whenever they are read.
-
-Theory of operation
--------------------
-::
+"""Encode snapshot files, and verify them on every read.
 
     header  = magic (8 bytes) | length (4, big-endian, of the body) | CRC32C of the body (4) | body, a ``Header``
     block   = length (4, not 0) | CRC32C (4) | data
     footer  = 0 (4) | CRC32C (4) | number of blocks (8) | length of the payload (8)
 
-The CRC of each block continues from the one before it, the first from that of the header, so a whole block in the wrong
-place does not match. An error names the damaged block.
+Each block's CRC continues from the previous block's, or the header's, so an intact block in the wrong place is
+detected.
 """
 
 from __future__ import annotations
@@ -44,7 +40,7 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
     cluster: str
     group: int
     base: Base
-    has_accounts: bool = False  # as in the identity file of the node that has taken it
+    has_accounts: bool = False  # copied from the identity file of the node that took the snapshot
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -52,7 +48,7 @@ _header_decoder = msgspec.msgpack.Decoder(Header)
 
 
 class Encoder:
-    """Writes the parts of one file, in their order."""
+    """Encodes one snapshot file: call ``header``, then ``block`` repeatedly, then ``footer``."""
 
     def __init__(self) -> None:
         self._crc = 0
@@ -60,13 +56,13 @@ class Encoder:
 
     def header(self, header: Header) -> bytes:
         fields = msgspec.structs.astuple(header)
-        # Without accounts the header is that of release 0.1.0, to the byte: nodes of a group compare their snapshots.
+        # Without accounts, the header must match release 0.1.0 byte for byte, because nodes compare their snapshots.
         body = _encoder.encode(fields if header.has_accounts else fields[:-1])
         self._crc = crc32c(body)
         return MAGIC + len(body).to_bytes(4, "big") + self._crc.to_bytes(4, "big") + body
 
     def block(self, data: bytes) -> bytes:
-        """``data`` has 1 to ``BLOCK_BYTES`` bytes."""
+        """Encode a block of 1 to ``BLOCK_BYTES`` bytes."""
         self._crc = extend_crc32c(self._crc, data)
         self._blocks += 1
         self._payload_bytes += len(data)
@@ -78,7 +74,7 @@ class Encoder:
 
 
 def read_header(disk: Disk, path: Path) -> tuple[Header, int]:
-    """The header, and where it ends. Raises ``SnapshotDamaged``, ``FormatTooNew``, and ``OSError``."""
+    """Return the header and its end offset. Raises ``SnapshotDamaged``, ``FormatTooNew``, ``OSError``."""
     start = disk.read_at(path, 0, len(MAGIC) + PREFIX_BYTES)
     length = int.from_bytes(start[8:12], "big")
     if start[:8] != MAGIC or len(start) < len(MAGIC) + PREFIX_BYTES or length > MAX_HEADER_BYTES:
@@ -96,8 +92,7 @@ def read_header(disk: Disk, path: Path) -> tuple[Header, int]:
 
 
 def whole_bytes(disk: Disk, path: Path) -> int:
-    """The number of bytes from the beginning up to the first damage, in whole headers, blocks and footers. Raises
-    ``OSError``, ``FormatTooNew``."""
+    """Return the length of the file's intact prefix, in whole blocks. Raises ``OSError``, ``FormatTooNew``."""
     try:
         _, whole = read_header(disk, path)
         for block in payload(disk, path):
@@ -108,7 +103,7 @@ def whole_bytes(disk: Disk, path: Path) -> int:
 
 
 def payload(disk: Disk, path: Path) -> Iterator[bytes]:
-    """The payload, block by block, each checked. Raises ``SnapshotDamaged`` naming the block, and ``OSError``."""
+    """Yield the verified payload blocks. Raises ``SnapshotDamaged``, which names the block, and ``OSError``."""
     _, offset = read_header(disk, path)
     start = disk.read_at(path, 0, len(MAGIC) + PREFIX_BYTES)
     crc = int.from_bytes(start[12:16], "big")

@@ -1,1 +1,1 @@
-"""The network between nodes: framed messages (``wire``) over streams (``tcp``)."""
+"""Peer transport: framed messages (``framing``) over TCP (``tcp``), optionally with TLS."""

@@ -1,15 +1,11 @@
-"""The format of the streams between nodes: frames of one message each.
+"""The wire format between nodes: one message per frame.
 
-Theory of operation
--------------------
-A stream carries messages in one direction, from the node that dialled. It begins with a ``Hello``: source and target,
-cluster, version of this format, the data directory of the source, and the directories of other nodes that it knows (see
-``impl.storage.peer_pins``). A node that is not the target closes the stream. Each frame is
-``length u32 | crc32c u32 | msgpack body``, integers big-endian. The length is checked before anything is allocated, the
-checksum before anything is decoded: TCP's own checksum is weak, and a vote must not be forged by a broken network card.
+A frame is ``length u32 | crc32c u32 | msgpack body``, with big-endian integers. The length is checked before allocating
+and the checksum before decoding, because TCP's checksum is too weak to keep faulty hardware from forging a vote.
 
-Besides the messages of Raft, nodes pass clients' requests to the leader (``Forward``) and the outcome back
-(``ForwardReply``). A forwarded request keeps the three outcomes apart: done, certainly not done, unknown.
+A stream carries messages in one direction, from the node that dialed, and starts with a ``Hello``. A node that is not
+its target closes the stream. Besides Raft messages, nodes forward client requests to the leader (``Forward``) and
+return the outcome (``ForwardReply``): done, certainly not done, or unknown.
 """
 
 from __future__ import annotations
@@ -29,12 +25,12 @@ _HEADER = struct.Struct(">II")
 HEADER_BYTES = _HEADER.size
 
 MAX_FRAME_BYTES = 8 * 1024 * 1024
-"""An append holds at most 512 KiB of payload beyond its first entry, a piece of a snapshot less than that, and a
-command at most 64 KiB: a larger frame is damage."""
+"""Larger frames are corrupt: an append has at most 512 KiB of payload beyond its first entry, a snapshot chunk less,
+and a command at most 64 KiB."""
 
 
 TLS = b"\x16\x03"
-"""The first bytes of a TLS stream. Read as a frame, it is far too large."""
+"""The first bytes of a TLS stream. As a frame length, they exceed the limit."""
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
@@ -44,21 +40,21 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
     cluster: str
     source: NodeId
     target: NodeId
-    run_id: str  # of the sender's process: another at every start
-    reply_to: str = ""  # host:port where the sender receives; for nodes that do not know it by their configuration
+    run_id: str  # of the sender's process; changes at every start
+    reply_to: str = ""  # the sender's host:port, for nodes that do not have it in their configuration
     incarnation: int = 0
     directory_id: str = ""
     pins: tuple[Pin, ...] = ()
-    configuration_index: int = 0  # of the newest configuration that the sender knows to be committed; 0: as founded
-    expects: int = 0  # the incarnation of the target in that configuration; 0: no member
+    configuration_index: int = 0  # of the newest configuration that the sender knows is committed; 0: the initial one
+    expects: int = 0  # the target's incarnation in that configuration; 0: not a member
     schema: int = 1  # the newest schema of commands that the sender knows
     has_program: bool = False  # whether the sender has a custom state machine
     has_accounts: bool = False  # as in the sender's identity file: see ``impl.storage.identity``
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=11):
-    """A client's request on its way to the leader. ``request`` is unique within the run of the sender's process, and
-    ``body`` means what ``kind`` says (``impl.node``)."""
+    """A client request forwarded to the leader. ``request`` is unique within ``run_id``, and ``kind`` determines how
+    ``impl.node`` interprets ``body``."""
 
     group: int
     source: NodeId
@@ -77,7 +73,7 @@ class ForwardReply(msgspec.Struct, frozen=True, array_like=True, tag=12):
     group: int
     source: NodeId
     target: NodeId
-    run_id: str  # of the process that asked
+    run_id: str  # of the requesting process
     request: int
     outcome: str
     reply: bytes = b""
@@ -89,7 +85,7 @@ WireMessage: TypeAlias = Message | Forward | ForwardReply
 
 
 class BadFrame(ValueError):
-    """The stream does not carry what this format allows; it has to be closed."""
+    """The stream violates the wire format and must be closed."""
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -99,7 +95,7 @@ _decoder: msgspec.msgpack.Decoder[Message | Hello | Forward | ForwardReply] = ms
 
 
 def encode(message: WireMessage | Hello) -> bytes:
-    """One frame. Raises ``BadFrame`` for a message that is too large to be sent."""
+    """Encode a message as one frame. Raises ``BadFrame`` if it is too large."""
     body = _encoder.encode(message)
     if len(body) > MAX_FRAME_BYTES:
         raise BadFrame(f"{type(message).__name__} of {len(body)} bytes is over the limit of {MAX_FRAME_BYTES}")
@@ -107,14 +103,14 @@ def encode(message: WireMessage | Hello) -> bytes:
 
 
 class FrameReader:
-    """Turns the bytes of one stream, in pieces of any size, into messages."""
+    """Incrementally decodes one stream into messages."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
 
     def feed(self, data: bytes | bytearray) -> list[WireMessage | Hello]:
-        """The messages that these bytes complete. Raises ``BadFrame``; the stream is then beyond repair."""
-        if self._buffer:  # else, as nearly always, the data begins with a frame and is not copied
+        """Return the messages that ``data`` completes. Raises ``BadFrame``, after which the stream is unusable."""
+        if self._buffer:  # usually empty: the data starts with a frame and need not be copied
             self._buffer += data
             data = self._buffer
         messages: list[WireMessage | Hello] = []

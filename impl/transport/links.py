@@ -1,17 +1,11 @@
-"""The nodes to which a node keeps a link: members of its group, members that have just left, and nodes that connect.
+"""Track a node's outbound links. Has no I/O or clock, so the real and the simulated network share it.
 
-Theory of operation
--------------------
-A link is one direction: the messages that this node sends to another. A node has one in three cases.
+A node keeps a link to:
 
-- It is a *peer*: ``set_peers`` has named it.
-- It was a peer until a moment ago. The last messages to it (that it is removed, that the change it made is committed)
-  are still on their way; the owner ends such a link after ``LINGER_S``.
-- It is a *stranger*: no peer, but it has opened a stream to this node, or still sends on the one that it has. The link
-  back lasts as long as that stream. A leader that was removed and added again is a stranger to a member that has not
-  yet received the entry that adds it.
-
-This class has neither streams nor time: the real network and the simulated one make the links, end them and wait.
+- each *peer* passed to ``set_peers``;
+- each former peer, for ``LINGER_S``, so that it learns of its removal or that its change was committed;
+- each *stranger*, a non-peer with an open stream to this node, for as long as that stream lasts. For example, a leader
+  that was removed and added again is a stranger to a member that lacks the entry that adds it.
 """
 
 from __future__ import annotations
@@ -24,17 +18,17 @@ from impl.raft.messages import NodeId
 Address = tuple[str, int]
 
 LINGER_S = 2.0
-"""Some election timeouts: enough for the last messages to a removed member, and its answers, over a common link."""
+"""Several election timeouts: enough for the last messages to a removed member and for its responses."""
 
 MAX_STRANGERS = 16
-"""Links to nodes that are not peers: more than ever join or leave at one time."""
+"""Maximum links to non-peers: more than ever join or leave at once."""
 
 L = TypeVar("L")
 
 
 class Links(Generic[L]):
-    """The links of one node. ``make`` begins one, ``end`` ends one; ``linger`` is called for a peer that has left, and
-    calls ``let_go`` after ``LINGER_S``."""
+    """One node's links. The callbacks ``make`` and ``end`` open and close a link; ``linger`` is called for a removed
+    peer and must call ``let_go`` after ``LINGER_S``."""
 
     def __init__(
         self, make: Callable[[NodeId, Address], L], end: Callable[[L], None], linger: Callable[[NodeId, L], None]
@@ -46,7 +40,7 @@ class Links(Generic[L]):
         self._others: dict[NodeId, tuple[Address, L]] = {}  # former peers and strangers, the oldest link first
 
     def set_peers(self, peers: Mapping[NodeId, Address]) -> None:
-        """From now on, keep a link to each of these; links to former peers last a little longer."""
+        """Replace the set of peers. Links to former peers linger."""
         for peer, (address, link) in list(self._peers.items()):
             if peer not in peers:
                 del self._peers[peer]
@@ -64,7 +58,7 @@ class Links(Generic[L]):
                 self._peers[peer] = there or (address, self._make(peer, address))
 
     def turned_up(self, stranger: NodeId, address: Address) -> None:
-        """A node that is no peer has opened a stream, or sends and has no link: begin one to this address."""
+        """Open a link to a stranger, replacing any existing one."""
         self.forget(stranger)
         self._put(stranger, address, self._make(stranger, address))
 
@@ -79,7 +73,7 @@ class Links(Generic[L]):
             self.forget(peer)
 
     def forget(self, node_id: NodeId) -> None:
-        """End the link to a node that is no peer, if there is one: its stream has ended."""
+        """Close the link to a non-peer, if there is one."""
         if node_id in self._others:
             self._end(self._others.pop(node_id)[1])
 
@@ -91,7 +85,7 @@ class Links(Generic[L]):
         return node_id in self._peers
 
     def to(self, node_id: NodeId) -> L | None:
-        """The link to a node, if there is any."""
+        """Return the link to a node, or None."""
         there = self._peers.get(node_id) or self._others.get(node_id)
         return None if there is None else there[1]
 

@@ -1,15 +1,11 @@
-"""TLS between nodes: each shows the other a certificate with its own name.
+"""Mutual TLS between nodes.
 
-Theory of operation
--------------------
-The name of a node is ``node-ID.CLUSTER.telegraft``, a DNS name (subject alternative name) in its certificate. A node
-that dials another expects the other's name; a node that is dialled compares the name with the ``Hello``. So a node's
-certificate is valid for this node only, and a certificate of another CA for none.
+Each certificate has the subject alternative name ``node-ID.CLUSTER.telegraft``. The dialing node expects its target's
+name, and the accepting node compares the name with the ``Hello``, so a certificate is valid for one node only.
 
-*From plain TCP to TLS.* A group that changes to TLS while it runs has nodes of both kinds for a while. With
-``allow_plain`` a node accepts both, and dials with TLS first: if that fails, the stream is in clear, and the log says
-why. In TLS 1.3, a peer checks this node's certificate when the handshake has already ended here: if it refuses the
-certificate, the stream breaks, and the next one is in clear.
+``allow_plain`` supports a rolling migration to TLS: the node accepts both, and dials with TLS first, falling back to
+plaintext and logging why. In TLS 1.3 the peer checks this node's certificate after the handshake has completed here; if
+it rejects the certificate, the stream breaks and the next one is plaintext.
 """
 
 from __future__ import annotations
@@ -31,13 +27,13 @@ from impl.transport.tls.error_log import Faults
 from impl.transport.tls.streams import SecureListener, SecureStream, fault_of
 
 CLEAR_S = 60.0
-"""Time for which a peer is dialled in clear after a TLS error, if that is allowed."""
+"""How long a peer is dialed in plaintext after a TLS error, with ``allow_plain``."""
 
 PeerStream: TypeAlias = trio.SocketStream | SecureStream
 
 
 def node_name(cluster: str, node_id: NodeId) -> str:
-    """The DNS name that a node's certificate has to hold."""
+    """Return the DNS name that a node's certificate must contain."""
     return f"node-{node_id}.{cluster}.telegraft".lower()
 
 
@@ -56,7 +52,7 @@ class PeerSecurity:
         return [SecureListener(listener, self.accepted) for listener in listeners]
 
     def accepted(self, stream: trio.SocketStream) -> SecureStream:
-        """A stream that a peer has dialled; its handshake is a part of its first use."""
+        """Wrap an accepted stream. The handshake happens on first use."""
         try:
             address = str(stream.socket.getpeername()[0])
         except OSError:
@@ -70,7 +66,7 @@ class PeerSecurity:
         )
 
     async def dial(self, peer: NodeId, host: str, port: int) -> PeerStream:
-        """A stream to a peer. Raises ``OSError`` or ``trio.BrokenResourceError``."""
+        """Connect to a peer. Raises ``OSError`` or ``trio.BrokenResourceError``."""
         if not self._allow_plain:
             return await self._dial_securely(peer, host, port)
         if trio.current_time() >= self._clear_until.get(peer, -math.inf):
@@ -101,7 +97,7 @@ class PeerSecurity:
         return stream
 
     def check(self, stream: PeerStream, claimed: NodeId) -> None:
-        """Compare the node that the other side says it is with its certificate. Raises ``BadFrame``."""
+        """Raise ``BadFrame`` if the stream is encrypted and its certificate is not for node ``claimed``."""
         if isinstance(stream, SecureStream) and stream.is_encrypted:
             expected, names = node_name(self._cluster, claimed), stream.names()
             if expected not in names:

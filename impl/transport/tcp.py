@@ -1,36 +1,23 @@
-"""Messages between nodes over TCP.
+"""Send and receive peer messages over TCP.
 
-Theory of operation
--------------------
-Each node dials every peer and sends on the streams that it dialled; it listens, and receives on the streams that its
-peers dialled. So each direction has a stream of its own, and one can fail while the other works. A peer that cannot be
-reached is tried again after growing pauses, and at once when it dials this node: it has just been started, and is about
-to ask for votes, which this node can answer only on a stream of its own.
+Each node sends on streams it dialed and receives on streams it accepted, so one direction can fail while the other
+works. An unreachable peer is retried with backoff, or immediately when it dials in: it has probably just started and is
+about to request votes. Host names are resolved on every connect. A lookup cannot be canceled and may hang, so each link
+runs at most one, in its own thread.
 
-``send`` never waits: it queues a message, or drops it if the queue is full or no stream is up. Raft expects loss, but
-has to know of it: ``on_loss`` is called when a stream breaks or a queue overflows, and Raft goes back to probing. Three
-limits close a stream to a silent peer: the kernel's limit on unacknowledged bytes, if the link drops everything that is
-sent; its keepalive, if nothing is being sent; ``SEND_TIMEOUT_S``, if the peer's kernel acknowledges but its process no
-longer reads, which shows only once the buffers in between are full.
+*Sending.* ``send`` never blocks: it queues the message, or drops it if the queue is full or the link is down. When a
+stream breaks or a queue overflows, ``on_loss`` makes Raft return to probing. A silent peer is detected by the kernel's
+acknowledgment timeout (packets are dropped), by keepalive (the stream is idle), or by ``SEND_TIMEOUT_S`` (the process
+has stopped reading and the buffers are full).
 
-*Sending.* ``set_peers`` says which nodes are dialled, and changes with the group (see ``links``). Streams are accepted
-from every node of the cluster: a node that is new to the group, or was away while it changed, learns of the others by
-their streams. To answer such a *stranger*, a node needs its address: the one configured for it, or else the one that it
-names in its ``Hello``. The link back lasts as long as its stream.
+*Receiving.* ``admit`` runs first, so a rejected node cannot disturb the stream or link of the node whose id it claims.
+Reading waits for ``deliver``, which applies backpressure. A new stream from a peer replaces its previous one. Streams
+from non-peers (*strangers*, see ``links``) are accepted too; responses go to the configured address, or else to the one
+in the ``Hello``.
 
-*Receiving.* Before anything else is done for a stream, ``admit`` decides whether its node is accepted, which may take
-time: a node that is refused disturbs neither the stream nor the link of the node whose id it uses.
-
-*A listener writes* only its own ``Hello``: to a node that it refuses, before it closes the stream, and to a node that
-has just left the peers. The other side treats it like the ``Hello`` of a node that has dialled it. It could not learn
-in any other way that it was replaced or removed: the group may have forgotten its address, and the streams of a node
-that was frozen meanwhile are still up, so that no peer has a reason to dial it.
-
-The receiving side waits for ``deliver`` before it reads on, so a slow node slows down its peers' queues. It holds one
-stream per peer: a node that dials again has given up its earlier stream, whether or not its end has arrived.
-
-Names are looked up at every connection, because addresses change. A lookup cannot be cancelled and may never return, so
-each link has a thread of its own for it, and starts no lookup before the last one has returned.
+The accepting side writes only its own ``Hello``, to a node that it rejects or that has just been removed. That node may
+have no other way to learn that it was replaced or removed: the cluster may have forgotten its address, and if it was
+paused, its streams are still up and no peer redials.
 """
 
 from __future__ import annotations
@@ -62,21 +49,19 @@ CONNECT_TIMEOUT_S = 1.0
 """Time to connect to each address of a peer."""
 
 SECURE_CONNECT_TIMEOUT_S = 3.0
-"""The same with TLS: not only the peer's kernel has to answer, but also its process, which may be busy."""
+"""Longer with TLS, because the peer's process, which may be busy, must respond as well as its kernel."""
 
 SEND_TIMEOUT_S = 2.0
 HELLO_TIMEOUT_S = 5.0
 
 ACKNOWLEDGE_TIMEOUT_MS = 2500
-"""Time for the peer to acknowledge bytes: by default, the kernel sends them again for a quarter of an hour. A few
-retransmissions fit, so a lost packet does not cost the stream. Linux ends its keepalive by this limit too: it lies past
-the second probe, so a lost probe does not cost an idle stream either."""
+"""``TCP_USER_TIMEOUT``; by default the kernel retransmits for 15 minutes. Allows a few retransmissions. Linux also ends
+keepalive at this limit, which is after the second probe, so one lost packet never closes a stream."""
 
 KEEPALIVE_IDLE_S = 1
 KEEPALIVE_INTERVAL_S = 1
 KEEPALIVE_PROBES = 2
-"""A peer that has vanished is noticed within about three seconds, in the whole seconds that the kernel counts. Its own
-defaults take two hours."""
+"""Detects a vanished peer in about three seconds (the kernel counts whole seconds) instead of the default two hours."""
 
 WATCHES = (
     (socket.SOL_SOCKET, "SO_KEEPALIVE", 1),
@@ -90,13 +75,13 @@ WATCHES = (
 
 RECONNECT_MIN_S = 0.02
 RECONNECT_MAX_S = 0.5
-"""Short enough that a healed link is used again well within an election timeout of its healing."""
+"""Short enough that a healed link is back in use well within an election timeout."""
 
 REFUSAL_TIMEOUT_S = 1.0
 """Time for a refused node to read the reason, and to close its stream."""
 
 MAX_QUEUED_BYTES = 8 * 1024 * 1024
-"""Per peer: more than a full window of appends; beyond it a message is better lost than late."""
+"""Per peer, and more than a full window of appends. Beyond this, dropping a message is better than delaying it."""
 
 RECEIVE_BYTES = 64 * 1024
 
@@ -104,11 +89,11 @@ log = structlog.get_logger()
 
 
 class NotAdmitted(Exception):
-    """A peer is not accepted. The reason was logged where this was raised."""
+    """A peer was rejected. The reason has already been logged."""
 
 
 class AddressUnusable(OSError):
-    """The address cannot be listened on; the message says why and what to do."""
+    """Listening on the address failed; the message gives the reason and a remedy."""
 
 
 class Identity(msgspec.Struct, frozen=True):
@@ -118,17 +103,17 @@ class Identity(msgspec.Struct, frozen=True):
     node_id: NodeId
     run_id: str
     reply_to: str = ""
-    """host:port at which it receives, for nodes whose configuration does not have it."""
+    """This node's host:port, for nodes that do not have it in their configuration."""
 
     def hello(self, peer: NodeId) -> Hello:
         return Hello(WIRE_VERSION, self.cluster, self.node_id, peer, self.run_id, self.reply_to)
 
 
 class LinkStatistics(msgspec.Struct, frozen=True):
-    """One peer; counters since the link was made."""
+    """Counters for one link since it was created."""
 
     connected: bool
-    connections: int  # streams that were up
+    connections: int  # successful connects
     sent_messages: int
     sent_bytes: int
     dropped_messages: int  # no stream was up, or the queue was full
@@ -144,7 +129,7 @@ class NetworkStatistics(msgspec.Struct, frozen=True):
 
 
 class _Inbound(NamedTuple):
-    """A stream that a peer has dialled."""
+    """A stream accepted from a peer."""
 
     life: trio.CancelScope
     stream: PeerStream
@@ -174,21 +159,21 @@ class _Link:
         self._frames: deque[bytes] = deque()
         self._queued_bytes = 0
         self._wake = Wakeup()
-        self._idle: trio.SocketStream | None = None  # a stream that is up, while nothing waits to be sent on it
+        self._idle: trio.SocketStream | None = None  # the connected stream, while no send is in progress
         self._up = False
         self._lookup = trio.CapacityLimiter(1)
         self._peer_turned_up = trio.Event()  # since the last attempt to connect began
         self._connections = self._sent = self._sent_bytes = self._dropped = 0
 
     def send(self, message: WireMessage) -> bool:
-        """Send a message soon, with others that come until then. False if it was dropped, certainly unsent."""
+        """Queue a message and wake the sender task. Return False if the message was dropped."""
         queued = self.queue(message)
         if queued:
             self._wake.notify()
         return queued
 
     def queue(self, message: WireMessage) -> bool:
-        """Keep a message for ``push``. False if it was dropped, certainly unsent."""
+        """Queue a message for ``push``. Return False if it was dropped."""
         if not self._up:
             self._dropped += 1
             return False
@@ -204,8 +189,8 @@ class _Link:
         return True
 
     def push(self) -> None:
-        """Send the queued messages at once, as far as the kernel takes them without waiting. The link's task sends the
-        rest, which costs a turn of the scheduler, and handles any error of the stream."""
+        """Write as much of the queue as possible without blocking, which saves a scheduler turn. The link's task sends
+        the rest and handles stream errors."""
         if not self._write_at_once():
             self._wake.notify()
 
@@ -252,11 +237,11 @@ class _Link:
             pause_s = min(pause_s * 2, RECONNECT_MAX_S) if pause.cancelled_caught else RECONNECT_MIN_S
 
     def peer_turned_up(self) -> None:
-        """The peer has dialled this node: try it at once, without waiting for the end of the pause."""
+        """Skip the reconnect backoff, because the peer has just dialed this node."""
         self._peer_turned_up.set()
 
     async def _connect(self) -> PeerStream | None:
-        """A stream to the first of the peer's addresses that answers, or None."""
+        """Connect to the first of the peer's addresses that responds, or return None."""
         timeout_s = CONNECT_TIMEOUT_S if self._security is None else SECURE_CONNECT_TIMEOUT_S
         for address in await self._addresses():
             with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(timeout_s):
@@ -266,14 +251,14 @@ class _Link:
         return None
 
     async def _addresses(self) -> list[str]:
-        """The peer's numeric addresses; none if its name is unknown. Takes as long as the resolver does."""
+        """Resolve the peer's host name, with no timeout. Return an empty list on failure."""
         with suppress(ValueError):
             ipaddress.ip_address(self._host)
             return [self._host]
         try:
             found = await trio.to_thread.run_sync(
                 partial(socket.getaddrinfo, self._host, self._port, type=socket.SOCK_STREAM),
-                abandon_on_cancel=True,  # the end of the node does not wait for a resolver
+                abandon_on_cancel=True,  # shutdown must not wait for the resolver
                 limiter=self._lookup,
             )
         except (OSError, UnicodeError):
@@ -312,7 +297,7 @@ class _Link:
                 self._idle = stream if isinstance(stream, trio.SocketStream) else None
 
     async def _notice_close(self, stream: PeerStream, scope: trio.CancelScope) -> None:
-        """Receive all that ever arrives on a dialled stream: a ``Hello``, and its end."""
+        """Handle any ``Hello`` that arrives on an outbound stream, and cancel ``scope`` when the stream ends."""
         reader, frames = _Reader(stream), FrameReader()
         with suppress(BadFrame):
             while data := await reader.next():
@@ -324,7 +309,7 @@ class _Link:
 
 
 def _watch(stream: PeerStream) -> None:
-    """Have the kernel notice a silent peer. A socket that takes no options is closing: its next use will fail."""
+    """Enable keepalive and TCP timeouts. Errors are ignored: the socket is closing and its next use will fail."""
     for level, name, value in WATCHES:
         option = getattr(socket, name, None)
         if option is not None:
@@ -341,8 +326,10 @@ class _Reader:
         self._readable = None if self._socket is None else Readable(self._socket.fileno())
 
     async def next(self) -> bytes:
-        """The next bytes; none once the stream has ended, in whatever way. ``receive_some`` would take a second turn of
-        the scheduler for bytes that are there already, and try to read before any are."""
+        """Return the next bytes, or ``b""`` once the stream has ended for any reason.
+
+        Avoids ``receive_some``, which takes an extra scheduler turn and tries to read before data has arrived.
+        """
         if self._socket is None or self._readable is None:
             with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
                 return bytes(await self._stream.receive_some(RECEIVE_BYTES))
@@ -352,17 +339,18 @@ class _Reader:
                 await self._readable.wait()
                 return os.read(self._socket.fileno(), RECEIVE_BYTES)
             except BlockingIOError:
-                pass  # something else than data has made it readable
+                pass  # spurious wakeup
             except (OSError, trio.ClosedResourceError):
                 return b""
 
 
 class TcpNetwork:
-    """Streams to and from every peer. ``deliver`` is awaited for each message that comes in, in the order of its
-    stream; ``on_loss`` is called when something sent to a peer may have been lost.
+    """Maintains streams to and from all peers.
 
-    An exception of ``deliver`` leaves ``run`` and so ends the node: ``deliver`` has to drop a well-formed message whose
-    content is a peer's mistake, and raise only if the node cannot go on."""
+    ``deliver`` is awaited for each incoming message, in stream order. Its exceptions propagate from ``run`` and stop
+    the node, so it must drop a peer's invalid messages instead of raising. ``on_loss`` is called when messages to a
+    peer may have been lost.
+    """
 
     def __init__(
         self,
@@ -377,10 +365,9 @@ class TcpNetwork:
         introduce: Callable[[NodeId], Hello] | None = None,
         security: PeerSecurity | None = None,
     ) -> None:
-        """``peers`` are dialled until ``set_peers`` names others. ``known`` are addresses of nodes that may connect as
-        strangers; they take precedence over those in a ``Hello``. ``admit`` raises ``NotAdmitted`` for a node that is
-        not accepted; without it all are. ``introduce`` makes the ``Hello`` when a stream begins; without it the
-        ``Hello`` holds ``identity`` alone. ``security`` is TLS for all streams; without it they are in clear."""
+        """``peers`` is the initial peer set. ``known`` has addresses of possible strangers and overrides those in a
+        ``Hello``. ``admit`` raises ``NotAdmitted`` to reject a node (default: accept all). ``introduce`` builds each
+        stream's ``Hello`` (default: from ``identity`` alone). ``security`` enables TLS."""
         self._identity = identity
         self._listen = listen
         self._deliver = deliver
@@ -398,7 +385,7 @@ class TcpNetwork:
         self.set_peers(peers)
 
     def set_peers(self, peers: Mapping[NodeId, Address]) -> None:
-        """From now on, keep a stream to each of these; those to former peers last for ``LINGER_S``."""
+        """Replace the set of peers. Links to former peers stay open for ``LINGER_S``."""
         self._links.set_peers(peers)
 
     def _new_link(self, peer: NodeId, address: Address) -> _Link:
@@ -420,12 +407,12 @@ class TcpNetwork:
         self._links.let_go(peer, link)
 
     def send(self, message: WireMessage) -> bool:
-        """Send to ``message.target`` without waiting. False if the message is certainly not on its way."""
+        """Send to ``message.target`` without blocking. Return False if the message was certainly not sent."""
         link = self._links.to(message.target)
         return link is not None and link.send(message)
 
     def send_together(self, messages: Sequence[WireMessage]) -> None:
-        """``send`` for several messages at once: those to the same node leave in one piece."""
+        """Send several messages, with one write per target."""
         links = {}
         for message in messages:
             link = self._links.to(message.target)
@@ -464,13 +451,11 @@ class TcpNetwork:
             task_status.started()
 
     async def _receive(self, stream: PeerStream) -> None:
-        """Deliver the messages of one stream.
+        """Deliver the messages of one inbound stream.
 
-        The *stream* ends when the peer closes it or its connection breaks; when no ``Hello`` comes in time, or a later
-        one of the same peer, on another stream, takes its place; and with a warning at the first frame that is damaged,
-        not a message of this version, or not for this node from that peer. Messages before that frame may be lost.
-
-        The *node* ends on what ``deliver`` raises, and on nothing that a peer can put on a stream by itself.
+        The stream ends when it is closed, broken or replaced, or if no ``Hello`` arrives in time. A corrupt,
+        incompatible or misaddressed frame ends it with a warning, and preceding messages may be lost. Only an exception
+        from ``deliver`` stops the node; bytes from a peer alone cannot.
         """
         reader, frames = _Reader(stream), FrameReader()
         source: NodeId | None = None
@@ -491,7 +476,7 @@ class TcpNetwork:
                                     await self._admit(hello)
                                 source = self._accept(hello, inbound)
                             elif messages and self._links.to(hello.source) is None:
-                                self._answer(hello)  # it is no peer any more, and still sends
+                                self._answer(hello)  # a former peer is still sending
                         except BadFrame as error:
                             self._refuse(str(error), source)
                             return
@@ -522,16 +507,20 @@ class TcpNetwork:
                 pass
 
     async def _send_removal(self, stream: PeerStream, peer: NodeId) -> None:
-        """Tell a former peer about the group as this node knows it now."""
+        """Send a former peer a ``Hello`` with the current configuration index."""
         with (
             trio.move_on_after(SEND_TIMEOUT_S),
-            suppress(trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError),  # busy: being said
+            suppress(
+                trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError
+            ),  # busy: already sending
         ):
             await stream.send_all(encode(self._introduce(peer)))
 
     async def _on_hello_of_listener(self, message: WireMessage | Hello) -> None:
-        """A node that this one has dialled refuses it, or no longer has it as a peer. This is handled to the end even
-        if the link ends meanwhile, because it may not be sent again. Raises ``BadFrame``."""
+        """Handle the ``Hello`` of a dialed node that rejected or removed this one. Raises ``BadFrame``.
+
+        Shielded from cancellation, because the ``Hello`` may not be sent again.
+        """
         hello = self._check(message)
         if self._admit is not None:
             with trio.CancelScope(shield=True), suppress(NotAdmitted):
@@ -542,7 +531,7 @@ class TcpNetwork:
         log.warning("peer stream refused", error=error, source=source)
 
     def _check(self, message: WireMessage | Hello) -> Hello:
-        """The first message of a stream, which must be a valid ``Hello``. Raises ``BadFrame``."""
+        """Return the message if it is a valid ``Hello`` for this node; otherwise raise ``BadFrame``."""
         if not isinstance(message, Hello):
             raise BadFrame("the first frame of a stream must be a Hello")
         expected = (WIRE_VERSION, self._identity.cluster, self._identity.node_id)
@@ -556,7 +545,7 @@ class TcpNetwork:
         return message
 
     def _accept(self, hello: Hello, inbound: _Inbound) -> NodeId:
-        """Make this the one stream of its source. Raises ``BadFrame`` for a stranger without an address."""
+        """Make this its source's only stream. Raises ``BadFrame`` for a stranger with no address."""
         source = hello.source
         link = self._links.to(source)
         if link is not None:
@@ -574,7 +563,7 @@ class TcpNetwork:
 
 
 def _parse_address(text: str) -> tuple[str, int]:
-    """host:port out of a ``Hello``. Raises ``BadFrame``."""
+    """Parse the host:port of a ``Hello``. Raises ``BadFrame``."""
     host, _, port = text.rpartition(":")
     if not host or not port.isascii() or not port.isdecimal() or not 1 <= int(port) <= 65_535:
         raise BadFrame(f"a node that is not configured here says that it is to be answered at {text[:64]!r}")

@@ -1,13 +1,10 @@
-"""The certificates of a node, as files that may be replaced while it runs.
+"""Load TLS certificates, and reload them when their files change.
 
-Theory of operation
--------------------
-A ``Certificates`` holds the TLS contexts that were made from the newest usable files; every new connection uses them.
-``watch`` checks the files in a worker thread, since their disk may hang. If new files cannot be used (a certificate
-whose key has not arrived yet, say), the contexts stay as they are; the reason is logged once.
+New connections use the contexts built from the last usable files. The files are polled in a worker thread, since their
+disk may hang. If new files are unusable (for example, the key has not arrived yet), the reason is logged once.
 
-A certificate for peers is tested before it is used: the node makes a handshake with itself, in memory. So a certificate
-that the peers would refuse (expired, of another CA, of another node) is reported by the node that has it.
+A peer certificate is tested with an in-memory handshake before use, so a node reports its own expired, misnamed or
+wrongly signed certificate.
 """
 
 from __future__ import annotations
@@ -24,7 +21,7 @@ import trio
 from impl.transport.tls.expiry import Expiry
 
 LOOK_S = 2.0
-"""Time between two checks of the files: a renewal has hours, but an operator wants to see the result in seconds."""
+"""Polling interval. Renewal is not urgent, but an operator expects to see the result within seconds."""
 
 log = structlog.get_logger()
 
@@ -41,7 +38,7 @@ class CertificateFiles(NamedTuple):
     certificate: Path
     key: Path | None = None
     ca: Path | None = None
-    """The authority that must have signed the certificate of the peer; None: it needs no certificate."""
+    """The CA that must have signed the peer's certificate; None if the peer needs no certificate."""
 
     @property
     def all(self) -> list[Path]:
@@ -49,14 +46,14 @@ class CertificateFiles(NamedTuple):
 
 
 class PeerContexts(NamedTuple):
-    """The contexts of a node for accepting streams from its peers, and for dialling them."""
+    """The TLS contexts for inbound and outbound peer connections."""
 
     accepting: ssl.SSLContext
     dialling: ssl.SSLContext
 
 
 def for_clients(files: CertificateFiles) -> ssl.SSLContext:
-    """The context for serving clients, who need no certificate: TLS 1.2 and 1.3. Raises ``CertificateUnusable``."""
+    """Return the server context for clients: TLS 1.2 or 1.3, no client certificate. Raises ``CertificateUnusable``."""
     context = _context(files, ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
@@ -64,16 +61,18 @@ def for_clients(files: CertificateFiles) -> ssl.SSLContext:
 
 
 def for_peers(files: CertificateFiles, name: str) -> PeerContexts:
-    """The contexts for TLS 1.3 between nodes, each with a certificate of the same CA. ``name`` is that of this node.
-    Raises ``CertificateUnusable``, also for a certificate that the peers would refuse."""
+    """Return the mutual TLS 1.3 contexts for the node called ``name``.
+
+    Raises ``CertificateUnusable``, including for a certificate that peers would reject.
+    """
     contexts = PeerContexts(_context(files, ssl.PROTOCOL_TLS_SERVER), _context(files, ssl.PROTOCOL_TLS_CLIENT))
     for context in contexts:
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.verify_mode = ssl.CERT_REQUIRED
-    contexts.accepting.num_tickets = 0  # the streams between nodes last: none is resumed
+    contexts.accepting.num_tickets = 0  # peer connections are long-lived and never resumed
     try:
         names = shake_hands(contexts, name)
-        fault = "" if name in names else f"it is for {', '.join(sorted(names))}"  # a wildcard is for every node
+        fault = "" if name in names else f"it is for {', '.join(sorted(names))}"  # rejects wildcards
     except ssl.SSLError as error:
         fault = words_of(error)
     if fault:
@@ -117,36 +116,35 @@ class _Encrypted(Exception):
 
 
 def _refuse_to_ask() -> str:
-    """Without this, OpenSSL would ask for the password on the terminal."""
+    """Password callback that keeps OpenSSL from prompting on the terminal."""
     raise _Encrypted
 
 
 def shake_hands(contexts: PeerContexts, name: str) -> set[str]:
-    """Make a handshake between the two contexts, in memory. Returns the names in the certificate; raises
-    ``ssl.SSLError`` if one side refuses the other."""
+    """Run an in-memory handshake and return the certificate's names. Raises ``ssl.SSLError`` on rejection."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = contexts.accepting.wrap_bio(to_server, to_client, server_side=True)
     client = contexts.dialling.wrap_bio(to_client, to_server, server_hostname=name)
-    for side in (client, server, client, server):  # hello, hello and certificate, certificate, judgement
+    for side in (client, server, client, server):  # hello, hello and certificate, certificate, verification
         with suppress(ssl.SSLWantReadError):
             side.do_handshake()
     return names_in(client.getpeercert())
 
 
 def names_in(certificate: Mapping[str, Any] | None) -> set[str]:
-    """The DNS names in a certificate, as ``ssl`` describes it."""
+    """Return the DNS names in a result of ``getpeercert``."""
     names = (certificate or {}).get("subjectAltName", ())
     return {str(name).lower() for kind, name in names if kind == "DNS"}
 
 
 def words_of(error: ssl.SSLError) -> str:
-    """The reason why TLS fails, without OpenSSL's own names around it."""
-    reason = (error.reason or str(error)).rpartition("ALERT_")[2]  # in front of it: the version of the protocol
+    """Return a readable reason for a TLS error, without OpenSSL's identifiers."""
+    reason = (error.reason or str(error)).rpartition("ALERT_")[2]  # strips the protocol version
     return str(getattr(error, "verify_message", "") or reason.replace("_", " ").lower()).rstrip(".")
 
 
 class Certificates(Generic[Loaded]):
-    """The result of ``load`` for the newest usable files."""
+    """Holds, in ``present``, the result of ``load`` for the last usable files."""
 
     def __init__(self, files: CertificateFiles, load: Callable[[CertificateFiles], Loaded]) -> None:
         """Raises ``CertificateUnusable``."""
@@ -164,7 +162,7 @@ class Certificates(Generic[Loaded]):
             await trio.to_thread.run_sync(self.look, abandon_on_cancel=True)
 
     def look(self) -> None:
-        """Read the files if they have changed."""
+        """Reload the files if they have changed."""
         seen = _state_of(self._files)
         if seen == self._seen:
             return
@@ -179,7 +177,7 @@ class Certificates(Generic[Loaded]):
 
 
 def _state_of(files: CertificateFiles) -> list[tuple[int, int, int] | None]:
-    """Properties that change when a file is replaced or written to; None for a missing file."""
+    """Return each file's inode, size and modification time, or None if it is missing."""
     found: list[tuple[int, int, int] | None] = []
     for file in files.all:
         try:

@@ -1,7 +1,6 @@
-"""The accepting side of TLS without a stream: takes received bytes, and returns their plain text and the bytes to send.
+"""Server-side TLS without I/O, for the HTTP server's direct socket access.
 
-With trio's own TLS stream, a client's request costs a node 0.2 ms of processor time more than without TLS. The HTTP
-server reads and writes its sockets in a quicker way, and passes the bytes through this codec: that costs only 0.07 ms.
+It adds 0.07 ms of CPU time per request, compared with 0.2 ms for trio's TLS stream.
 """
 
 from __future__ import annotations
@@ -9,7 +8,7 @@ from __future__ import annotations
 import ssl
 
 READ_BYTES = 16 * 1024
-"""The most that TLS puts into one record."""
+"""The maximum payload of a TLS record."""
 
 
 class Codec:
@@ -24,7 +23,7 @@ class Codec:
         """Whether the peer has closed the TLS session."""
 
     def decrypt(self, data: bytes) -> bytes:
-        """The plain text of these bytes; empty if they are only a part of a record, or of the handshake."""
+        """Return the plaintext, which is empty for an incomplete record or handshake data."""
         self._arrived.write(data)
         said = []
         try:
@@ -42,10 +41,10 @@ class Codec:
         return said[0] if len(said) == 1 else b"".join(said)
 
     def encrypt(self, data: bytes) -> bytes:
-        """The bytes to send for this plain text, after any that TLS itself has to send."""
+        """Return any pending TLS output followed by the encrypted data."""
         self._tls.write(data)
         return self._to_send.read()
 
     def to_send(self) -> bytes:
-        """The bytes that TLS itself has to send: a part of the handshake, or an alert."""
+        """Return pending TLS output: handshake data or an alert."""
         return self._to_send.read()

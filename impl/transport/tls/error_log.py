@@ -1,4 +1,4 @@
-"""TLS errors of peers and clients, in the log of this node."""
+"""Rate-limited logging of TLS errors."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ import structlog
 import trio
 
 SAY_AGAIN_S = 60.0
-"""Time between two equal lines: a peer that is refused dials again twice a second."""
+"""Minimum interval between identical log lines. A rejected peer redials twice a second."""
 
 MAX_SAID = 1000
-"""Faults that are remembered, so that they are not logged again at once."""
+"""Maximum number of errors remembered for deduplication."""
 
 log = structlog.get_logger()
 
 
 class Faults:
-    """``event`` is the text that all the log lines share."""
+    """Logs errors as warnings with the message ``event``, suppressing repeats."""
 
     def __init__(self, event: str) -> None:
         self._event = event

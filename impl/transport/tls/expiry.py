@@ -1,7 +1,7 @@
-"""The expiry of a certificate, and the warnings before it: an expired certificate cuts its node off.
+"""Warn before a certificate expires, which would cut its node off.
 
-Python's ``ssl`` reports the expiry only for the certificate of the other side. So the validity is read where RFC 5280
-(4.1.2.5) puts it: two times in a sequence, the second of which is the end.
+Python's ``ssl`` reports only the remote certificate's expiry, so the validity period (RFC 5280, 4.1.2.5: a sequence of
+start and end time) is read directly from the DER bytes.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ WARNED_DAYS: Final = (30, 7, 0)
 HOW_TO_RENEW: Final = "put a new certificate into its place: the node needs no restart, see docs/encryption.md"
 
 _FIRST: Final = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
-_TIME: Final = rb"(?:\x17\x0d|\x18\x0f)[0-9]{12,14}Z"  # of two digits for the year up to 2049, of four from then on
+_TIME: Final = rb"(?:\x17\x0d|\x18\x0f)[0-9]{12,14}Z"  # two-digit years through 2049, then four digits
 _VALIDITY: Final = re.compile(rb"\x30[\x1e-\x22]%b(%b)" % (_TIME, _TIME))
 
 log = structlog.get_logger()
 
 
 def end_of(certificate: Path) -> datetime | None:
-    """The expiry time of the first certificate in a PEM file; None if it cannot be read."""
+    """Return the expiry time of the first certificate in a PEM file, or None if it is unreadable."""
     try:
         found = _FIRST.search(certificate.read_text(encoding="ascii", errors="replace"))
         validity = None if found is None else _VALIDITY.search(ssl.PEM_cert_to_DER_cert(found[0]))
@@ -49,11 +49,11 @@ class Expiry:
         self._warned: int | None = None
 
     def days(self) -> int | None:
-        """Whole days that are left, negative after the expiry; None if they are not known."""
+        """Return the whole days left (negative after expiry), or None if unknown."""
         return None if self._end is None else (self._end - datetime.now(UTC)).days
 
     def warn(self) -> None:
-        """Log each of the ``WARNED_DAYS`` once."""
+        """Log one warning for each threshold in ``WARNED_DAYS`` as it is reached."""
         days = self.days()
         reached = min((limit for limit in WARNED_DAYS if days is not None and days < limit), default=None)
         if reached is None or reached == self._warned:

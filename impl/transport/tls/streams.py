@@ -1,15 +1,8 @@
-"""Streams that are encrypted from their first use on, and report why the other side is refused.
+"""TLS streams that handshake on first use and report why a handshake failed.
 
-Theory of operation
--------------------
-``SecureListener`` accepts without waiting: the handshake is a part of the stream's first use. So the server has one
-deadline for both, and a connection without a handshake is closed like a silent one.
-
-The first byte tells TLS (a handshake record) from plain text. It is left in the socket's buffer, so that a plain stream
-can still be used, or answered with an explanation.
-
-trio's own TLS stream carries the data. It does not send the alert that tells the other side why a handshake has failed.
-So the alert is sent here, and the logs of both sides name the reason.
+Accepting does not wait for the handshake, so one deadline covers both it and the first read. Peeking at the first byte
+distinguishes TLS from plaintext, which can then be served or rejected with an explanation. trio's TLS stream does not
+send the alert for a failed handshake; this module does, so that both sides can log the reason.
 """
 
 from __future__ import annotations
@@ -25,13 +18,13 @@ import trio
 from impl.transport.tls.certificates import names_in
 
 HANDSHAKE_RECORD = b"\x16"
-"""The first byte of TLS. No plain request begins with it, nor does any frame between nodes whose size is allowed."""
+"""The first byte of a TLS stream. No HTTP request or valid peer frame starts with it."""
 
 ALERT_TIMEOUT_S = 1.0
-"""Time for the other side to take the few bytes of an alert."""
+"""Timeout for sending an alert."""
 
 NO_ALERT = (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError)
-"""Errors for which an alert is given up: the other side has left, or something else is being sent to it."""
+"""Errors ignored when sending an alert: the peer has disconnected, or another send is in progress."""
 
 Arguments = TypeVarTuple("Arguments")
 Result = TypeVar("Result")
@@ -39,7 +32,7 @@ AnyStream = TypeVar("AnyStream", bound=trio.abc.Stream)
 
 
 class _Recorder:
-    """Takes the place of a context while a stream is made, to get hold of the buffer from which the stream sends."""
+    """Wraps an ``SSLContext`` to capture the outgoing buffer of the stream created from it."""
 
     def __init__(self, context: ssl.SSLContext) -> None:
         self._context = context
@@ -51,7 +44,7 @@ class _Recorder:
 
 
 InClear = Callable[[trio.SocketStream], Awaitable[None]]
-"""Called for a stream that does not begin with TLS. To refuse it, answers and raises ``trio.BrokenResourceError``."""
+"""Callback for a plaintext stream. To reject the stream, it responds and raises ``trio.BrokenResourceError``."""
 
 
 class SecureStream(trio.abc.Stream):
@@ -68,8 +61,8 @@ class SecureStream(trio.abc.Stream):
         dialled: str = "",
         in_clear: InClear | None = None,
     ) -> None:
-        """``dialled``: the name that the other side's certificate must have; empty on the side that has accepted.
-        ``on_fault`` gets a TLS error before ``trio.BrokenResourceError`` is raised."""
+        """``dialled`` is the name required in the server's certificate, or empty on the accepting side. ``on_fault`` is
+        called with any TLS error before ``trio.BrokenResourceError`` is raised."""
         self.transport = transport
         self._recorder = _Recorder(context)
         self._on_fault = on_fault
@@ -88,8 +81,7 @@ class SecureStream(trio.abc.Stream):
         return self._carrier is self._tls
 
     def names(self) -> set[str]:
-        """The names in the certificate that the other side has shown; none before the handshake, nor once the stream is
-        broken."""
+        """Return the names in the remote certificate; empty before the handshake or once the stream is broken."""
         with suppress(ValueError, trio.NeedHandshakeError):
             return names_in(self._tls.getpeercert())
         return set()
@@ -107,7 +99,7 @@ class SecureStream(trio.abc.Stream):
         await (await self._begun()).wait_send_all_might_not_block()
 
     def setsockopt(self, level: int, option: int, value: int | bytes) -> None:
-        """An option of the socket that carries this stream, if one does."""
+        """Set an option on the underlying socket, if there is one."""
         if isinstance(self.transport, trio.SocketStream):
             self.transport.setsockopt(level, option, value)
 
@@ -127,7 +119,7 @@ class SecureStream(trio.abc.Stream):
     async def _watched(
         self, operation: Callable[[Unpack[Arguments]], Awaitable[Result]], *arguments: *Arguments
     ) -> Result:
-        """Carry out a TLS operation, and report its error to both sides."""
+        """Run a TLS operation and report any error to both sides."""
         try:
             return await operation(*arguments)
         except trio.BrokenResourceError as error:
@@ -140,13 +132,13 @@ class SecureStream(trio.abc.Stream):
 
 
 def fault_of(error: trio.BrokenResourceError) -> ssl.SSLError | None:
-    """The TLS error that has broken a stream; None if the stream ended for another reason."""
+    """Return the TLS error that broke a stream, or None if it ended for another reason."""
     cause = error.__cause__
     return cause if isinstance(cause, ssl.SSLError) and not isinstance(cause, ssl.SSLEOFError) else None
 
 
 async def _speaks_in_clear(stream: trio.SocketStream) -> bool:
-    """Whether the other side begins with plain text, not TLS. Waits for its first byte, and leaves it there."""
+    """Peek at the first byte and return whether the stream is plaintext."""
     try:
         first = await stream.socket.recv(1, socket.MSG_PEEK)
     except OSError as error:
@@ -155,7 +147,7 @@ async def _speaks_in_clear(stream: trio.SocketStream) -> bool:
 
 
 class SecureListener(trio.abc.Listener[SecureStream]):
-    """Makes each stream that ``listener`` accepts a secure one."""
+    """Wraps each stream that ``listener`` accepts in a ``SecureStream``."""
 
     def __init__(self, listener: trio.abc.Listener[AnyStream], secure: Callable[[AnyStream], SecureStream]) -> None:
         self._listener = listener
