@@ -1,15 +1,11 @@
-"""Changes of the group as pure functions: from a configuration and a requested one to the next entry, or to an error.
+"""Compute membership changes with joint consensus (paper section 6), as pure functions.
 
-Theory of operation
--------------------
-Paper section 6, joint consensus. A change of voters is two entries: first the *joint* configuration, in which the old
-and the new voters must both agree to everything; once that is committed, the *final* one. Each takes effect as soon as
-it is in a member's log, committed or not, and loses effect if it is truncated. A change that leaves the voters alone
-(adding or removing a learner, changing an address) is one entry.
+Changing the voters takes two entries: the *joint* configuration, which needs a majority of both the old and the new
+voters, and once that is committed, the *final* one. Each takes effect when appended and is undone if truncated. A
+change that keeps the voters (a learner or an address) takes one entry.
 
-Learners are members without a vote: they receive the log, so that a node that becomes a voter is not far behind. A
-demoted voter is in ``members`` of the final configuration, a removed one is not. The joint configuration lists the
-removed members in ``leaving``, so that any later leader can finish the change.
+Learners receive the log without voting, so they can catch up before promotion. A demoted voter stays in ``members``.
+The joint configuration lists removed members in ``leaving``, so that any later leader can finish the change.
 """
 
 from __future__ import annotations
@@ -29,23 +25,23 @@ class BadChange(ValueError):
 
 
 def founding(voters: Iterable[NodeId]) -> Configuration:
-    """The configuration that a group begins with: voters only, first incarnations, no addresses."""
+    """Return the bootstrap configuration: voters only, with first incarnations and no addresses."""
     ids = tuple(sorted(voters))
     return Configuration(tuple(Member(node_id) for node_id in ids), ids)
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """The payload of a configuration entry."""
+    """Return the payload of a configuration entry."""
     return _encoder.encode(configuration)
 
 
 def configuration_of(entry: Entry) -> Configuration | None:
-    """The configuration in an entry; None in an entry of another kind."""
+    """Return the configuration in an entry, or None for other kinds of entry."""
     return _decoder.decode(entry.payload) if entry.kind == CONFIGURATION else None
 
 
 def all_voters(configuration: Configuration) -> frozenset[NodeId]:
-    """The old and the new voters."""
+    """Return the union of the old and new voters."""
     return frozenset(configuration.voters) | frozenset(configuration.outgoing)
 
 
@@ -80,5 +76,5 @@ def changed(current: Configuration, members: Collection[Member], voters: Collect
 
 
 def final(joint: Configuration) -> Configuration:
-    """The configuration that follows a joint one."""
+    """Return the configuration that follows a joint one."""
     return Configuration(tuple(member for member in joint.members if member.node_id not in joint.leaving), joint.voters)

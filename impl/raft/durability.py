@@ -1,14 +1,8 @@
-"""The changes that a member has given its disk to write, and the messages that wait until they are durable.
+"""Batch a member's writes, and hold messages until the writes they depend on are durable.
 
-Theory of operation
--------------------
-*Durability is data.* Some messages may leave only after a write is durable: votes, requests for votes, acknowledgements
-of entries (dissertation 3.8). The changes of a step are collected here, handed to the driver as one numbered batch at
-the end of the step, and reported back by that number, in order. A message that depends on the disk is held until the
-batch of its step, and all before it, are durable.
-
-A disk with an unconfirmed write that reports nothing is considered hung; the ticks since its last report are counted,
-and a leader steps down after too many.
+Votes, vote requests and acknowledgments may be sent only after a durable write (dissertation 3.8). Each step's changes
+become one numbered batch, which the driver reports by number. A held message is released once its step's batch and all
+earlier ones are durable. Ticks with an unconfirmed write are counted, so that a leader with a hung disk steps down.
 """
 
 from __future__ import annotations
@@ -21,15 +15,15 @@ from impl.raft.events import Persist
 from impl.raft.messages import Base, Entry, HardState, Message
 
 MAX_HELD_MESSAGES = 1024
-"""Bound of the messages that wait for this node's disk. A leader has tens of appends in flight and a handful of rounds;
-if more messages wait, the disk hangs, and the oldest are dropped as if the network had lost them."""
+"""Limit on held messages. A leader has only tens of appends in flight, so more means that the disk hangs; the oldest
+are then dropped, as if lost by the network."""
 
 
 class Durability:
     """The batches that one member has given its disk, and the messages that wait for them."""
 
     def __init__(self, hard_state: HardState) -> None:
-        """``hard_state``: the one on the disk."""
+        """Start from the ``hard_state`` that is on disk."""
         self.disk_full = False
         self.stalled_ticks = 0  # since the last report, while a write is unconfirmed
         self._saved = hard_state  # as it was last handed over
@@ -71,7 +65,7 @@ class Durability:
     # --- at its end --------------------------------------------------------------------------------------------------
 
     def batch(self, hard_state: HardState) -> Persist | None:
-        """All changes since the last batch; None if there are none."""
+        """Return the changes since the last batch, or None if there are none."""
         changed = hard_state != self._saved
         if not changed and not self._entries and self._base is None:
             return None
@@ -84,7 +78,7 @@ class Durability:
         return Persist(self.sequence, hard_state if changed else None, entries, base)
 
     def release(self) -> list[Message]:
-        """The messages whose batch is durable by now, in the order in which they came."""
+        """Return the held messages whose batch is now durable, in order."""
         if self._held_now:
             self._held.extend((self.sequence, message) for message in self._held_now)
             self._held_now = []
@@ -106,10 +100,10 @@ class Durability:
         return True
 
     def space(self, *, full: bool) -> None:
-        """The disk has no room for entries, or has room again."""
+        """Record whether the disk is full."""
         self.disk_full = full
 
     def tick(self, count: int) -> None:
-        """Time passes. A full disk is not hung: it has reported that its writes wait for room."""
+        """Count ticks with an unconfirmed write. A full disk does not count as hung."""
         unconfirmed = self._durable_sequence < self.sequence and not self.disk_full
         self.stalled_ticks = self.stalled_ticks + count if unconfirmed else 0

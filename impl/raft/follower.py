@@ -1,20 +1,12 @@
-"""The work of a member for its leader: store the log and snapshots, and ask for the index at which it may serve reads.
+"""The follower role: store entries and snapshots, and request read indexes.
 
-Theory of operation
--------------------
-The counterpart of ``leader``, except that a ``Follower`` always exists: messages of an old leader may arrive at any
-time. It acts through its ``Core``, which knows the terms, and shares the core's log, commit index and effects.
+Unlike a ``Leader``, the ``Follower`` always exists, because an old leader's messages may arrive at any time. It shares
+its ``Core``'s log, commit index and effects.
 
-*The log* (paper 5.3, figure 2). An append is stored if this log has the entry before it. Entries that already match are
-kept; the log is truncated only at a conflict. A refusal names the last index at which the two logs may still agree, so
-that a conflict costs one round trip per term of difference. An append that would replace a committed entry breaks Raft,
-and stops the node.
-
-*Snapshots* (section 7) arrive in pieces, which the driver stores and reports. When the last piece is stored, the log
-begins after the snapshot.
-
-*Reads* (dissertation 6.4). The leader is asked for one read index for all reads that have arrived since the last
-question (``questions``).
+*Appends* (paper 5.3, figure 2). Matching entries are kept, and the log is truncated only at a conflict. A rejection
+names the last index where the logs may agree, so a conflict costs one round trip per term. An append that would replace
+a committed entry stops the node. *Snapshots* (section 7) arrive in chunks, which the driver stores and reports; after
+the last, the log starts at the snapshot. For *reads*, see ``read_index_requests``.
 """
 
 from __future__ import annotations
@@ -52,7 +44,7 @@ class Follower:
         self._settings = core.settings
         self._questions = Questions(core.settings)
         self.receiving: InstallSnapshot | None = None
-        """The last piece of an incomplete snapshot to arrive, without its data."""
+        """The latest chunk of an incomplete snapshot, without its data."""
 
     # --- the log ---------------------------------------------------------------------------------------------------
 
@@ -99,10 +91,10 @@ class Follower:
             return
 
     def _answer_old(self, message: AppendEntries | InstallSnapshot) -> None:
-        """Tell a deposed leader the newer term, and nothing else.
+        """Send a deposed leader only the newer term.
 
-        When the answer arrives, the old leader may lead again, in the newer term. If the answer named a round of the
-        old term, it would then confirm reads that arrived after it was sent.
+        It may lead again when the response arrives, and a round number from the old term would then confirm newer
+        reads.
         """
         core = self._core
         core.send_gated(
@@ -226,7 +218,7 @@ class Follower:
             )
 
     def answered(self, message: ReadIndexResponse) -> None:
-        """A member has answered a question of this process, or of an earlier one of this node."""
+        """Handle a read-index response, ignoring those meant for an earlier process of this node."""
         if message.run_id != self._settings.run_id:
             return
         tokens = self._questions.answered(message.context)

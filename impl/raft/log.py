@@ -1,20 +1,13 @@
-"""The replicated log of one node in memory, with the index up to which it is on disk.
+"""A member's in-memory log and its durable prefix.
 
-Theory of operation
--------------------
-Entries are dense from ``base.index + 1``. Earlier ones have been compacted; ``base`` keeps the term and the
-configuration at their end. ``last_index`` is the end of the log in memory; ``stable`` is the end of the part that is
-known to be durable on this node. Only the durable part may be acknowledged, counted or applied. Between the two are
-batches that the driver has not yet reported as durable.
+Entries are contiguous from ``base.index + 1``; ``base`` holds the term and configuration at the end of the compacted
+prefix. Only entries up to ``stable`` are known to be durable here and may be acknowledged, counted or applied.
 
-Each report is matched with the entries of its batch. When a suffix is replaced while an older version of it is still
-being written, the report of the older write says nothing about the new entries, not even if an entry of the same index
-and term was appended again later (the write in between could still be lost). So a replacement lowers the last index
-that each open batch can confirm.
+Replacing a suffix lowers the last index that each pending batch can confirm. The report of an older write says nothing
+about the new entries, even if one has the same index and term, because the write in between could still be lost.
 
-Three indexes are kept so that the entries are never scanned: where each term begins (conflicts are resolved term by
-term), the running total of payload bytes (a size is a difference of two totals, so it cannot drift), and the
-configurations. The last configuration is in force, committed or not.
+Three indexes avoid scanning: the start of each term (for conflicts), cumulative payload bytes (a size is a difference
+of totals and cannot drift), and the configurations, of which the last applies whether committed or not.
 """
 
 from __future__ import annotations
@@ -63,7 +56,7 @@ class RaftLog:
 
     @property
     def configuration_term(self) -> int:
-        """The term of the entry with the configuration in force; 0 for the founding configuration, and for a committed
+        """The term of the entry with the configuration in force; 0 for the initial configuration, and for a committed
         one whose entry has been compacted."""
         return self.term_at(self.configuration_index) or 0
 

@@ -43,7 +43,7 @@ class Member(msgspec.Struct, frozen=True, array_like=True):
     """One node of a group. Other nodes reach it at ``peer``, clients at ``url``; empty: the driver knows the address.
 
     ``incarnation`` names one data directory: a node that lost its directory comes back with another incarnation, and
-    answers count only from the incarnation that the configuration names. Founding members have incarnation 1.
+    answers count only from the incarnation that the configuration names. Initial members have incarnation 1.
     """
 
     node_id: NodeId
@@ -81,7 +81,7 @@ class Base(msgspec.Struct, frozen=True, array_like=True):
     """Stands for the entries 1..index after a compaction: at the start of a log, and with every snapshot.
 
     ``configuration`` is the configuration in force at ``index``; its entry was at ``configuration_index`` <= index (0:
-    the founding configuration).
+    the initial configuration).
     """
 
     index: int = 0

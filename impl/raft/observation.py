@@ -1,13 +1,8 @@
-"""The state of a core after a step, for comparison with a specification.
+"""Extract a core's state after a step, for trace validation against the specification.
 
-Theory of operation
--------------------
-``Observed`` is the state of a member in the terms of the paper and of raft.tla: terms, votes, role, the ends of the
-log, a leader's view of the other members. It is small, so that a node can write it down after every step
-(``step_record``), and it holds no payloads. ``HiddenState`` also influences the member's next steps. Both are written
-as JSON without the fields that have their default values.
-
-The comparison is made elsewhere: the implementation does not depend on the specification.
+``Observed`` uses the terms of the paper and raft.tla, and has no payloads, so it is small enough to record after every
+step (``step_record``). ``HiddenState`` also affects later steps. Both omit default values in JSON. The comparison
+happens elsewhere, because the implementation must not depend on the specification.
 """
 
 from __future__ import annotations
@@ -59,7 +54,6 @@ class HiddenState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def hidden_state(core: Core) -> HiddenState:
-    """The hidden state of a core."""
     members = {member.node_id for member in core.configuration.members}
     receiving = core.follower.receiving
     return HiddenState(
@@ -70,7 +64,6 @@ def hidden_state(core: Core) -> HiddenState:
 
 
 def observed(core: Core) -> Observed:
-    """The visible state of a core."""
     leader = core.leader
     return Observed(
         role=ROLES[core.role],
@@ -94,10 +87,10 @@ def observed(core: Core) -> Observed:
 
 
 def stable(stable_index: int, base_index: int) -> int:
-    """The observed form of ``stable_index``: -1 if it is before the base."""
+    """Return ``stable_index``, or -1 if it is before the base."""
     return stable_index if stable_index >= base_index else -1
 
 
 def numbers(pairs: Iterable[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
-    """The observed form of values by id."""
+    """Return (id, value) pairs sorted by id, without zeros."""
     return tuple(sorted((peer, number) for peer, number in pairs if peer != NOBODY and number))

@@ -1,21 +1,17 @@
-"""A leader's knowledge of one other member's log, and the windows within which it sends to that member.
+"""Track a follower's replication progress and flow-control windows on the leader.
 
-Theory of operation
--------------------
-``match`` is the last index known to be durable on that member; ``next`` is the next index to send. In state *probe* the
-leader does not know where the logs agree: it sends one append and waits for the answer to it or to a later heartbeat,
-which is empty and asks the same question. The first success moves it to *replicate*: appends are pipelined, ``next``
-runs ahead of ``match``, and two windows bound the appends in flight, one in messages and one in bytes. A rejection, or
-a report that a message was lost, moves it back to probe. In state *snapshot* the follower lacks entries that the leader
-has compacted; pieces of a snapshot are sent one at a time until the follower has all of them.
+``match`` is the last index known to be durable on the follower, and ``next`` the next to send. There are three states:
 
-``match`` never goes back within a leader's term, and ``next`` is always greater than ``match``: late and duplicate
-replies can only confirm what is already known. Whenever the state changes, the list of appends in flight is cleared, so
-its byte count cannot drift.
+- *probe*: the leader sends one append and waits for the response to it or to a later heartbeat. Success ends the probe.
+- *replicate*: appends are pipelined within a message and a byte window. A rejection or reported loss returns to probe.
+- *snapshot*: the follower lacks compacted entries and gets a snapshot, one chunk at a time.
 
-A late refusal of entries that are known to match is ignored. But if the refused append was sent in a round that began
-after the match was known, the member has *lost* entries that it had acknowledged as durable. ``match`` still does not
-change, because the commit index depends on it. The member stays behind while this leader leads, and has to be replaced.
+Within a term, ``match`` never decreases and ``next`` exceeds it, so late and duplicate responses are harmless. Every
+state change clears the in-flight list, so its byte count cannot drift.
+
+A late rejection of matched entries is ignored. If the rejected append is from a round that began after the match was
+known, the follower has *lost* acknowledged entries. ``match`` stays, because the commit index depends on it; the
+follower stays behind under this leader and must be replaced.
 """
 
 from __future__ import annotations
@@ -62,7 +58,7 @@ class Progress:
 
     @property
     def adds_up(self) -> bool:
-        """Whether the byte count of the appends in flight is consistent."""
+        """Whether the in-flight byte count is consistent."""
         total = sum(size_bytes for _, size_bytes in self._in_flight)
         return self._in_flight_bytes == total and (self.replicating or not self._in_flight)
 
@@ -96,7 +92,7 @@ class Progress:
         return True
 
     def denied(self, index: int, round: int) -> None:
-        """An append after ``index`` that was sent in ``round`` was refused: note whether acknowledged entries are
+        """Record whether rejecting an append after ``index``, sent in ``round``, shows that acknowledged entries were
         lost."""
         if index <= self.match and round > self.match_round:
             self.has_lost = True
@@ -125,7 +121,7 @@ class Progress:
         self.snapshot_offset = 0
 
     def end_snapshot(self) -> None:
-        """The member has all entries that it lacked."""
+        """Resume replication after a snapshot."""
         self.probe(self.match + 1)
         self.replicating = True
 

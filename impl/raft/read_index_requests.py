@@ -1,14 +1,8 @@
-"""A follower's questions to its leader: at which index may I serve reads?
+"""Batch a follower's linearizable reads into ReadIndex requests to the leader (dissertation 6.4).
 
-Theory of operation
--------------------
-Dissertation 6.4: a follower that wants to serve a linearizable read asks the leader for a read index and waits until it
-has applied that far. One question is in progress at a time; reads that arrive meanwhile share the next one. A read may
-only be answered by a question that was asked *after* it arrived, so every question has its own number, and a restarted
-process draws another ``run_id``: a late answer matches no later question.
-
-Every read ends: it is answered, refused by the leader, refused after an election timeout, or refused when the leader
-changes.
+One request is in flight at a time, and reads that arrive meanwhile share the next. A read may use only a request sent
+*after* it arrived, so requests are numbered and each process has its own ``run_id``. Every read is eventually granted
+or refused: by the leader, after an election timeout, or on a leader change.
 """
 
 from __future__ import annotations
@@ -28,7 +22,7 @@ class Questions:
         self._context = 0
         self._asked: list[Token] = []
         self._next: list[Token] = []
-        self._ticks = 0  # since the question that is under way was asked
+        self._ticks = 0  # since the in-flight request was sent
 
     @property
     def pending(self) -> int:
@@ -46,8 +40,7 @@ class Questions:
         return tokens[room:]
 
     def begin(self) -> int | None:
-        """The number of a new question for all queued reads; None if a question is in progress, or no read is
-        queued."""
+        """Start a request for all queued reads and return its number; None if one is in flight or none are queued."""
         if self._asked or not self._next:
             return None
         self._asked, self._next = self._next, []
@@ -56,14 +49,14 @@ class Questions:
         return self._context
 
     def answered(self, context: int) -> list[Token]:
-        """The reads that this answer is for; none if it answers an earlier question."""
+        """Return the reads that this response covers; none if it is stale."""
         if context != self._context:
             return []
         tokens, self._asked = self._asked, []
         return tokens
 
     def tick(self, count: int = 1) -> list[Token]:
-        """Time passes; returns the reads that have waited too long."""
+        """Advance time and return the reads that have timed out."""
         if not self.pending:
             return []
         self._ticks += count

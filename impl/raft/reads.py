@@ -1,25 +1,17 @@
-"""Reads that wait until the leader knows that it still leads.
+"""Hold a leader's reads until its leadership is confirmed (dissertation 6.4), and track its lease.
 
-Theory of operation
--------------------
-Dissertation 6.4. A read gets the commit index at the start of the first round that begins after it arrived, and is
-released once a quorum has answered that round. Before an entry of the leader's own term is committed, the commit index
-may be behind; reads wait for that first. Rounds are numbered by the leader, so an answer confirms only reads that
-arrived before the append that it answers. One round for reads is in progress at a time; reads that arrive meanwhile
-share the next one.
+A read gets the commit index at the start of the first round after its arrival, and is released once a quorum has
+acknowledged that round. Reads first wait for an entry of the current term to commit, since the commit index may be
+stale until then. One read round runs at a time; reads that arrive meanwhile share the next.
 
-A *lease* begins with a confirmed round: for ``lease_ms`` from the beginning of the round no quorum votes for another
-member, if clocks keep to the bound stated in ``Settings``. This no longer holds once the leader has asked another
-member to take over, so there is no lease for the rest of the term. A change of the group also ends the lease.
+*Leases.* For ``lease_ms`` from the start of a confirmed round, no quorum votes for another member, given the clock
+bound in ``Settings``. A membership change ends the lease, and a leadership transfer disables it for the term. It is
+measured with a monotonic clock read after the request arrived, because a paused process counts too few ticks.
 
-The lease is measured with a monotonic clock that is read after the request has arrived, and not in ticks: a process
-that was paused counts too few of them.
-
-*Restarted voters.* A lease relies on voters that refuse other candidates for an election timeout after they have heard
-from a leader. A restarted voter does not know when that was, so it assumes that it has just heard from one
-(``Core.hears_leader``). It does so whether leases are in use or not, so that the option can be turned on node by node.
-This costs nothing, since it would not stand for election earlier itself. Every voter refuses for the whole time, even
-in a newer term in which it knows no leader: a late answer can take it there while the earlier leader relies on it.
+Leases rely on voters refusing other candidates for an election timeout after hearing from a leader, even if a late
+response has moved them to a newer term. A restarted voter assumes that it has just heard from one
+(``Core.hears_leader``). It does so even without leases, so that they can be enabled node by node; this costs nothing,
+since it would not stand for election any earlier.
 """
 
 from __future__ import annotations
@@ -34,7 +26,7 @@ from impl.raft.events import Token
 from impl.raft.messages import ReadIndex
 
 Reader: TypeAlias = Token | ReadIndex
-"""A read that waits: the token of a client of this node, or the question of a follower."""
+"""A pending read: a local client's token or a follower's request."""
 
 
 class _Batch(msgspec.Struct):

@@ -1,10 +1,7 @@
-"""Checks that the recovered log, hard state and snapshots of a member fit together.
+"""Check that a member's recovered log, hard state and snapshot are consistent.
 
-Theory of operation
--------------------
-A disk that was restored in part, or from backups of different days, holds a state that no correct member ever had. A
-member that started from it could break its votes and acknowledgements. So such a state is refused, with an error that
-says what to do.
+A partial restore, or one from backups of different ages, yields a state that no correct member ever had. Starting from
+it could contradict earlier votes and acknowledgments, so it is rejected.
 """
 
 from __future__ import annotations

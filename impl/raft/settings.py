@@ -18,12 +18,12 @@ class Settings(msgspec.Struct, frozen=True):
 
     node_id: NodeId
     voters: tuple[NodeId, ...] = ()
-    """The founding voters of the group, for a log that begins without a base. () for a node that is to be added."""
+    """The initial voters of the cluster, for a log that begins without a base. () for a node that is to be added."""
     group: int = 0
     incarnation: int = 1
     """The incarnation of this node's data directory; see ``messages.Member``."""
     run_id: int = 0
-    """Different for each process of this node, so that late answers to the questions of an earlier process are ignored.
+    """Different for each process of this node, so that late read-index responses to an earlier process are ignored.
     Drivers draw it at random."""
     priority: int = MAX_PRIORITY
     """When this member stands for election. 2: as in the paper; 1: an election timeout later; 0: never, unless

@@ -1,14 +1,9 @@
-"""One step of a core as a line of JSON: the event, its effects, and the state after it.
+"""Encode each step of a core as a line of JSON: the event, its effects and the resulting state.
 
-Theory of operation
--------------------
-A trace has three kinds of records: ``RecordedStart``, the state that a process found on its disk; ``RecordedStep``, one
-for each event that its core took; ``RecordedEnd``, the reason why the trace ends. ``seq`` counts the records of one
-process from 0. The format is explained field by field in docs/trace_validation.md; ``FORMAT`` grows when it changes.
-
-Messages, events and effects keep their names and fields from ``messages`` and ``events``, without the fields that only
-a driver needs. Payloads of clients are never written: an entry is ``[index, term, digest]``. An empty digest is Raft's
-own no-op; a configuration is written in full, except for addresses. Fields with their default values are left out.
+``seq`` numbers a process's records from 0. The format is documented in docs/trace_validation.md; increment ``FORMAT``
+when it changes. Names follow ``messages`` and ``events``, without driver-only fields and default values. Client
+payloads are never written: an entry is ``[index, term, digest]``, with an empty digest for a no-op. Configurations are
+written in full, except for addresses.
 """
 
 from __future__ import annotations
@@ -94,7 +89,7 @@ class TraceEncoder:
         self._encode = msgspec.json.Encoder().encode
 
     def start(self, core: Core, cluster: str, term: int, voted_for: int, base: Base, entries: Sequence[Entry]) -> bytes:
-        """The line of the start: the recovered state, and the state of the core."""
+        """Encode the start record: the recovered state and the core's state."""
         return self._line(
             RecordedStart(
                 self._node,
@@ -114,7 +109,7 @@ class TraceEncoder:
         )
 
     def step(self, core: Core, event: Event, effects: Effects) -> bytes:
-        """The line of a step that the core has just taken."""
+        """Encode the step that the core has just taken."""
         return self._line(
             RecordedStep(
                 self._node,
@@ -237,7 +232,7 @@ class TraceEncoder:
 
 
 def digest(payload: bytes) -> str:
-    """Stands for a payload in a trace. The payload cannot be computed from it."""
+    """Return the one-way digest that replaces a payload in a trace."""
     return hashlib.blake2b(payload, digest_size=DIGEST_BYTES).hexdigest()
 
 

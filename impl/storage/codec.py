@@ -5,7 +5,8 @@ A segment is a header followed by frames, each zero-padded to a multiple of 8 by
     segment header   magic 8s | format u32 | length u32 | crc u32 | zero u32 | body (msgpack array) | padding
     frame            magic 3s | kind u8 | length u32 | sequence u64 | previous crc u32 | crc u32 | body | padding
 
-``length`` is the size of the body without padding. ``sequence`` numbers the frames across all segments.
+``length`` is the size of the body without padding. ``sequence`` numbers the frames across all segments,
+from 1. Every CRC is CRC-32C.
 
 A frame's CRC covers all its other bytes, including padding, and is seeded with the log's identity. A frame can thus be
 validated on its own, and found after a damaged one. Frames are also chained: each contains its predecessor's CRC, which
