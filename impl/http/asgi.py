@@ -161,7 +161,7 @@ class Call:
     async def _begin(self, piece: bytes, more: bool) -> None:
         """Send the response head and the first piece of the body."""
         if self._start is None:
-            raise BadAnswer("a body came before its head")
+            raise BadAnswer("the response body was sent before its head")
         status, lines = self._start["status"], []
         for name, value in self._start.get("headers", ()):
             known = name.lower()
@@ -197,5 +197,5 @@ class Call:
         if self._bytes_left is not None:
             self._bytes_left -= len(piece)
             if self._bytes_left < 0 or (self._bytes_left and not more):
-                raise BadAnswer("the body has another length than its head says")
+                raise BadAnswer("the body length does not match Content-Length")
         return piece

@@ -152,9 +152,9 @@ def no_such_user(text: str) -> Problem:
 
 def no_such_message(text: str) -> Problem:
     """Return a 404 for a malformed sequence number."""
-    return Problem(NO_SUCH_MESSAGE, f"{text[:64]!r} is no sequence number: messages of a chat are counted 1, 2, 3 ...")
+    return Problem(NO_SUCH_MESSAGE, f"{text[:64]!r} is not a sequence number: messages are numbered 1, 2, 3 ...")
 
 
 def no_such_session(text: str) -> Problem:
     """Return a 404 for a malformed session id."""
-    return Problem(NO_SUCH_SESSION, f"{text[:64]!r} is no id of a session: GET /v1/sessions lists them.")
+    return Problem(NO_SUCH_SESSION, f"{text[:64]!r} is not a session id: GET /v1/sessions lists them.")

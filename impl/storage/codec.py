@@ -221,7 +221,7 @@ def encode_frame(seed: int, sequence: int, previous_crc: int, body: bytes, *, ki
 def decode_frame(seed: int, data: bytes, offset: int) -> Frame:
     """Decode the frame at ``offset``, without checking its place in the chain. Raises ``NotRecognised``."""
     if len(data) - offset < FRAME_HEADER_BYTES:
-        raise NotRecognised("a frame breaks off in its header")
+        raise NotRecognised("a frame is truncated in its header")
     magic, kind, length, sequence, previous_crc = _FRAME_PREFIX.unpack_from(data, offset)
     if magic != FRAME_MAGIC:
         raise NotRecognised("no frame begins there")
@@ -230,7 +230,7 @@ def decode_frame(seed: int, data: bytes, offset: int) -> Frame:
     body_offset = offset + FRAME_HEADER_BYTES
     end = body_offset + length + -length % ALIGNMENT_BYTES
     if end > len(data):
-        raise NotRecognised("a frame breaks off in its body")
+        raise NotRecognised("a frame is truncated in its body")
     (crc,) = _CRC.unpack_from(data, offset + _FRAME_PREFIX.size)
     prefix_crc = _checksum(data[offset : offset + _FRAME_PREFIX.size], seed)
     padded_body = data[body_offset:end]  # the only copy; recovery passes every byte of the log through here

@@ -124,6 +124,6 @@ def payload(disk: Disk, path: Path) -> Iterator[bytes]:
         payload_bytes += length
         yield data
     if (int.from_bytes(data[:8], "big"), int.from_bytes(data[8:], "big")) != (blocks, payload_bytes):
-        raise SnapshotDamaged(path, offset, "its footer counts other blocks than there are")
+        raise SnapshotDamaged(path, offset, "its footer does not match its blocks")
     if disk.file_size(path) != offset:
-        raise SnapshotDamaged(path, offset, "something stands behind its end")
+        raise SnapshotDamaged(path, offset, "it has data after its footer")

@@ -488,7 +488,7 @@ class TcpNetwork:
                             self._received_bytes[source] = self._received_bytes.get(source, 0) + len(data)
                         for message in messages:
                             if isinstance(message, Hello) or message.source != source:
-                                self._refuse(f"speaks for another: {type(message).__name__}", source)
+                                self._refuse(f"unexpected Hello or wrong source: {type(message).__name__}", source)
                                 return
                             await self._deliver(message)
                 finally:
