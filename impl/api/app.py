@@ -1,13 +1,7 @@
-"""The HTTP API as one ASGI application over a chat service.
+"""Builds the HTTP API as a Starlette application from the declared operations (``impl.api.routing``).
 
-Theory of operation
--------------------
-``create_app`` builds a Starlette application from the functions that declare operations (``impl.api.routing``). The
-middleware ``Edge`` around the router sees every request and every response. Between the two, exception handlers turn
-the exceptions of endpoints into problems.
-
-The application knows the cluster only through the protocols ``ChatService`` and ``ClusterService``. Several servers can
-serve one application, and a test can call it without a server.
+The application depends only on the ``ChatService`` and ``ClusterService`` protocols. Several servers can share one
+application, and tests can call it without a server.
 """
 
 from __future__ import annotations
@@ -67,14 +61,13 @@ def create_app(
     writes: Attempts | None = None,
     proxies: Collection[str] = (),
 ) -> Starlette:
-    """The application.
+    """Create the ASGI application.
 
-    Without ``cluster`` or ``metrics`` (the text that Prometheus reads) their paths answer 404. ``request_timeout_s`` is
-    the time that the service has to answer one command. ``make_id`` makes the ids of requests and transactions that
-    come without one; tests and simulations give a deterministic one. Pages of ``allowed_origins``, written as browsers
-    write origins, may write, as the node's own pages may. ``callers`` and ``writes``, those of each user, are
-    shared with the quick way; without ``writes`` there is no limit for them. ``proxies`` are the addresses of servers
-    that may name the client in ``X-Forwarded-For``.
+    Without ``cluster`` or ``metrics`` (Prometheus text), their paths return 404. ``request_timeout_s`` is the timeout
+    per command. ``make_id`` generates missing request and transaction ids; simulations pass a deterministic one.
+    ``allowed_origins`` lists additional browser origins that may write. The token cache ``callers`` and the per-user
+    rate limiter ``writes`` (default: unlimited) are shared with the fast path. ``proxies`` lists the addresses whose
+    ``X-Forwarded-For`` header is trusted.
     """
     guards = Guards.new()
     writes = writes or writes_of_users(0)
@@ -87,7 +80,7 @@ def create_app(
     )
 
     def rooms(caller: Caller | None) -> tuple[object, ...]:
-        """The objects with all operations, for a caller with a token or for any other caller."""
+        """Return the endpoint objects, bound to the caller's session if there is one."""
         asked = service if caller is None else caller.service
         endpoints = Endpoints(asked, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes)
         return (
@@ -118,13 +111,13 @@ def create_app(
         },
     )
     app.state.proxies = frozenset(proxies)
-    app.router.redirect_slashes = False  # a redirected write loses its body in many clients: 404 is plainer
+    app.router.redirect_slashes = False  # many clients drop the body of a redirected write
     return app
 
 
 class ExactRoute(Route):
-    """A route that matches a path as a whole. Starlette's own routes ignore a line break at the end of a path, and a
-    parameter of several segments ends at a line break: ``/messages/t%0A`` would be the transaction ``t``."""
+    """A route that must match the entire path. Starlette ignores a trailing newline and ends a multi-segment parameter
+    at a newline, so ``/messages/t%0A`` would name the transaction ``t``."""
 
     def __init__(self, path: str, endpoint: Endpoint, *, methods: list[str]) -> None:
         super().__init__(path, endpoint, methods=methods)
@@ -145,8 +138,7 @@ def _endpoint(
     callers: Callers,
     rooms: Callable[[Caller | None], tuple[object, ...]],
 ) -> Endpoint:
-    """The endpoint of an operation: identifies the caller, reads the parts of the request that the operation takes,
-    refuses any others, and encodes the answer."""
+    """Build an operation's handler, which authenticates, validates the request and encodes the response."""
 
     def function(caller: Caller | None) -> Callable[..., Awaitable[BaseModel | bytes | Response]]:
         room = next(room for room in rooms(caller) if hasattr(room, operation.endpoint))
@@ -186,11 +178,11 @@ def _endpoint(
 
 
 def _values(request: Request, name: bytes) -> list[bytes]:
-    """The values of a header; ``name`` is in lower case."""
+    """Return all values of the header with this lowercase name."""
     return [value for named, value in request.scope["headers"] if named == name]
 
 
-# --- what endpoints raise ----------------------------------------------------------------------------------------
+# --- exception handlers ----------------------------------------------------------------------------------------------
 
 
 async def _answer_problem(request: Request, error: Exception) -> Response:
@@ -200,19 +192,18 @@ async def _answer_problem(request: Request, error: Exception) -> Response:
 
 
 async def _answer_http_exception(request: Request, error: Exception) -> Response:
-    """Answer an exception of the router: 404 for a path and 405 for a method that is not in the table."""
+    """Convert a router exception to a problem: 404 for an unknown path, 405 for an unsupported method."""
     assert isinstance(error, HTTPException)
     path = request.scope["path"][:200]
     if error.status_code == 405:
         allowed = ", ".join(sorted((error.headers or {}).get("Allow", "").split(", ")))
-        detail = f"{path} does not know {request.method[:32]}; it knows {allowed}."
+        detail = f"{path} does not support {request.method[:32]}; allowed methods: {allowed}."
         return Problem(problems.METHOD_NOT_ALLOWED, detail, headers={"Allow": allowed}).response()
-    detail = f"Nothing is at {path!r}: {openapi.PATH} describes what there is."
+    detail = f"No endpoint at {path!r}: {openapi.PATH} lists all endpoints."
     return Problem(problems.NOT_FOUND, detail).response()
 
 
 async def _answer_error_of_the_edge(request: Request, error: Exception) -> Response:
-    """Answer an error in ``Edge``, which itself answers all others, with the common headers. The server logs the
-    error."""
+    """Return 500 for an exception in the middleware itself, which handles all others. The server logs it."""
     problem = Problem(problems.INTERNAL, "This is a bug of the node; its log says more.", headers=problems.NO_CACHE)
     return problem.response()

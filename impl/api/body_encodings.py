@@ -1,9 +1,6 @@
-"""Explains why a body is not JSON: it is compressed, or in another encoding than UTF-8.
+"""Diagnoses request bodies that fail to parse because they are compressed or not UTF-8 (RFC 8259, section 8.1).
 
-Theory of operation
--------------------
-JSON between systems is in UTF-8 (RFC 8259, section 8.1). Only a body that does not parse is looked at here. Its bytes
-count for more than its headers: a ``charset`` has no meaning for JSON, and many clients send a wrong one.
+The bytes take precedence over the headers: ``charset`` has no meaning for JSON, and many clients send a wrong one.
 """
 
 from __future__ import annotations
@@ -23,11 +20,11 @@ COMPRESSIONS = {
     b"\x78\xda": "deflate",
     b"\x28\xb5\x2f\xfd": "zstd",
 }
-"""First bytes -> ``Content-Encoding``. No JSON text begins like any of them."""
+"""Magic bytes -> ``Content-Encoding``. No JSON text starts with any of them."""
 
 
 def encoding_fault(body: bytes, headers: Headers) -> str | None:
-    """The fault in the encoding of a body that is not JSON, in words; None if it is in UTF-8."""
+    """Describe the encoding error in an unparsable body, or return None if it is valid UTF-8."""
     named = headers.get("Content-Encoding", "identity").strip().lower()
     compression = next((name for start, name in COMPRESSIONS.items() if body.startswith(start)), named)
     if compression != "identity":

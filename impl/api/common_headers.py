@@ -1,14 +1,8 @@
-"""The headers that every answer has: the request's id, the cluster's leader, and rules for caches.
+"""Builds the headers common to all responses: request id, current leader and cache control.
 
-Theory of operation
--------------------
-The application's middleware (``impl.api.middleware``) and the quick way (``impl.api.fast_path``) take them from here.
-They are made again when the leadership has changed, and read when the answer starts, so that they are as recent as the
-answer.
-
-*Caches.* An answer is for the calling user, and a read shows the latest acknowledged write only at the moment at which
-it is answered. So no answer may be stored (RFC 9111, section 5.2.2.5), except one whose operation says so: the API's
-description. ``Vary`` names the headers that identify the caller, for a cache that stores answers nevertheless.
+The middleware and the fast path both use them. The leader headers are cached, and checked at the start of each
+response. Responses are per user and current only when sent, so they must not be stored (RFC 9111, section 5.2.2.5)
+unless the operation overrides this. ``Vary`` protects against caches that store them anyway.
 """
 
 from __future__ import annotations
@@ -27,11 +21,11 @@ _REQUEST_ID = re.compile(rb"[\x21-\x7e]{1,%d}" % REQUEST_ID_MAX_CHARACTERS)
 
 
 CACHING = encoded([*problems.NO_CACHE.items(), ("Vary", f"Authorization, {wire.USER_HEADER}")])
-"""Headers of every answer that does not set its own."""
+"""Default cache headers, for responses that do not set their own."""
 
 
 class CommonHeaders:
-    """The common headers of one node."""
+    """Builds and caches the common response headers of one node."""
 
     def __init__(self, service: ChatService, make_id: Callable[[], str]) -> None:
         self._leadership = leadership_of(service)
@@ -41,11 +35,11 @@ class CommonHeaders:
         self._lines = b""
 
     def request_id(self, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
-        """The id that a request has, or a new one."""
+        """Return the client's request id, or generate one."""
         return stated_request_id(headers) or self._make_id().encode("ascii")
 
     def beside(self, own: Sequence[tuple[bytes, bytes]], request_id: bytes) -> list[tuple[bytes, bytes]]:
-        """An answer's ``own`` headers and the common ones."""
+        """Return a response's ``own`` headers followed by the common ones."""
         if (now := self._leadership()) != self._known:
             self._learn(now)
         stated = {name.lower() for name, _ in own}
@@ -53,7 +47,7 @@ class CommonHeaders:
         return [*own, (_REQUEST_ID_NAME, request_id), *self._of_node, *caching]
 
     def lines(self, request_id: bytes) -> bytes:
-        """The common headers as lines of HTTP/1.1."""
+        """Return the common headers encoded as HTTP/1.1 lines."""
         if (now := self._leadership()) != self._known:
             self._learn(now)
         return b"%b: %b\r\n%b" % (_REQUEST_ID_NAME, request_id, self._lines)
@@ -70,7 +64,7 @@ class CommonHeaders:
 
 
 def stated_request_id(headers: Iterable[tuple[bytes, bytes]]) -> bytes | None:
-    """The first valid request id among the headers of a request."""
+    """Return the first valid request id in the headers, if any."""
     for name, value in headers:
         if name == _REQUEST_ID_NAME and _REQUEST_ID.fullmatch(value):
             return value

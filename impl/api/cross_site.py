@@ -1,29 +1,19 @@
-"""Refuses requests that a browser makes for a page of another site and that could change something.
+"""Protects against cross-site request forgery (CSRF) and provides CORS headers.
 
-Theory of operation
--------------------
-A page can have the browser send a form, or a body of ``text/plain``, to any address that the reader's machine reaches,
-without asking first (a *simple request* of the Fetch standard). The page does not get the answer, since no answer has a
-header that would allow it, but the request would have been carried out. Before all other requests the browser asks with
-``OPTIONS``, which no path accepts, and then does not send them.
+A web page can make the browser send a form or a ``text/plain`` body to any reachable address without a preflight. The
+page cannot read the response, but the request would be executed. State-changing requests are therefore checked against
+headers that a page cannot forge:
 
-The browser tells where a request comes from, and a page cannot change that:
+* ``Sec-Fetch-Site``, sent to HTTPS and loopback addresses, must be ``same-origin`` or ``none``.
+* Without it, ``Origin`` must match the host and port in ``Host``.
+* A request with neither header does not come from a browser.
 
-* ``Sec-Fetch-Site``, which browsers send to HTTPS and to the loopback, has to be ``same-origin`` or ``none``.
-* Without it, ``Origin`` has to name the host and port of ``Host``.
-* Without both, no browser has sent the request: curl, a program, a proxy's probe.
+With DNS rebinding, ``Origin`` and ``Host`` match. So a plain HTTP origin must have a host that an outsider cannot
+rebind: an IP address, a name without a dot, a name under ``.local``, or a host from the cluster's URLs. For HTTPS, the
+certificate proves the name.
 
-*DNS rebinding.* A page at ``http://name`` can have its own name point to the address of a node; ``Origin`` and ``Host``
-agree then. So the name of a plain HTTP origin has to be one that no stranger can point here: an IP address, a name
-without a dot (``localhost``), one under ``.local``, which public DNS does not have, or a host name of the group's own
-URLs. For HTTPS, a certificate has proven the name.
-
-*Reverse proxies.* The node does not see the address at which browsers reach a proxy: many proxies send another
-``Host``, or leave its port out. The option ``allowed_origins`` names origins that may write nevertheless.
-
-*Pages of the group.* Each node serves a web page for the chat. When its node goes away, the page continues with another
-one. So pages from the URL of a member may read and write at every node: ``headers_for_page`` tells the browser (CORS,
-in the Fetch standard).
+Two kinds of origin are exempt: those in the option ``allowed_origins``, because reverse proxies often rewrite ``Host``,
+and the URLs of cluster members, because the web UI fails over to other nodes.
 """
 
 from __future__ import annotations
@@ -43,10 +33,10 @@ SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
 """Methods that change nothing (RFC 9110, section 9.2.1)."""
 
 WRITING_QUERIES = frozenset({"/v1/cluster/snapshot", "/v1/socket"})
-"""Paths of ``GET`` requests that change something: a snapshot is taken and kept, a WebSocket sends messages."""
+"""``GET`` paths with side effects: taking a snapshot, and sending messages over a WebSocket."""
 
 OWN_SITES = frozenset({"same-origin", "none"})
-"""Accepted values of ``Sec-Fetch-Site``; ``none``: the user typed the address, no page made the request."""
+"""Accepted values of ``Sec-Fetch-Site``; ``none`` means that the user typed the address."""
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
 
@@ -58,8 +48,7 @@ PREFLIGHT = (
     ),
     ("Access-Control-Max-Age", "600"),
 )
-"""The answer to the ``OPTIONS`` request that a browser sends before a page of another member may send more than a
-simple request."""
+"""Response headers for a CORS preflight from the web UI of another member."""
 
 
 def refuse_other_sites(
@@ -70,10 +59,10 @@ def refuse_other_sites(
     *,
     path: str = "",
 ) -> None:
-    """Raises ``Problem`` (403) for a request that a page of another site has made and that may change something.
+    """Raise ``Problem`` (403) for a state-changing cross-site request.
 
-    ``urls`` returns the URLs of the group's nodes. Pages of ``allowed_origins`` may write, whatever the other headers
-    say.
+    ``urls`` returns the URLs of the cluster's nodes. These and ``allowed_origins`` are accepted regardless of other
+    headers.
     """
     if method in SAFE_METHODS and path not in WRITING_QUERIES:
         return
@@ -93,7 +82,7 @@ def refuse_other_sites(
 
 
 def page_of_group(headers: Headers, urls: Iterable[str]) -> str:
-    """The origin of the page that has sent a request, if a member of the group serves it at one of ``urls``."""
+    """Return the request's origin if it matches one of the members' ``urls``, otherwise an empty string."""
     origins = headers.getlist("Origin")
     if len(origins) != 1:
         return ""
@@ -102,7 +91,7 @@ def page_of_group(headers: Headers, urls: Iterable[str]) -> str:
 
 
 def headers_for_page(origin: str) -> tuple[tuple[str, str], ...]:
-    """Headers that let a page of the group read the answer."""
+    """Return the CORS headers that let ``origin`` read the response."""
     return (
         ("Access-Control-Allow-Origin", origin),
         ("Access-Control-Expose-Headers", f"{wire.NODE_HEADER}, {wire.LEADER_HEADER}, Retry-After"),
@@ -111,7 +100,7 @@ def headers_for_page(origin: str) -> tuple[tuple[str, str], ...]:
 
 
 def _refusal(origin: str, other_remedy: str = "") -> Problem:
-    """``other_remedy``: a remedy besides the option."""
+    """Build the 403 problem. ``other_remedy`` is appended to the advice about ``allowed_origins``."""
     site = origin[:200] or "another site"
     detail = f"A browser sent this for a page of {site!r}: pages of other sites may change nothing here."
     if _split(origin).hostname:
@@ -122,7 +111,7 @@ def _refusal(origin: str, other_remedy: str = "") -> Problem:
 def _split(url: str) -> SplitResult:
     try:
         split = urlsplit(url)
-        split.port  # noqa: B018  raises what is wrong with it
+        split.port  # noqa: B018 raises if the port is invalid
     except ValueError:
         return urlsplit("")
     return split
@@ -133,7 +122,7 @@ def _address(url: SplitResult) -> tuple[str | None, int | None]:
 
 
 def _place(url: SplitResult) -> tuple[str, str | None, int | None]:
-    """The scheme, host and port of a page. People write ``localhost`` for the address in a node's URL."""
+    """Return a URL's scheme, host and port, treating ``localhost`` as 127.0.0.1."""
     host, port = _address(url)
     return url.scheme, "127.0.0.1" if host == "localhost" else host, port
 

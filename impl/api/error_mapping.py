@@ -1,7 +1,7 @@
-"""Turns the refusals and failures of the chat service into problems.
+"""Maps the chat service's rejections and exceptions to HTTP problems.
 
-A rejection by the state machine becomes a problem that carries the rejection whole (``reason`` and ``as_of``),
-``NotDone`` becomes 503, ``OutcomeUnknown`` 504, and an unexpected exception 500.
+A state-machine rejection keeps its ``reason`` and ``as_of``. ``NotDone`` becomes 503, ``OutcomeUnknown`` 504, and any
+other exception 500.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ from impl.node.service import NotDone, OutcomeUnknown
 log = structlog.get_logger("telegraft.http")
 
 Refusal: TypeAlias = Problem | NotDone | OutcomeUnknown
-"""The exceptions that an operation may raise; any other is a bug of the node."""
+"""The exceptions that an operation may raise; any other is a bug."""
 
 REJECTIONS: Mapping[str, tuple[Kind, str]] = {
     "unknown-user": (
@@ -63,21 +63,21 @@ REJECTIONS: Mapping[str, tuple[Kind, str]] = {
     ),
     "out-of-scope": (
         OUT_OF_SCOPE,
-        "The token does not serve for this. It is the token of a program: GET /v1/sessions tells its user what for. "
-        "POST /v1/tokens makes another.",
+        "This API token's scope does not allow the request. GET /v1/sessions lists scopes, and POST /v1/tokens "
+        "creates another token.",
     ),
     "too-many-tokens": (
         TOO_MANY_TOKENS,
-        "The account has as many tokens as it may. End one that is not used any more: GET /v1/sessions lists them, "
-        "DELETE /v1/sessions/<id> ends one.",
+        "The account has reached its token limit. List tokens with GET /v1/sessions, and revoke one with DELETE "
+        "/v1/sessions/<id>.",
     ),
     "password-changed": (PASSWORD_CHANGED, "The password was changed meanwhile: log in again."),
     "no-password": (NO_PASSWORD, "The user has no password, or does not exist."),
-    "not-an-administrator": (NOT_AN_ADMINISTRATOR, "Only an administrator may do this: ask one of the group."),
+    "not-an-administrator": (NOT_AN_ADMINISTRATOR, "Only an administrator may do this."),
     "wrong-claim": (
         WRONG_CLAIM,
-        "This is not the secret that makes the group's first administrator, or it was used before: it serves once. "
-        "The log of the node that founded the group says where it is.",
+        "The claim secret is wrong or has already been used. The log of the node that bootstrapped the cluster "
+        "gives its location.",
     ),
     "registration-closed": (
         REGISTRATION_CLOSED,
@@ -85,24 +85,24 @@ REJECTIONS: Mapping[str, tuple[Kind, str]] = {
     ),
     "last-administrator": (
         LAST_ADMINISTRATOR,
-        "The group has no other administrator. Make another user an administrator first.",
+        "The cluster has no other administrator. Make another user an administrator first.",
     ),
     "unknown-chat": (UNKNOWN_CHAT, "No chat has the id {chat}: GET /v1/users/me/chats lists the caller's chats."),
     "username-taken": (
         USERNAME_TAKEN,
-        "There is a user with this name: choose another, or find its id with GET /v1/users?username=...",
+        "This username is taken: choose another, or find its id with GET /v1/users?username=...",
     ),
     "not-a-member": (NOT_A_MEMBER, "Join the chat first: PUT /v1/chats/{chat}/members/me."),
     "no-such-message": (
         NO_SUCH_MESSAGE,
-        "The chat has no message with this number. A reply, an edit, a deletion or a reaction is about one of the kind "
+        "The chat has no such message. Replies, edits, deletions and reactions must refer to a message of kind "
         "text or reply.",
     ),
     "not-the-author": (NOT_THE_AUTHOR, "Only its author may change a message. Reply to it instead."),
     "not-allowed": (
         NOT_ALLOWED,
-        "This takes the owner of the chat, or a moderator where the other user has no role: "
-        "GET /v1/chats/<chat>/roles names them. Nobody may do it in a chat of two people.",
+        "This requires the chat's owner, or a moderator if the other user has no role: see GET "
+        "/v1/chats/<chat>/roles. It is not allowed in a direct chat.",
     ),
     "no-such-user": (NO_SUCH_USER, "No user has this id: GET /v1/users?username=... finds the id of a name."),
     "no-such-member": (NO_SUCH_MEMBER, "Only a member can have a role: GET /v1/chats/{chat}/members lists them."),
@@ -114,21 +114,20 @@ REJECTIONS: Mapping[str, tuple[Kind, str]] = {
     "no-state-machine": (NO_STATE_MACHINE, "Name a program in the option state_machine of all nodes."),
     "transaction-reused": (
         TRANSACTION_REUSED,
-        "This transaction id was first sent with another body, and keeps its first answer: "
-        "choose a new id for a new request.",
+        "This transaction id was already used with another body: choose a new id for a new request.",
     ),
 }
-"""The problem for each reason for which the state machine refuses, and what to do next."""
+"""Rejection reason -> problem type and detail message."""
 
 
 def rejection(reply: Rejected, chat: int | None) -> Problem:
-    """The state machine's refusal, whole: a client rebuilds the reply from ``reason`` and ``as_of``."""
+    """Convert a rejection to a problem, from whose ``reason`` and ``as_of`` a client can rebuild the reply."""
     kind, detail = REJECTIONS[reply.reason]
     return Problem(kind, detail.format(chat=chat), members={"reason": reply.reason, "as_of": reply.as_of})
 
 
 def accepted(command: Command, reply: Reply) -> Reply:
-    """The reply to the command. Raises ``Problem`` for a rejection."""
+    """Return the reply, or raise ``Problem`` if it is a rejection."""
     if isinstance(reply, Rejected):
         raise rejection(reply, getattr(command, "chat_id", None))
     return reply
@@ -146,12 +145,11 @@ REFUSED_CHANGES = frozenset(
         "no-place",
     }
 )
-"""Reasons for which a change of the group, or of its leadership, is refused: the same request would be refused
-again."""
+"""Reasons for rejecting a membership or leadership change that a retry would not resolve."""
 
 
 def not_done(reason: NotDone) -> Problem:
-    """503, or another status where repeating the request cannot help."""
+    """Convert ``NotDone`` to a 503 problem, or to another status if retrying cannot help."""
     if reason.reason in CUSTOM_REASONS:
         kind, _ = REJECTIONS[reason.reason]
         return Problem(kind, _sentence(reason.detail), members={"reason": reason.reason, "as_of": 0})
@@ -161,20 +159,19 @@ def not_done(reason: NotDone) -> Problem:
 
 
 def outcome_unknown(reason: OutcomeUnknown) -> Problem:
-    """504 for a write of the chat service."""
+    """Return the 504 problem for a write."""
     advice = "Send it again with the same transaction id to learn the outcome."
     return Problem(OUTCOME_UNKNOWN, f"{_sentence(reason.detail)} {advice}")
 
 
 def change_unknown(reason: OutcomeUnknown) -> Problem:
-    """504 for a change of the group or of its leadership: there is no transaction id, but the group shows the
-    outcome."""
-    advice = "Look at the group to see how it ended: GET /v1/cluster."
+    """Return the 504 problem for a membership or leadership change, which has no transaction id to retry with."""
+    advice = "Check the outcome with GET /v1/cluster."
     return Problem(OUTCOME_UNKNOWN, f"{_sentence(reason.detail)} {advice}")
 
 
 def problem_of(refusal: Refusal, *, about_the_group: bool = False) -> Problem:
-    """The problem that answers an exception of an operation."""
+    """Convert an operation's exception to a problem."""
     if isinstance(refusal, NotDone):
         return not_done(refusal)
     if isinstance(refusal, OutcomeUnknown):
@@ -183,7 +180,7 @@ def problem_of(refusal: Refusal, *, about_the_group: bool = False) -> Problem:
 
 
 def unexpected(request_id: bytes, method: str, path: str) -> Problem:
-    """500 for the exception that is being handled, which is logged."""
+    """Log the exception being handled and return a 500 problem."""
     named = request_id.decode("ascii")
     log.exception("request failed", request_id=named, method=method, path=path)
     detail = f"This is a bug of the node; its log says more under the request id {named}."
@@ -191,5 +188,5 @@ def unexpected(request_id: bytes, method: str, path: str) -> Problem:
 
 
 def _sentence(words: str) -> str:
-    """The service's words, with a capital letter and one full stop."""
+    """Capitalize the text and end it with exactly one period."""
     return words[:1].upper() + words[1:].removesuffix(".") + "."

@@ -1,14 +1,8 @@
-"""Server-sent events: new messages, written to a client for as long as it stays.
+"""Streams new messages to a client as server-sent events.
 
-Theory of operation
--------------------
-The application identifies the caller and the chats; then it hands the connection over (``impl.http.asgi``) to an
-``EventStream``. From then on an idle client costs one task, and no timer of its own. The length of the answer is not
-known: it ends with the connection.
-
-The first event holds the client's position, so that the client can resume there even before the first message. If
-nothing else was sent for a while, a comment is: it shows clients and proxies that the connection is alive, and the node
-that the client is still there.
+After authentication, the application hands the connection to an ``EventStream`` (see ``impl.http.asgi``). An idle
+client costs one task and no timer. The first event carries the client's position, so that it can resume even before the
+first message. Idle streams get a keep-alive comment, which also detects disconnected clients.
 """
 
 from __future__ import annotations
@@ -28,23 +22,22 @@ from impl.node.service import NotDone
 MEDIA_TYPE: Final = "text/event-stream"
 
 RETRY_MS: Final = 1000
-"""The pause after which browsers connect again."""
+"""The reconnection delay for browsers."""
 
 STILL_HERE: Final = b":\n\n"
 
 
 class EventStream:
-    """The events for one client."""
+    """The event stream of one client."""
 
     def __init__(self, listener: Listener, first: Sequence[Live] | Gap, position: int) -> None:
-        """``first``: the events that were already read. ``position``: the client's position before them, if it had
-        one."""
+        """Start the stream with ``first``, the events already read after the client's ``position``."""
         position = min(position, listener.position)
         self._listener = listener
         self._beginning = b"retry: %d\n%b%b" % (RETRY_MS, _event("position", position, {}), _encoded(first))
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
-        """Write ``head`` and the events after it, until the client has left or the feed ends the stream. Raises
+        """Send ``head``, then events until the client disconnects or the subscription ends. Raises
         ``trio.BrokenResourceError``."""
         listener = self._listener
         listener.wake = stream.wake
@@ -75,13 +68,13 @@ def _encoded(news: Sequence[Live] | Gap) -> bytes:
 
 
 def people(told: InChat) -> bytes:
-    """The users who are present in a chat, and those who are typing, as JSON."""
+    """Encode a chat's present and typing users as JSON."""
     here, typing = (b",".join([b'"%d"' % user_id for user_id in users]) for users in (told.here, told.typing))
     return b'{"chat_id":"%d","here":[%b],"typing":[%b]}' % (told.chat_id, here, typing)
 
 
 def _people(told: InChat) -> bytes:
-    """An event without an id: the client's position stays the same."""
+    """Encode a presence event. It has no id, so the client's position does not change."""
     return b"event: people\ndata: %b\n\n" % people(told)
 
 

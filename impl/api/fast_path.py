@@ -1,20 +1,15 @@
-"""The quick way: sends and reads, answered without the application.
+"""The fast path: serves common send and read requests without Starlette, which takes ten times as long.
 
-Theory of operation
--------------------
-Nearly all requests send messages or read them, in one plain form. The application, with Starlette's routing, requests
-and responses, takes ten times as long for these. So the server hands each request to ``QuickWay`` first. It knows the
-plain form of three operations. For a single message it makes the command itself; for the others it calls the same
-``Endpoints`` with the same models as the application does. Tests compare the answers and refusals of both ways.
+The server offers each request here first. The fast path handles the plain form of three operations. It builds the
+command for a single message itself, and calls the application's endpoints for the other two. Tests compare the
+responses of both paths.
 
-For an unusual request the quick way returns ``None`` before it has any effect, and the application answers. Unusual are
-a percent-encoded path, a repeated header, a field at fault, and a web page that writes or that another node has served
-(``impl.api.cross_site``).
+For anything unusual it returns ``None`` before any side effect, and the application responds: a percent-encoded path, a
+repeated header, an invalid field, or a browser request that writes or is cross-origin (``impl.api.cross_site``).
 
-*Repeated names.* The models' parser takes the last of two values under one name, and the application refuses such a
-body. All values of these bodies are strings, so a body with exactly as many strings as its fields need has no repeated
-name. The strings are counted by their quotation marks; a mark after a backslash is inside a string. After two
-backslashes this is not certain, so such a body is left to the application.
+The application rejects duplicate JSON keys, but the parsers keep the last value. All values in these bodies are
+strings, so a body with exactly the expected number of strings has no duplicates. Strings are counted by their unescaped
+quotation marks. Two consecutive backslashes make the count unreliable, so such a body goes to the application.
 """
 
 from __future__ import annotations
@@ -52,11 +47,11 @@ from impl.node.service import NotDone, OutcomeUnknown
 Model = TypeVar("Model", bound=BaseModel)
 
 Begin: TypeAlias = Callable[[ChatService, int, bytes, bytes], commands.Send | Awaitable[bytes] | None]
-"""Takes the caller's service and id, the target and the body. Returns the command of a single message, a call that has
-not begun for other requests, or None for any but the plain form."""
+"""Parses a request, given the caller's service and id, the target and the body. Returns the command for a single
+message, an unstarted coroutine for other operations, or None if the request is not in the plain form."""
 
 IDS_KEPT = 1024
-"""Ids of users and chats that are cached once parsed. An invalid one takes up to 16 KiB, all of them 16 MiB."""
+"""Size of the cache of parsed user and chat ids. An invalid id takes up to 16 KiB, so the cache up to 16 MiB."""
 
 _CONSISTENCIES = {text.encode("ascii"): text for text in CONSISTENCIES}
 _SEND_TARGET = re.compile(rb"/v1/chats/([0-9]{1,19})/messages/([\w.:~-]{1,128})")
@@ -72,7 +67,7 @@ _JSON = header_lines(encoded([("Content-Type", "application/json")]))
 
 
 class _PlainMessage(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """``bodies.NewMessage`` with nothing but a text: parsed in a fifth of the time."""
+    """A text-only ``NewMessage``, which parses five times as fast."""
 
     text: Annotated[str, msgspec.Meta(min_length=1, max_length=TEXT_MAX_CHARACTERS)]
 
@@ -84,13 +79,13 @@ _made_ids = count(int.from_bytes(os.urandom(MADE_ID_BYTES), "big"))
 
 
 def make_request_id() -> str:
-    """The next id after a random first one: a random id each time would take a system call. Not for transactions, whose
-    ids nobody may guess."""
+    """Return the next id from a randomly seeded counter, which avoids a system call per request. Do not use it for
+    transaction ids, which must be unguessable."""
     return (next(_made_ids) & _ID_MASK).to_bytes(MADE_ID_BYTES).hex()
 
 
 class Stated:
-    """The headers of a request as the quick way needs them."""
+    """The request headers that the fast path needs, parsed."""
 
     __slots__ = ("is_unusual", "is_page", "is_forwarded", "authorization", "user", "request_id", "if_none_match")
 
@@ -106,7 +101,7 @@ class Stated:
 
 
 class QuickWay:
-    """The plain form of ``send``, ``send_many`` and ``read``; called with each request. See ``impl.http.exchange``."""
+    """Handles the plain form of ``send``, ``send_many`` and ``read``. See ``impl.http.exchange``."""
 
     def __init__(
         self,
@@ -117,7 +112,7 @@ class QuickWay:
         callers: Callers | None = None,
         writes: Attempts | None = None,
     ) -> None:
-        """The arguments are those of ``create_app``, but ``make_id`` makes ids of requests only."""
+        """Take the same arguments as ``create_app``, except that ``make_id`` generates only request ids."""
         self._callers = callers or Callers(service, request_timeout_s=request_timeout_s)
         self._writes = writes = writes or writes_of_users(0)
         self._endpoints = Endpoints(service, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes)
@@ -143,12 +138,12 @@ class QuickWay:
         if stated.is_unusual or len(body) > operation.body_max_bytes or (stated.is_page and head.method != "GET"):
             return None
         if self._refuses_users(is_forwarded=stated.is_forwarded):
-            return None  # the application says why
+            return None  # the application sends the error
         actor, service = stated.user, self._service
         if stated.authorization is not None:
             caller = self._callers.known(stated.authorization)
             if caller is None:
-                return None  # the application looks it up
+                return None  # the application looks up the token
             actor, service = caller
         call = None if actor is None else begin(service, actor, head.target, body)
         if call is None:
@@ -156,7 +151,7 @@ class QuickWay:
 
         request_id = stated.request_id or self._make_id().encode("ascii")
         try:
-            if isinstance(call, commands.Send):  # as ``Endpoints.send`` does it
+            if isinstance(call, commands.Send):  # same steps as ``Endpoints.send``
                 self._writes.count(call.actor)
                 reply = await service.execute(call, timeout_s=self._timeout_s)
                 content = schemas.sent(reply if type(reply) is Posted else expect(call, reply, Posted))
@@ -227,7 +222,7 @@ async def _refused(refusal: NotDone) -> bytes:
 
 
 def _parsed(body: bytes, model: type[Model]) -> Model | None:
-    """The body, parsed by the model; None if anything is wrong with it."""
+    """Parse the body with the model, or return None if it is invalid."""
     try:
         parsed: Model = model.__pydantic_validator__.validate_json(body)  # half the time of ``model_validate_json``
     except ValidationError:
@@ -236,7 +231,7 @@ def _parsed(body: bytes, model: type[Model]) -> Model | None:
 
 
 def _strings(body: bytes) -> int:
-    """The number of strings in a JSON text, names included; -1 if this is not certain."""
+    """Count the strings in a JSON text, including keys. Return -1 if the count is unreliable."""
     if b"\\" not in body:
         return body.count(b'"') // 2
     return -1 if b"\\\\" in body else (body.count(b'"') - body.count(b'\\"')) // 2

@@ -1,11 +1,8 @@
-"""The node's counters as Prometheus reads them, named after etcd's so that dashboards and habits carry over.
+"""Exports a node's statistics as Prometheus metrics, named after etcd's so that dashboards carry over.
 
-Theory of operation
--------------------
-Nothing is counted here. The parts of a node have their own counters and return them as frozen records
-(``statistics()``); when Prometheus asks, a collector turns these records into samples. Metrics of a Raft group have the
-label ``group``, metrics of another node ``peer``, and counts of answers to clients ``status``. The library adds the
-resources that the process has used (``process_cpu_seconds_total`` and the like), if the system reports them.
+Each component keeps its own counters (``statistics()``), and the collector converts them on every scrape. The labels
+are ``group`` (Raft group), ``peer`` and ``status`` (HTTP status). The Prometheus library adds the ``process_*`` metrics
+where the platform supports them.
 """
 
 from __future__ import annotations
@@ -32,11 +29,11 @@ from impl.transport.tcp import NetworkStatistics
 Family = type[CounterMetricFamily | GaugeMetricFamily]
 
 GROUP = "0"
-"""One group for each process, so far."""
+"""The ``group`` label. Each process runs one Raft group."""
 
 
 class NodeCollector(Collector):
-    """Samples of one node."""
+    """The Prometheus collector for one node."""
 
     def __init__(
         self,
@@ -55,31 +52,31 @@ class NodeCollector(Collector):
         raft = node.raft
         driver, applying, snapshots, persistence = node.driver, node.applying, node.snapshots, node.persistence
         counters = {
-            "telegraft_server_leader_changes_seen": ("Leaders that this node has known.", driver.leader_changes),
+            "telegraft_server_leader_changes_seen": ("Leader changes seen by this node.", driver.leader_changes),
             "telegraft_server_proposals_committed": ("The commit index.", raft.commit_index),
             "telegraft_server_proposals_applied": ("Entries applied: the applied index.", status.applied_index),
             "telegraft_server_proposals_failed": ("Requests that ended as not done or unknown.", node.requests.failed),
-            "telegraft_server_requests_repeated": ("Attempts after the first one.", node.requests.repeated),
+            "telegraft_server_requests_repeated": ("Request retries.", node.requests.repeated),
             "telegraft_server_read_indexes": ("Read indexes confirmed for queries.", node.reads.confirmed),
             "telegraft_server_read_indexes_failed": ("Reads that could not be confirmed.", node.reads.refused),
-            "telegraft_server_stale_reads": ("Queries that asked for no read index.", node.reads.stale),
-            "telegraft_server_writes_applied": ("Writes proposed here and carried out.", node.writes.applied),
+            "telegraft_server_stale_reads": ("Stale reads, served without a read index.", node.reads.stale),
+            "telegraft_server_writes_applied": ("Writes proposed here and applied.", node.writes.applied),
             "telegraft_server_writes_refused": ("Writes refused before they were in the log.", node.writes.refused),
             "telegraft_server_writes_lost": ("Writes replaced in the log by another leader's.", node.writes.lost),
             "telegraft_server_writes_overtaken": ("Writes in the log when leadership was lost.", node.writes.overtaken),
-            "telegraft_server_changes_completed": ("Changes of group or leader done here.", node.membership.completed),
-            "telegraft_server_changes_refused": ("Changes of group or leader refused.", node.membership.refused),
-            "telegraft_server_changes_overtaken": ("Changes that may still happen.", node.membership.overtaken),
+            "telegraft_server_changes_completed": ("Member or leader changes completed.", node.membership.completed),
+            "telegraft_server_changes_refused": ("Member or leader changes rejected.", node.membership.refused),
+            "telegraft_server_changes_overtaken": ("Changes with an unknown outcome.", node.membership.overtaken),
             "telegraft_server_reads": ("Queries answered from this node's state.", applying.queries),
-            "telegraft_server_forwarded_requests": ("Requests sent on to the leader.", node.requests.forwarded),
+            "telegraft_server_forwarded_requests": ("Requests forwarded to the leader.", node.requests.forwarded),
             "telegraft_server_snapshots_taken": ("Snapshots taken here.", snapshots.taken),
-            "telegraft_server_snapshots_failed": ("Snapshots given up.", snapshots.failed),
+            "telegraft_server_snapshots_failed": ("Snapshots that failed.", snapshots.failed),
             "telegraft_server_snapshots_lost": ("Newest snapshots found damaged or gone.", snapshots.lost),
             "telegraft_server_snapshots_restored": ("States replaced by a received snapshot.", applying.restored),
-            "telegraft_server_snapshot_sent_bytes": ("Pieces of snapshots sent.", node.transfers.sent_bytes),
-            "telegraft_server_snapshot_received_bytes": ("Pieces of snapshots stored.", node.transfers.received_bytes),
-            "telegraft_server_messages_told": ("Messages put into queues of listeners.", node.feed.delivered),
-            "telegraft_server_listeners_behind": ("Times that a listener was too slow.", node.feed.fallen_behind),
+            "telegraft_server_snapshot_sent_bytes": ("Snapshot bytes sent.", node.transfers.sent_bytes),
+            "telegraft_server_snapshot_received_bytes": ("Snapshot bytes received.", node.transfers.received_bytes),
+            "telegraft_server_messages_told": ("Messages queued for subscribers.", node.feed.delivered),
+            "telegraft_server_listeners_behind": ("Times that a subscriber fell behind.", node.feed.fallen_behind),
             "telegraft_disk_wal_write_bytes": ("Payload of entries written to the log.", persistence.written_bytes),
         }  # fmt: skip
         gauges = {
@@ -87,23 +84,23 @@ class NodeCollector(Collector):
             "telegraft_server_is_leader": ("1 if this node leads.", int(raft.role == "leader")),
             "telegraft_server_is_learner": ("1 if this node is a learner.", int(status.membership == "learner")),
             "telegraft_server_is_superseded": (
-                "1 if the group knows another data directory as this node: replace it.",
+                "1 if another data directory has superseded this node: replace it.",
                 int(status.membership == "superseded"),
             ),
             "telegraft_server_certificate_days": (
-                "Until the first certificate of this node expires; infinite without one.",
+                "Days until the earliest certificate expiry; infinite without certificates.",
                 float("inf") if status.certificate_days is None else status.certificate_days,
             ),
-            "telegraft_disk_full": ("1 while writes wait for room on the disk.", int(node.disk_full)),
+            "telegraft_disk_full": ("1 while writes are blocked by a full disk.", int(node.disk_full)),
             "telegraft_server_term": ("The term of this node.", raft.term),
             "telegraft_server_proposals_pending": ("Entries in the log and not committed.", raft.uncommitted_entries),
             "telegraft_server_apply_backlog": ("Committed entries to be applied.", applying.backlog),
             "telegraft_server_open_requests": ("Requests in progress.", node.requests.open),
-            "telegraft_server_listeners": ("Clients that wait for new messages.", node.feed.listeners),
-            "telegraft_server_snapshot_index": ("Where the newest snapshot ends.", snapshots.newest_index),
+            "telegraft_server_listeners": ("Current subscribers.", node.feed.listeners),
+            "telegraft_server_snapshot_index": ("Last index in the newest snapshot.", snapshots.newest_index),
             "telegraft_server_snapshot_bytes": ("Size of the newest snapshot.", snapshots.newest_bytes),
-            "telegraft_server_snapshot_seconds": ("How long the last one took.", snapshots.last_seconds),
-            "telegraft_server_configuration_index": ("Of the group as it is.", raft.configuration_index),
+            "telegraft_server_snapshot_seconds": ("Duration of the last snapshot.", snapshots.last_seconds),
+            "telegraft_server_configuration_index": ("Index of the current configuration.", raft.configuration_index),
             "telegraft_disk_wal_bytes": ("Bytes in the segments of the log.", persistence.log.bytes),
             "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", node.machine.database_bytes),
         }  # fmt: skip
@@ -114,7 +111,7 @@ class NodeCollector(Collector):
         yield self._syncs(node)
         writes = SummaryMetricFamily(
             "telegraft_server_write_duration_seconds",
-            "Writes at the leader, from their arrival until they are applied; some a second are measured.",
+            "Write latency at the leader, from arrival until applied; sampled a few times per second.",
             labels=("group",),
         )
         writes.add_metric((GROUP,), driver.measured_writes, driver.measured_writes_seconds)
@@ -124,7 +121,7 @@ class NodeCollector(Collector):
 
     def _syncs(self, node: ChatStatistics) -> Metric:
         histogram = HistogramMetricFamily(
-            "telegraft_disk_wal_fsync_duration_seconds", "Writing and syncing one frame of the log.", labels=("group",)
+            "telegraft_disk_wal_fsync_duration_seconds", "Time to write and sync a log frame.", labels=("group",)
         )
         below = 0
         buckets = []
@@ -142,7 +139,7 @@ class NodeCollector(Collector):
         lost = {peer: int(progress.has_lost) for peer, progress in members}
         counters = {
             "telegraft_network_refused_streams": (
-                "Streams of a node whose data directory is not the one that is known: replace that node.",
+                "Streams rejected because the peer's data directory is not the known one: replace that peer.",
                 node.admission.refused,
             ),
             "telegraft_network_peer_sent_bytes": ("Bytes sent to a peer.", sent),
@@ -151,15 +148,15 @@ class NodeCollector(Collector):
         }
         gauges = {
             "telegraft_network_active_peers": (
-                "1 while a stream to it is up.",
+                "1 while the peer is connected.",
                 {peer: int(link.connected) for peer, link in links},
             ),
             "telegraft_server_member_behind_entries": (
-                "Entries that a member is not known to hold; told by the leader alone.",
+                "A member's replication lag in entries; reported only by the leader.",
                 {peer: node.raft.last_index - progress.match for peer, progress in members},
             ),
             "telegraft_server_member_has_lost_entries": (
-                "1 for a member that has lost entries which it had acknowledged: replace it; told by the leader alone.",
+                "1 if a member has lost acknowledged entries and must be replaced; reported only by the leader.",
                 lost,
             ),
         }
@@ -170,20 +167,20 @@ class NodeCollector(Collector):
         http = self._http()
         counters = {
             "telegraft_http_connections": ("Connections accepted.", http.connections),
-            "telegraft_http_refused_connections": ("New ones without a place.", http.refused_connections),
-            "telegraft_http_evicted_connections": ("Idle ones closed to make room.", http.evicted_connections),
-            "telegraft_http_stalled_connections": ("Given up: the client stopped reading.", http.stalled_connections),
-            "telegraft_http_failed_connections": ("Ended by an error of the node's own.", http.failed_connections),
+            "telegraft_http_refused_connections": ("Connections refused at the limit.", http.refused_connections),
+            "telegraft_http_evicted_connections": ("Idle connections evicted.", http.evicted_connections),
+            "telegraft_http_stalled_connections": ("Connections closed for not reading.", http.stalled_connections),
+            "telegraft_http_failed_connections": ("Connections closed by internal errors.", http.failed_connections),
         }
         gauges = {
             "telegraft_http_open_connections": ("Connections open now.", http.open_connections),
-            "telegraft_http_max_connections": ("The bound of open connections.", http.connections_max),
+            "telegraft_http_max_connections": ("The connection limit.", http.connections_max),
             "telegraft_http_address_open_connections": (
-                "Connections open now of the client address that has the most.",
+                "The highest number of open connections from one client address.",
                 http.address_connections,
             ),
             "telegraft_http_address_max_connections": (
-                "The bound of open connections of one client address.",
+                "The connection limit per client address.",
                 http.address_connections_max,
             ),
             "telegraft_http_open_requests": ("Requests in progress, /metrics among them.", http.open_requests),
@@ -197,7 +194,7 @@ class NodeCollector(Collector):
 
 
 def labelled(family: Family, label: str, metrics: Mapping[str, tuple[str, Mapping[Any, float]]]) -> Iterator[Metric]:
-    """Metrics, each as name -> (description, {value of the label: number})."""
+    """Yield metrics with one label from a mapping of name -> (help text, {label value: sample})."""
     for name, (words, values) in metrics.items():
         metric = family(name, words, labels=(label,))
         for value, number in values.items():

@@ -1,15 +1,8 @@
-"""Middleware around the whole API: every request passes it first, and every answer last.
+"""ASGI middleware that wraps the entire API.
 
-Theory of operation
--------------------
-``Edge`` is ASGI middleware. It adds the headers that every answer has (``impl.api.common_headers``), and answers an
-unexpected exception with a 500: the traceback goes to the log, not to the client.
-
-*Browsers.* A request that may change something and comes from a page of another site is refused here, whatever its
-path. Pages that members of the group serve may use every node: ``impl.api.cross_site``.
-
-*Absolute form.* A request may name its whole URL, as it does when it was meant for a proxy (RFC 9112, section 3.2.2).
-The application sees its path alone, and the URL's host as ``Host``.
+It adds the common response headers, rejects cross-site writes on every path and answers CORS preflights
+(``impl.api.cross_site``). An unexpected exception becomes a 500; its traceback is logged but not sent. A target in
+absolute form (RFC 9112, section 3.2.2) is rewritten to a path and a ``Host`` header.
 """
 
 from __future__ import annotations
@@ -75,7 +68,7 @@ class Edge:
         except Exception:
             bug = unexpected(request_id, scope["method"], scope["path"])
             if started:
-                return  # half a response is out: the server closes the connection, and the client sees it cut
+                return  # the response has started, so the server closes the connection
             await bug.response()(scope, receive, send_with_headers)
 
     def _urls(self) -> list[str]:
@@ -83,7 +76,7 @@ class Edge:
 
 
 def urls_of(service: ChatService) -> list[str]:
-    """The URLs at which clients reach the nodes of the group, as far as this node knows them."""
+    """Return the client URLs of all cluster nodes that this node knows."""
     status = service.status()
     return [status.url, status.leader_url, *status.peers.values()]
 

@@ -1,10 +1,7 @@
-"""The API's description as an OpenAPI 3.1 document, made from the functions that declare an operation.
+"""Generates the OpenAPI 3.1 document from the declared operations.
 
-Theory of operation
--------------------
-OpenAPI 3.1 uses plain JSON Schema, which the models generate. The document lists every status that an operation can
-answer, with its problem types, because a client that meets an undocumented status does not know whether it may send the
-request again. The document depends on nothing but code and is made once.
+It lists every possible status and problem type, because a client cannot know whether an undocumented status is safe to
+retry.
 """
 
 from __future__ import annotations
@@ -33,16 +30,16 @@ PATH = "/v1/openapi.json"
 
 
 class Description:
-    """The operations that return the API's description."""
+    """The endpoints that serve the OpenAPI document."""
 
     @operation("GET", PATH, is_public=True, cache_control="no-cache")
     async def openapi(self) -> bytes:
-        """This document."""
+        """Get this OpenAPI document."""
         return document()
 
     @operation("GET", "/openapi.json", is_public=True, cache_control="no-cache")
     async def openapi_at_the_root(self) -> bytes:
-        """The same document, where tools look for it."""
+        """Get this OpenAPI document at the conventional path."""
         return document()
 
 
@@ -58,14 +55,15 @@ OPERATIONS = operations_of(
 )
 
 _LOG_IN = (
-    "`POST /v1/sessions` with name and password answers a token; `POST /v1/users` makes a user. Send the token in the "
-    "header `Authorization: Bearer <token>`. `GET /v1/status` says in `needs_sessions` whether one has to log in."
+    "`POST /v1/users` creates a user, and `POST /v1/sessions` exchanges a username and password for a token. "
+    "Send it in the header `Authorization: Bearer <token>`. `needs_sessions` in `GET /v1/status` shows whether "
+    "login is required."
 )
 _IF_NONE_MATCH = {
     "in": "header",
     "name": "If-None-Match",
     "required": False,
-    "schema": {"type": "string", "description": "The `ETag` of an answer that the client has: 304 if it is the same."},
+    "schema": {"type": "string", "description": "The `ETag` of a cached response; 304 if it is unchanged."},
 }
 _CONVERTOR = re.compile(r":\w+\}")
 _REF = "#/components/schemas/{model}"
@@ -73,7 +71,7 @@ _REF = "#/components/schemas/{model}"
 
 @functools.cache
 def document() -> bytes:
-    """The document, as JSON."""
+    """Return the OpenAPI document as JSON."""
     models = {m for o in OPERATIONS for m in (*o.responses, *([o.request] if o.request else []))}
     ordered = sorted(models | {bodies.ProblemDetails}, key=lambda model: model.__name__)
     _, schemas = models_json_schema([(model, "serialization") for model in ordered], ref_template=_REF)
@@ -87,9 +85,9 @@ def document() -> bytes:
                 "title": "Telegraft",
                 "version": "1",
                 "description": (
-                    f"A replicated chat service. {_LOG_IN} 503 means certainly not done, 504 means that the outcome is "
-                    "unknown: send the request again with the same transaction id, and the first answer comes back. "
-                    f"A method that a path does not know is answered 405 with Allow ({METHOD_NOT_ALLOWED.type})."
+                    f"A replicated chat service. {_LOG_IN} 503 means that the request was not executed. 504 "
+                    "means that the outcome is unknown: retry with the same transaction id to get the stored "
+                    f"response. An unsupported method gets 405 with an Allow header ({METHOD_NOT_ALLOWED.type})."
                 ),
             },
             "paths": paths,
@@ -104,7 +102,7 @@ def document() -> bytes:
 
 
 def template(path: str) -> str:
-    """A router's path as OpenAPI writes it: without convertors."""
+    """Convert a Starlette path to an OpenAPI path template by removing convertors."""
     return _CONVERTOR.sub("}", path)
 
 
@@ -140,7 +138,7 @@ def _responses(operation: Operation) -> dict[str, Any]:
         }
     }
     if operation.has_etag:
-        responses["304"] = {"description": "The client has the answer already.", "headers": _headers("ETag")}
+        responses["304"] = {"description": "Not modified.", "headers": _headers("ETag")}
     by_status: dict[int, list[Kind]] = {}
     for kind in operation.problems:
         by_status.setdefault(kind.status, []).append(kind)
@@ -158,8 +156,7 @@ def _headers(*names: str) -> dict[str, Any]:
 
 
 def _links(operation: Operation) -> dict[str, Any]:
-    """Links to the operations on objects that the answer names: its ``chat_id`` is the parameter ``chat`` of other
-    paths."""
+    """Return OpenAPI links from ids in the response to path parameters, such as ``chat_id`` to ``chat``."""
     models = operation.responses
     named = {
         field.removesuffix("_id")

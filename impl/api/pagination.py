@@ -1,4 +1,4 @@
-"""The pages of a list: which items are on one, and where the next begins."""
+"""Cursor-based pagination of lists that are ordered by id."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ Item = TypeVar("Item")
 
 
 def one_more(page: Page | None) -> Page | None:
-    """The page with one item more than is shown: it tells whether another page follows."""
+    """Extend the page by one item, to detect whether another page follows."""
     return None if page is None else Page(page.after, page.limit + 1)
 
 
 def cut(items: Sequence[Item], page: Page | None, id_of: Callable[[Item], int]) -> tuple[Sequence[Item], int | None]:
-    """The items on a page, and the ``after`` of the following one, None on the last. ``items`` ascend by their ids.
-    Without a page all of them."""
+    """Return the page's items and the next ``after`` cursor (None on the last page), or all items if ``page`` is None.
+    The items must be sorted by id."""
     if page is None:
         return items, None
     left = [item for item in items if id_of(item) > page.after]

@@ -1,6 +1,6 @@
-"""The parts of a request besides its body: how each is read, checked and described.
+"""Parses, validates and describes path, header and query parameters.
 
-A function of the API names these types in its signature (``impl.api.routing``).
+Endpoints declare their parameters by using these types in their signatures (``impl.api.routing``).
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _ID_SCHEMA = {"type": "string", "pattern": ID_PATTERN}
 _USER = _parameter(
     "header",
     wire.USER_HEADER,
-    {"type": "string", "description": "The id of the calling user. Not read beside a token."},
+    {"type": "string", "description": "The id of the calling user. Ignored if a token is sent."},
 )
 
 # --- the caller --------------------------------------------------------------------------------------------------
@@ -59,7 +59,7 @@ Caller = Annotated[int, Part(identify, (_USER,), _OF_THE_CALLER)]
 """The id of the calling user."""
 
 Writer = Annotated[int, Part(identify, (_USER,), (*_OF_THE_CALLER, problems.TOO_MANY_WRITES))]
-"""The same, for an operation that counts as a write of this user (``impl.api.rate_limiter``)."""
+"""The id of the calling user, for operations subject to the write rate limit (``impl.api.rate_limiter``)."""
 
 
 def _identify_if_said(request: Request) -> int:
@@ -68,19 +68,19 @@ def _identify_if_said(request: Request) -> int:
 
 
 AnyCaller = Annotated[int, Part(_identify_if_said, (_USER,), _OF_THE_CALLER)]
-"""The id of the calling user; 0 if the request does not identify the caller, and need not."""
+"""The id of the calling user, or 0 for an anonymous request."""
 
 
 def _client_address(request: Request) -> str:
     address: str = request.client.host if request.client else ""
     forwarded = ",".join(request.headers.getlist("X-Forwarded-For")).split(",")
-    while address in request.app.state.proxies and forwarded:  # each proxy has added the address that it saw at the end
+    while address in request.app.state.proxies and forwarded:  # each proxy appends its client's address
         address = forwarded.pop().strip()[:ADDRESS_MAX_CHARACTERS] or address
     return address
 
 
 ClientAddress = Annotated[str, Part(_client_address, (), ())]
-"""The IP address from which the request came, or which a trusted proxy names."""
+"""The client's IP address, taken from ``X-Forwarded-For`` behind a trusted proxy."""
 
 
 def _identify_for_ids(request: Request) -> int | None:
@@ -88,13 +88,13 @@ def _identify_for_ids(request: Request) -> int | None:
 
 
 CallerForIds = Annotated[int | None, Part(_identify_for_ids, (_USER,), _OF_THE_CALLER)]
-"""The calling user of a look-up by ids; None for one by name, which any client may make."""
+"""The calling user for a lookup by ids; None for a lookup by name, which needs no caller."""
 
 # --- ids in the path ---------------------------------------------------------------------------------------------
 
 
 def _path_id(name: str, unknown: Callable[[str], Problem], kind: problems.Kind) -> Part:
-    """An id in the path; ``unknown`` makes the 404 for a text that is not an id."""
+    """Declare an id path parameter. ``unknown`` builds the 404 problem for a malformed id."""
 
     def read(request: Request) -> int:
         text: str = request.path_params[name]
@@ -126,7 +126,7 @@ def _path_txn_id(request: Request) -> str:
 def _header_txn_id(request: Request) -> str | None:
     texts = request.headers.getlist(wire.TXN_HEADER)
     if len(texts) > 1:
-        raise invalid([(wire.TXN_HEADER, f"the header is there {len(texts)} times: send it once")])
+        raise invalid([(wire.TXN_HEADER, f"the header appears {len(texts)} times: send it once")])
     return _checked_txn_id(texts[0], wire.TXN_HEADER) if texts else None
 
 
@@ -145,7 +145,7 @@ def _checked_txn_id(text: str, field: str) -> str:
 
 
 def _name(character: str) -> str:
-    return unicodedata.name(character, "a control character")  # these have no names of their own in Unicode
+    return unicodedata.name(character, "a control character")  # Unicode gives control characters no names
 
 
 PathTxnId = Annotated[
@@ -154,7 +154,7 @@ PathTxnId = Annotated[
 HeaderTxnId = Annotated[
     str | None, Part(_header_txn_id, (_parameter("header", wire.TXN_HEADER, _TXN_SCHEMA),), _OF_A_TRANSACTION)
 ]
-"""None if the client sent no id: then it cannot repeat the request, and the server makes an id."""
+"""The transaction id header. If it is absent (None), the server generates an id and the client cannot retry safely."""
 
 # --- the query ---------------------------------------------------------------------------------------------------
 
@@ -223,7 +223,7 @@ def _integer(request: Request, name: str, default: int, low: int, high: int, err
         return default
     value = int(text)
     if not low <= value <= high:
-        errors.append((name, f"{text[:64]} is out of bounds: send a number from {low} to {high}"))
+        errors.append((name, f"{text[:64]} is out of range: send a number from {low} to {high}"))
     return value
 
 
@@ -232,7 +232,7 @@ def _consistency(request: Request) -> Consistency:
     for known in CONSISTENCIES:
         if text == known:
             return known
-    raise invalid([("consistency", f"{text[:64]!r} is none of {', '.join(CONSISTENCIES)}")])
+    raise invalid([("consistency", f"{text[:64]!r} is invalid; expected one of {', '.join(CONSISTENCIES)}")])
 
 
 def _position(request: Request) -> int:
@@ -246,18 +246,18 @@ def _position_of_events(request: Request) -> int:
 
 def _parsed_position(field: str, text: str | None) -> int:
     if text is None:
-        return wire.ID_MAX  # no message has it yet
+        return wire.ID_MAX  # later than any message
     if not text.isascii() or not text.isdecimal() or int(text[:20]) > wire.ID_MAX:
-        raise invalid([(field, f"{text[:64]!r} is no position: send the id of the last event, or 0 for the beginning")])
+        raise invalid([(field, f"{text[:64]!r} is not a valid position: send the last event id, or 0 for the start")])
     return int(text)
 
 
 def _socket_key(request: Request) -> str:
-    """The key of a handshake (RFC 6455, section 4.2.1)."""
+    """Validate a WebSocket handshake and return its key (RFC 6455, section 4.2.1)."""
     wanted = {"Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
     key = request.headers.get("Sec-WebSocket-Key", "")
     if any(request.headers.get(name, "").lower() != value for name, value in wanted.items()) or not key.isascii():
-        raise Problem(problems.UPGRADE_REQUIRED, "Open a WebSocket, of version 13.")
+        raise Problem(problems.UPGRADE_REQUIRED, "This endpoint requires a WebSocket handshake (version 13).")
     return key
 
 
@@ -267,7 +267,7 @@ def _only_chat(request: Request) -> int:
         return 0
     parsed = parse_id(text)
     if parsed is None:
-        raise invalid([("chat", f"{text[:64]!r} is no chat id")])
+        raise invalid([("chat", f"{text[:64]!r} is not a valid chat id")])
     return parsed
 
 
@@ -297,7 +297,7 @@ def _user_ids(request: Request) -> tuple[int, ...] | None:
     for part in parts:
         parsed = parse_id(part)
         if parsed is None:
-            raise invalid([("ids", f"{part[:64]!r} is no user id: send decimal numbers with commas between them")])
+            raise invalid([("ids", f"{part[:64]!r} is not a valid user id: send comma-separated decimal numbers")])
         ids.append(parsed)
     return tuple(ids)
 
@@ -306,7 +306,7 @@ def _username(request: Request) -> str | None:
     text = request.query_params.get("username")
     if text is not None and (len(text) > USERNAME_MAX_CHARACTERS or re.fullmatch(USERNAME_PATTERN, text) is None):
         wanted = f"1 to {USERNAME_MAX_CHARACTERS} characters; {FORMS[USERNAME_PATTERN]}"
-        raise invalid([("username", f"{text[:64]!r} is no username: {wanted}")])
+        raise invalid([("username", f"{text[:64]!r} is not a valid username: {wanted}")])
     return text
 
 
@@ -329,10 +329,10 @@ Page = Annotated[
 """A page of messages: those above the sequence number ``after``."""
 
 Before = Annotated[int | None, _query(_before, before={"type": "integer", "minimum": 1, "maximum": wire.ID_MAX})]
-"""The sequence number before which a page of messages ends; None: the page begins after ``after``."""
+"""The sequence number before which a page of messages ends, if given."""
 
 Around = Annotated[int | None, _query(_around, around={"type": "integer", "minimum": 1, "maximum": wire.ID_MAX})]
-"""The sequence number of the message in the middle of a page; None: the page is where ``Page`` and ``Before`` say."""
+"""The sequence number in the middle of a page of messages, if given."""
 
 NewestFirst = Annotated[
     tuple[int, int],
@@ -341,12 +341,12 @@ NewestFirst = Annotated[
         before={
             "type": "string",
             "pattern": ID_PATTERN,
-            "description": "The id of a message: the page goes on with those that are older.",
+            "description": "Return messages older than this message id.",
         },
         limit={**_LIMIT, "default": PAGE_DEFAULT_ITEMS},
     ),
 ]
-"""A page of messages from several chats, the newest first: the id below which it begins, and its greatest length."""
+"""A newest-first page of messages across chats: the exclusive upper message id, and the limit."""
 
 Words = Annotated[
     frozenset[str],
@@ -360,7 +360,7 @@ Words = Annotated[
                     "type": "string",
                     "minLength": 1,
                     "maxLength": SEARCH_MAX_CHARACTERS,
-                    "description": f"1 to {MAX_WORDS} words: letters and digits, with anything else between them.",
+                    "description": f"1 to {MAX_WORDS} words of letters and digits; other characters separate words.",
                 },
                 required=True,
             ),
@@ -368,17 +368,17 @@ Words = Annotated[
         (INVALID_REQUEST,),
     ),
 ]
-"""The words of a search."""
+"""The search terms."""
 
 PageOfList = Annotated[
     commands.Page | None,
     _query(
         _page_of_list,
-        after={"type": "string", "pattern": "^[0-9]{1,19}$", "description": "An id: the page begins above it."},
+        after={"type": "string", "pattern": "^[0-9]{1,19}$", "description": "Return items with greater ids."},
         limit=_LIMIT,
     ),
 ]
-"""A page of a list that is in the order of its ids; None: the whole list."""
+"""A page of a list ordered by id, or None for the entire list."""
 
 HowRecent = Annotated[
     Consistency,
@@ -388,12 +388,12 @@ HowRecent = Annotated[
         consistency={"type": "string", "enum": list(CONSISTENCIES), "default": "linearizable"},
     ),
 ]
-"""The consistency of a query: how recent its answer must be."""
+"""The consistency level of a query."""
 
 _POSITION = {"type": "string", "pattern": "^[0-9]{1,19}$", "description": "The id of the last message seen."}
 
 Position = Annotated[int, _query(_position, since=_POSITION)]
-"""The id of the last message that a listener has seen; without one, it begins now."""
+"""The id of the last message that a subscriber has seen. By default, the subscription starts now."""
 
 PositionOfEvents = Annotated[
     int,
@@ -403,7 +403,7 @@ PositionOfEvents = Annotated[
         (INVALID_REQUEST,),
     ),
 ]
-"""The same for server-sent events: a client that connects again sends the id of the last one in a header."""
+"""Like ``Position``, but the ``Last-Event-ID`` header of a reconnecting client takes precedence."""
 
 SocketKey = Annotated[
     str,
@@ -412,15 +412,15 @@ SocketKey = Annotated[
 """The key that a client sends to open a WebSocket."""
 
 OnlyChat = Annotated[int, _query(_only_chat, chat={"type": "string", "pattern": ID_PATTERN})]
-"""The only chat that a client listens to; 0: all of its chats."""
+"""The chat to subscribe to, or 0 for all of the caller's chats."""
 
 Wait = Annotated[int, _query(_wait, wait={"type": "integer", "minimum": 0, "maximum": SYNC_WAIT_MAX_S, "default": 0})]
-"""The time to wait for something new, in seconds."""
+"""The long-polling timeout in seconds."""
 
 Fresh = Annotated[bool, _query(partial(_is_true, "fresh"), fresh={"type": "boolean", "default": False})]
 
 WithPeople = Annotated[bool, _query(partial(_is_true, "people"), people={"type": "boolean", "default": False})]
-"""Whether a listener also wants to know which users are present or typing."""
+"""Whether the subscriber also receives presence and typing events."""
 
 UserIds = Annotated[
     tuple[int, ...] | None,
@@ -429,7 +429,7 @@ UserIds = Annotated[
         ids={
             "type": "string",
             "pattern": f"^{_ID}(,{_ID}){{0,{PAGE_MAX_ITEMS - 1}}}$",
-            "description": f"1 to {PAGE_MAX_ITEMS} user ids with commas between them.",
+            "description": f"1 to {PAGE_MAX_ITEMS} comma-separated user ids.",
         },
     ),
 ]
@@ -440,13 +440,12 @@ Username = Annotated[
 
 
 def only_parameters(request: Request, known: tuple[str, ...]) -> None:
-    """Refuse a query with an unknown or a repeated parameter: a misspelt one is an error and not a silent default.
-    Raises ``Problem`` (400)."""
+    """Raise ``Problem`` (400) for an unknown or repeated query parameter, so that typos are not silently ignored."""
     seen = set()
     for name, _ in request.query_params.multi_items():
         if name not in known:
             knows = f"it knows {', '.join(known)}" if known else "it knows none"
             raise Problem(problems.UNKNOWN_PARAMETER, f"There is no parameter {name[:64]!r} here: {knows}.")
         if name in seen:
-            raise Problem(problems.UNKNOWN_PARAMETER, f"The parameter {name!r} is there twice: send it once.")
+            raise Problem(problems.UNKNOWN_PARAMETER, f"The parameter {name!r} appears twice: send it once.")
         seen.add(name)

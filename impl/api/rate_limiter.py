@@ -1,7 +1,6 @@
-"""Limits on what a client may do: a number of actions at once, then a steady rate.
+"""A token-bucket rate limiter, keyed by account, address or user.
 
-Each *key*, an account, an address or a user, has a token bucket of actions. Only the time at which the bucket will be
-full is kept. If there are too many keys, the one that was unused for longest is forgotten.
+Each bucket is stored as the time at which it will be full. Beyond ``MAX_KEYS``, the least recently used key is evicted.
 """
 
 from __future__ import annotations
@@ -17,18 +16,18 @@ MAX_KEYS: Final = 10_000
 
 
 class Attempts:
-    """The actions of one kind: log-ins to an account, for example."""
+    """A rate limiter for one kind of action, such as logins to an account."""
 
     def __init__(self, at_once: int, pause_s: float, kind: Kind = TOO_MANY_ATTEMPTS) -> None:
-        """``at_once``: the size of the bucket. ``pause_s``: the time after which it holds one more action; 0: there is
-        no limit. ``kind`` is that of the refusal."""
+        """Allow bursts of ``at_once`` actions and refill one every ``pause_s`` (0 disables the limit). ``kind`` is the
+        problem type to raise."""
         self._pause_s = pause_s
         self._depth_s = at_once * pause_s
         self._kind = kind
         self._full_at: dict[str | int, float] = {}
 
     def count(self, key: str | int, actions: int = 1) -> None:
-        """Count actions. Raises ``Problem`` (429) if there were too many; those that are refused do not count."""
+        """Consume tokens, or raise ``Problem`` (429) without consuming any if the limit is exceeded."""
         if not self._pause_s:
             return
         now = current_time()
@@ -45,12 +44,11 @@ class Attempts:
             raise Problem(self._kind, f"Wait {wait_s} s.", headers={"Retry-After": str(wait_s)})
 
     def forgive(self, key: str | int) -> None:
-        """An attempt has succeeded: earlier ones no longer count."""
+        """Refill the key's bucket after a successful attempt."""
         self._full_at.pop(key, None)
 
 
 def writes_of_users(per_s: int) -> Attempts:
-    """The writes of all users at one node: ``per_s`` for each of them; 0: there is no limit. Any batch of messages can
-    be sent in time, however low the rate is."""
+    """Create a node's limiter of ``per_s`` writes per user (0: unlimited). The burst always fits a full batch."""
     at_once = max(round(per_s * WRITES_AT_ONCE_S), BATCH_MAX_MESSAGES)
     return Attempts(at_once, 1 / per_s if per_s else 0.0, TOO_MANY_WRITES)

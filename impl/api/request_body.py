@@ -1,11 +1,8 @@
-"""The body of a request: read under two bounds, its size and its time, then validated into a frozen model.
+"""Reads a request body within size and time limits, and validates it against a model.
 
-Theory of operation
--------------------
-JSON that does not parse is answered 400 with the position; JSON with a wrong value is answered 422 with the field. One
-case lies between: an escape like ``\\ud800`` that is half a surrogate pair is well-formed JSON (RFC 8259, section 8.2)
-but no Unicode text, and the parser reports it as a syntax error. So a body that does not parse is read a second time,
-by a parser that accepts such escapes, to name the field that has one.
+Malformed JSON gets 400 with the position, and an invalid value gets 422 with the field. A lone surrogate escape is
+well-formed JSON (RFC 8259, section 8.2) but not Unicode text, and pydantic reports it as a syntax error. An unparsable
+body is therefore parsed again, leniently, to find the field that contains one.
 """
 
 from __future__ import annotations
@@ -42,10 +39,10 @@ _LENGTH = re.compile(r"[0-9]{1,20}")
 _LONE_SURROGATE = re.compile(r"[\ud800-\udfff]")
 
 BODY_LEVELS = 3
-"""The depth of objects and lists in a body: an object with a list of objects."""
+"""The maximum nesting depth of a body: an object with a list of objects."""
 
 SAYING_NOTHING = (b"", b"{}", b"null")
-"""Bodies, without surrounding space, that are accepted although the request takes none."""
+"""Bodies that count as empty, after stripping whitespace."""
 
 FORMS = {
     USERNAME_PATTERN: "only a-z, 0-9, '.', '_' and '-' are allowed, and the first must be a letter or a digit",
@@ -54,19 +51,19 @@ FORMS = {
     ID_PATTERN: "a decimal number is needed, as a string",
     TXN_PATTERN: "a transaction id has 1 to 128 visible ASCII characters",
 }
-"""The rule that each pattern of a field stands for, in words."""
+"""Field pattern -> error message for a mismatch."""
 
 
 class Disconnected(Exception):
-    """The client closed the connection before its request was complete: no answer can be sent."""
+    """The client disconnected before completing its request, so no response can be sent."""
 
 
 async def no_body(request: Request) -> None:
-    """Refuse a body if the request takes none. An empty object and ``null`` are accepted: generic clients send them
-    with every request. Raises ``Problem`` (400) and ``Disconnected``."""
+    """Raise ``Problem`` (400) if the request has a body other than ``{}`` or ``null``, which generic clients always
+    send. Also raises ``Disconnected``."""
     try:
         body = await read_body(request)
-    except Problem as problem:  # too large or too slow: so there is one
+    except Problem as problem:  # too large or too slow, so not empty
         raise _unexpected_body(problem.detail, problem.headers) from None
     if body.strip(b" \t\r\n") not in SAYING_NOTHING:
         raise _unexpected_body(f"One of {len(body):,} bytes came.")
@@ -79,9 +76,9 @@ def _unexpected_body(found: str, headers: Mapping[str, str] | None = None) -> Pr
 
 
 async def read_body(request: Request, max_bytes: int = BODY_MAX_BYTES) -> bytes:
-    """The whole body, at most ``max_bytes``, without a byte order mark.
+    """Read the body and strip any byte order mark.
 
-    Raises ``Problem`` (413 beyond the cap, 408 beyond ``BODY_TIMEOUT_S``) and ``Disconnected``.
+    Raises ``Problem`` (413 beyond ``max_bytes``, 408 after ``BODY_TIMEOUT_S``) and ``Disconnected``.
     """
     declared = request.headers.get("Content-Length", "")
     if _LENGTH.fullmatch(declared) and int(declared) > BODY_DRAIN_MAX_BYTES:
@@ -119,7 +116,7 @@ def _too_large(max_bytes: int, found: str) -> Problem:
 
 
 async def parse_body(request: Request, model: type[Body], max_bytes: int = BODY_MAX_BYTES) -> Body:
-    """The body as a frozen model. Raises what ``read_body`` raises, and ``Problem`` (400 or 422)."""
+    """Read the body and validate it against ``model``. Raises as ``read_body`` does, and ``Problem`` (400 or 422)."""
     body = await read_body(request, max_bytes)
     try:
         parsed = model.model_validate_json(body)
@@ -136,30 +133,30 @@ async def parse_body(request: Request, model: type[Body], max_bytes: int = BODY_
 
 
 def wrong_fields(details: Iterable[ErrorDetails]) -> Problem:
-    """The problem (422) with a body of which pydantic tells these ``details``."""
+    """Convert pydantic validation errors to a 422 problem."""
     return invalid(
         [
             _field_error(d["type"], d["loc"], d["msg"], d.get("ctx", {}), d["input"])
             for d in details
-            if d["type"] != "too_short" or len(d["input"]) < d["ctx"]["min_length"]  # else the items are at fault
+            if d["type"] != "too_short" or len(d["input"]) < d["ctx"]["min_length"]  # else the items are invalid
         ]
     )
 
 
 def _refuse_repeated_names(body: bytes) -> None:
-    """Refuse repeated names: one of the values would win silently (RFC 8259, section 4). Raises ``Problem`` (400)."""
+    """Raise ``Problem`` (400) for duplicate keys, of which one would silently win (RFC 8259, section 4)."""
 
     def check(pairs: list[tuple[str, Any]]) -> None:
         names = [name for name, _ in pairs]
         for name in names:
             if names.count(name) > 1:
-                raise Problem(problems.MALFORMED_JSON, f"The name {name[:64]!r} is there twice: send it once.")
+                raise Problem(problems.MALFORMED_JSON, f"The key {name[:64]!r} appears twice: send it once.")
 
     json.loads(body, object_pairs_hook=check)
 
 
 def _field_error(type_: str, loc: tuple[int | str, ...], msg: str, ctx: dict[str, Any], value: Any) -> tuple[str, str]:
-    """(field, what is wrong with it), in words that name the bound and what was found."""
+    """Convert a pydantic error to (field, message); the message gives the limit and the actual size."""
     field = ".".join(str(part)[:64] for part in loc) or "body"
     if type_ == "string_too_long":
         return field, f"at most {ctx['max_length']:,} characters are allowed, this has {len(value):,}"
@@ -181,7 +178,7 @@ def _field_error(type_: str, loc: tuple[int | str, ...], msg: str, ctx: dict[str
 
 
 def _not_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
-    """400 with the position, or 422 when the only fault is half a surrogate pair."""
+    """Return a 400 problem with the position, or 422 if the only error is a lone surrogate."""
     try:
         value = json.loads(body.decode("utf-8"))
     except (ValueError, RecursionError):
@@ -198,7 +195,7 @@ def _not_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
 
 
 def _lone_surrogates(value: Any, field: str = "", levels: int = BODY_LEVELS) -> Iterator[tuple[str, int, int]]:
-    """(field, position, code) of each half surrogate pair in the strings and names of a JSON object."""
+    """Yield (field, position, code point) for each key or string that contains a lone surrogate."""
     if isinstance(value, str):
         found = _LONE_SURROGATE.search(value)
         if found is not None:

@@ -1,17 +1,12 @@
-"""An operation of the API is declared once: by a function, its signature, and a decorator.
-
-Theory of operation
--------------------
-::
+"""Declares API operations with a decorator and a method signature::
 
     @operation("PUT", "/v1/chats/{chat}/messages/{txn_id:path}", status=201, problems=(problems.NOT_A_MEMBER,))
-    async def send(self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: bodies.NewMessage) -> bodies.Sent:
-        \"""Send a message.\"""
+    async def send(self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage) -> schemas.Sent:
 
-Each argument is the body, a model, or a ``Part`` of the request (``impl.api.parameters``), which knows how it is read,
-how it is described and what can be wrong with it. The return type is the model of the answer, or several; a function
-that encodes its answer itself returns ``Annotated[bytes, Model]``. Both the router (``impl.api.app``) and the API's
-description (``impl.api.openapi``) are built from this, so every operation that is served is also described.
+Each argument is either ``body``, a model, or a ``Part`` (``impl.api.parameters``). The return type is the response
+model or a union of them; a method that encodes its own response returns ``Annotated[bytes, Model]``. The first line of
+the docstring is the summary. The router and the OpenAPI document are both built from these declarations, so every route
+is documented.
 """
 
 from __future__ import annotations
@@ -36,48 +31,48 @@ ALWAYS = (
     kinds.UNKNOWN_PARAMETER,
     kinds.HEADERS_TOO_LARGE,
     kinds.INTERNAL,
-    kinds.NOT_DONE,  # no connection is free
+    kinds.NOT_DONE,  # the connection limit is reached
 )
 OF_A_BODY = (kinds.MALFORMED_JSON, kinds.BODY_TIMEOUT, kinds.BODY_TOO_LARGE, kinds.INVALID_REQUEST)
 OF_A_WRITE = (kinds.OUTCOME_UNKNOWN, kinds.FOREIGN_PAGE)
 
 
 class Part(NamedTuple):
-    """A part of a request that an operation takes, besides the body."""
+    """A request parameter: its parser, its OpenAPI description and the problems it can cause."""
 
     read: Callable[[Request], Any]  # raises ``Problem``
-    parameters: tuple[dict[str, Any], ...]  # as OpenAPI describes them
+    parameters: tuple[dict[str, Any], ...]  # OpenAPI parameter objects
     problems: tuple[Kind, ...]
 
 
 class Operation(NamedTuple):
-    """One operation."""
+    """The declaration of one API operation."""
 
     method: str
-    path: str  # as the router writes it: a parameter may carry a convertor, {txn_id:path}
-    endpoint: str  # the name of the function
+    path: str  # Starlette syntax, which allows convertors: {txn_id:path}
+    endpoint: str  # the method's name
     summary: str
-    parts: Mapping[str, Part]  # by the name of the function's argument
+    parts: Mapping[str, Part]  # by argument name
     request: type[BaseModel] | None  # the model of the body
-    status: int  # of success
-    responses: tuple[type[BaseModel], ...]  # the body of success is one of them
-    media_type: str  # of success; anything else than JSON has no model
-    problems: tuple[Kind, ...]  # all problems that it can answer
+    status: int  # on success
+    responses: tuple[type[BaseModel], ...]  # the possible models on success
+    media_type: str  # on success; only JSON has a model
+    problems: tuple[Kind, ...]  # all problems that it can return
     body_max_bytes: int
-    is_public: bool  # the caller need not be identified
-    of_operators: bool  # only an administrator may call it, once there is one
+    is_public: bool  # needs no authentication
+    of_operators: bool  # requires an administrator, once one exists
     has_etag: bool  # on success: see ``impl.http.etags``
     cache_control: str  # on success
 
     @property
     def parameters(self) -> list[dict[str, Any]]:
-        """The parameters as OpenAPI describes them: those in the path first, then headers, then the query."""
+        """The OpenAPI parameter objects, ordered by location: path, header, query."""
         found = [parameter for part in self.parts.values() for parameter in part.parameters]
         return sorted(found, key=lambda parameter: ("path", "header", "query").index(parameter["in"]))
 
     @property
     def query_names(self) -> tuple[str, ...]:
-        """All parameters that the query may have."""
+        """The names of the allowed query parameters."""
         return tuple(parameter["name"] for parameter in self.parameters if parameter["in"] == "query")
 
 
@@ -93,7 +88,7 @@ def operation(
     of_operators: bool = False,
     cache_control: str = NO_STORE,
 ) -> Callable[[Endpoint], Endpoint]:
-    """Make a method of a class an operation of the API. ``problems``: only those that do not follow from the rest."""
+    """Declare a method as an API operation. ``problems`` lists only those that the declaration does not imply."""
 
     def declare(endpoint: Endpoint) -> Endpoint:
         hints = get_type_hints(endpoint, include_extras=True)
@@ -129,5 +124,5 @@ def operation(
 
 
 def operations_of(*rooms: type) -> tuple[Operation, ...]:
-    """The operations that these classes declare, in their order."""
+    """Return the operations that the classes declare, in order."""
     return tuple(value.operation for room in rooms for value in vars(room).values() if hasattr(value, "operation"))

@@ -1,15 +1,12 @@
-"""A WebSocket: messages to a client and from it, on one connection (RFC 6455).
+"""Sends and receives chat messages over a WebSocket (RFC 6455).
 
-Theory of operation
--------------------
-Each frame is a JSON text in a format of the API's other operations. The client sends ``{"messages": [...]}``, as in
-``POST /v1/messages``, and gets the answers of that operation, in the same order. It gets new messages in the format of
-``GET /v1/sync``, if it has granted *credits* for them: ``{"credits": 100}`` allows a hundred more. A client without
-credits falls behind, and continues from there when it grants some. Reports of users who are present or typing cost no
-credits.
+Every frame is JSON text. The client sends ``{"messages": [...]}`` as in ``POST /v1/messages`` and receives that
+operation's responses in order. New messages arrive in the format of ``GET /v1/sync``, under credit-based flow control:
+``{"credits": 100}`` allows 100 more. Delivery pauses without credits and resumes at the same position. Presence events
+cost no credits.
 
-The application has identified the caller, and has handed the connection over to ``WebSocket`` (``impl.http.asgi``). One
-task reads frames and has them carried out, one after the other; another writes what is new.
+After authentication, the application hands the connection to ``WebSocket`` (see ``impl.http.asgi``). One task reads and
+executes frames in order, and another writes new messages.
 """
 
 from __future__ import annotations
@@ -42,7 +39,7 @@ Send = Callable[[schemas.NewMessages], Awaitable[bytes]]
 
 
 def accept_of(key: str) -> str:
-    """The answer to the key of a handshake."""
+    """Compute ``Sec-WebSocket-Accept`` for a handshake key."""
     return base64.b64encode(hashlib.sha1(key.encode("ascii") + _GUID, usedforsecurity=False).digest()).decode("ascii")
 
 
@@ -50,15 +47,15 @@ class WebSocket:
     """The WebSocket of one client."""
 
     def __init__(self, listener: Listener, send: Send) -> None:
-        """``send`` carries out the messages of a frame."""
+        """Use ``send`` to execute the messages in each frame."""
         self._listener = listener
         self._send = send
         self._credits = 0
         self._frames = Connection(ConnectionType.SERVER)
-        self._turn = trio.Lock()  # to write
+        self._turn = trio.Lock()  # serializes writes
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
-        """Serve the client until it leaves, or the feed ends it. Raises ``trio.BrokenResourceError``."""
+        """Serve the client until it disconnects or the subscription ends. Raises ``trio.BrokenResourceError``."""
         try:
             await stream.send(head)
             async with trio.open_nursery() as nursery:
@@ -70,12 +67,12 @@ class WebSocket:
     async def _until_over(
         self, part: Callable[[ClientStream], Awaitable[None]], stream: ClientStream, both: trio.CancelScope
     ) -> None:
-        with suppress(trio.BrokenResourceError):  # the client has left
+        with suppress(trio.BrokenResourceError):  # the client disconnected
             await part(stream)
         both.cancel()
 
     async def _write(self, stream: ClientStream, event: Event) -> None:
-        """Write a frame. After a close frame of either end, only the answer to the client's close frame is written."""
+        """Write a frame. Once either side has sent a close frame, only the reply to the client's close is written."""
         async with self._turn:
             is_answer = self._frames.state is ConnectionState.REMOTE_CLOSING and isinstance(event, CloseConnection)
             if self._frames.state is ConnectionState.OPEN or is_answer:
@@ -109,7 +106,7 @@ class WebSocket:
                 return
 
     async def _carry_out(self, stream: ClientStream, text: str) -> None:
-        """Carry out the request in a frame."""
+        """Execute the request in a frame and send the response."""
         try:
             frame = _frame.validate_json(text)
             if isinstance(frame, schemas.Credits):
@@ -160,8 +157,8 @@ _frame: TypeAdapter[schemas.NewMessages | schemas.Credits] = TypeAdapter(schemas
 
 
 def _fault(error: ValidationError) -> Problem:
-    """The problem with a frame: with its credits if it has the field, and otherwise with its messages. pydantic tells
-    what is wrong with it as either, and names the class first."""
+    """Convert a frame's validation errors to a problem. pydantic reports errors for both frame types, prefixed with the
+    class name; keep those for ``Credits`` if the frame has that field, otherwise those for ``NewMessages``."""
     details = error.errors(include_url=False)
     has_credits = all(one["loc"] != ("Credits", "credits") or one["type"] != "missing" for one in details)
     other = "NewMessages" if has_credits else "Credits"

@@ -1,7 +1,6 @@
-"""``telegraft auth``: accounts and sessions from the terminal, and how a group begins to require log-ins.
+"""``telegraft auth``: manages accounts, sessions and administrators.
 
-The operator's commands act for the session whose token is in the environment variable ``TELEGRAFT_TOKEN``: a group that
-has administrators lets nobody else change it.
+Commands authenticate with the token in the environment variable ``TELEGRAFT_TOKEN``.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from impl.http.wire import USER_HEADER
 if TYPE_CHECKING:
     from impl.client.operator import NodeApi
 
-app = typer.Typer(cls=PlainGroup, help="Accounts: register, log in, say who administrates.", no_args_is_help=True)
+app = typer.Typer(cls=PlainGroup, help="Manage accounts, sessions and administrators.", no_args_is_help=True)
 
 Username = Annotated[str, typer.Argument(metavar="USERNAME")]
 
@@ -29,10 +28,10 @@ def register(
     username: Username,
     cluster: ClusterOption = DEFAULT_CLUSTER,
     other: Annotated[
-        bool, typer.Option("--other", help="As an administrator, somebody else: also while registration is closed.")
+        bool, typer.Option("--other", help="Register another user as an administrator, even if registration is closed.")
     ] = False,
 ) -> None:
-    """Create a user with a password. It is asked for, or read from standard input."""
+    """Create a user. The password is prompted for, or read from standard input."""
     password = _password("Password: ", again=True)
 
     async def work(api: NodeApi) -> None:
@@ -43,14 +42,14 @@ def register(
 
 @app.command("close-registration")
 def close_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
-    """Let only administrators register users from now on: with `telegraft auth register USERNAME --other`."""
+    """Allow only administrators to register users, with `telegraft auth register USERNAME --other`."""
     _need_administrator()
     operate(cluster, lambda api: api.ask("PUT", "/v1/registration/closed", None))
 
 
 @app.command("open-registration")
 def open_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
-    """Let everybody who reaches the group register again."""
+    """Allow anyone to register again."""
     _need_administrator()
     operate(cluster, lambda api: api.ask("DELETE", "/v1/registration/closed", None))
 
@@ -59,7 +58,7 @@ def open_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
 def log_in(
     username: Username,
     cluster: ClusterOption = DEFAULT_CLUSTER,
-    label: Annotated[str, typer.Option("--label", help="What you may know the session by.")] = "telegraft auth",
+    label: Annotated[str, typer.Option("--label", help="A label for the session.")] = "telegraft auth",
 ) -> None:
     """Open a session and print its token: export TELEGRAFT_TOKEN=$(telegraft auth log-in USERNAME)."""
     password = _password("Password: ")
@@ -76,10 +75,10 @@ def set_password(
     username: Username,
     cluster: ClusterOption = DEFAULT_CLUSTER,
     reset: Annotated[
-        bool, typer.Option("--reset", help="As an administrator, for a user who has forgotten the old one.")
+        bool, typer.Option("--reset", help="Reset the password as an administrator, without the old one.")
     ] = False,
 ) -> None:
-    """Change a user's password, or set the first. All sessions of the user end."""
+    """Set or change a user's password. This ends all of the user's sessions."""
     if reset:
         another = _password("New password: ", again=True)
         operate(cluster, lambda api: _reset_password(api, username, another))
@@ -93,10 +92,10 @@ def set_password(
 def close_account(
     username: Username,
     cluster: ClusterOption = DEFAULT_CLUSTER,
-    other: Annotated[bool, typer.Option("--other", help="As an administrator, the account of somebody else.")] = False,
-    messages: Annotated[bool, typer.Option("--messages", help="Delete all that the user has written, too.")] = False,
+    other: Annotated[bool, typer.Option("--other", help="Close another user's account as an administrator.")] = False,
+    messages: Annotated[bool, typer.Option("--messages", help="Also erase the user's messages.")] = False,
 ) -> None:
-    """Close a user's account, for good. Its messages stay, and nobody gets its name again."""
+    """Permanently close an account. Its messages are kept, and its username cannot be reused."""
     if other:
         operate(cluster, lambda api: _close_other(api, username, messages=messages))
         return
@@ -118,13 +117,13 @@ def log_out(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
 
 @app.command("token")
 def make_token(
-    label: Annotated[str, typer.Argument(help="What you may know the token by.")],
+    label: Annotated[str, typer.Argument(help="A label for the token.")],
     cluster: ClusterOption = DEFAULT_CLUSTER,
-    write: Annotated[bool, typer.Option("--write", help="It may write, too.")] = False,
-    chat: Annotated[int | None, typer.Option("--chat", metavar="ID", help="It counts in this chat only.")] = None,
-    days: Annotated[int | None, typer.Option("--days", min=1, help="After which it ends.")] = None,
+    write: Annotated[bool, typer.Option("--write", help="Allow writes as well.")] = False,
+    chat: Annotated[int | None, typer.Option("--chat", metavar="ID", help="Restrict the token to this chat.")] = None,
+    days: Annotated[int | None, typer.Option("--days", min=1, help="Expire the token after this many days.")] = None,
 ) -> None:
-    """Print a token for a program, which reads the chats of the user of TELEGRAFT_TOKEN."""
+    """Create and print an API token for the user of TELEGRAFT_TOKEN. It is read-only by default."""
     body: dict[str, object] = {"label": label, "scope": "write" if write else "read"}
     body |= {} if chat is None else {"chat_id": str(chat)}
     body |= {} if days is None else {"lasts_s": days * 24 * 60 * 60}
@@ -137,7 +136,7 @@ def make_token(
 
 @app.command("sessions")
 def sessions(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
-    """List the sessions of the user of TELEGRAFT_TOKEN, and its tokens for programs."""
+    """List the sessions and API tokens of the user of TELEGRAFT_TOKEN."""
 
     async def work(api: NodeApi) -> None:
         for item in (await api.ask("GET", "/v1/sessions", None))["items"]:
@@ -151,15 +150,15 @@ def sessions(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
 
 @app.command("end")
 def end_session(
-    session_id: Annotated[int, typer.Argument(metavar="SESSION", help="Its id, as `telegraft auth sessions` says.")],
+    session_id: Annotated[int, typer.Argument(metavar="SESSION", help="The id shown by `telegraft auth sessions`.")],
     cluster: ClusterOption = DEFAULT_CLUSTER,
 ) -> None:
-    """End a session of the user of TELEGRAFT_TOKEN, or a program's token. No node accepts it any more."""
+    """End a session or revoke an API token of the user of TELEGRAFT_TOKEN."""
 
     async def work(api: NodeApi) -> None:
         listed = (await api.ask("GET", "/v1/sessions", None))["items"]
         await api.ask("DELETE", f"/v1/sessions/{session_id}", None)
-        if str(session_id) not in [item["session_id"] for item in listed]:  # no error: it may have ended before
+        if str(session_id) not in [item["session_id"] for item in listed]:  # not an error: it may have ended
             print(f"you have no open session {session_id}: `telegraft auth sessions` lists yours", file=sys.stderr)
 
     operate(cluster, work)
@@ -167,13 +166,13 @@ def end_session(
 
 @app.command()
 def require(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
-    """Make a user an administrator. From the first one on, everybody has to log in, for good."""
+    """Make a user an administrator. Once an administrator exists, login is permanently required."""
     operate(cluster, lambda api: _promote(api, username))
 
 
 @app.command()
 def demote(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
-    """Let a user be an administrator no more. The last one stays."""
+    """Revoke a user's administrator role. The last administrator cannot be demoted."""
 
     async def work(api: NodeApi) -> None:
         await api.ask("DELETE", f"/v1/administrators/{await _id_of(api, username)}", None)
@@ -183,10 +182,12 @@ def demote(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> None
 
 @app.command()
 def claim(
-    file: Annotated[Path, typer.Argument(help="The file that the log of the node names which founded the group.")],
+    file: Annotated[
+        Path, typer.Argument(help="The claim file named in the log of the node that bootstrapped the cluster.")
+    ],
     cluster: ClusterOption = DEFAULT_CLUSTER,
 ) -> None:
-    """Become the first administrator of a new group, in the session of TELEGRAFT_TOKEN."""
+    """Become the first administrator of a new cluster, as the user of TELEGRAFT_TOKEN."""
     try:
         secret = file.read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as error:
@@ -195,7 +196,7 @@ def claim(
 
 
 def _need_administrator() -> None:
-    """Raises ``BadParameter`` without a token: before the first administrator, nobody can have the right one."""
+    """Raise ``BadParameter`` if no token is set, with advice on logging in and creating the first administrator."""
     if not token():
         raise typer.BadParameter(
             f"this is for administrators: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME). "
@@ -224,8 +225,8 @@ async def _close_other(api: NodeApi, username: str, *, messages: bool) -> None:
 
 
 async def _change_password(api: NodeApi, username: str, old: str, new: str) -> None:
-    """Uses a session of its own. A user without a password cannot open one; an open group accepts the user id
-    instead."""
+    """Change a password in a temporary session. A user without a password cannot log in, so send the user header
+    instead, which a cluster without administrators trusts."""
     if old:
         opened = await api.ask("POST", "/v1/sessions", {"username": username, "password": old})
         caller = {"Authorization": f"Bearer {opened['token']}"}
@@ -253,12 +254,12 @@ async def _id_of(api: NodeApi, username: str) -> str:
 
 
 def _password(prompt: str, *, again: bool = False) -> str:
-    """A password that is typed without being shown, or a line of standard input."""
+    """Prompt for a password without echo, or read a line if standard input is not a terminal."""
     if not sys.stdin.isatty():
         return sys.stdin.readline().rstrip("\r\n")
     from getpass import getpass
 
     password = getpass(prompt)
-    if again and getpass("Once more: ") != password:
+    if again and getpass("Repeat password: ") != password:
         raise typer.BadParameter("the two passwords differ")
     return password

@@ -1,4 +1,4 @@
-"""``telegraft backup``: a node's snapshot in a file, which gets its name once it is whole, durable and checked."""
+"""``telegraft backup``: downloads a snapshot. The file gets its final name only after it is synced and verified."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from impl.storage.errors import FormatTooNew, SnapshotDamaged
 from impl.storage.snapshot_file import payload
 
 SNAPSHOT_TIMEOUT_S = 90.0
-"""The time for the next piece of a backup: a node answers within a minute whether it can take a snapshot."""
+"""The timeout for each chunk. A node may need up to a minute to take the snapshot."""
 
 PIECE_BYTES = 256 * 1024
 
 
 async def download(api: NodeApi, file: Path, *, fresh: bool) -> tuple[int, int]:
-    """Save a node's snapshot as a new file: (the index at which it ends, its size in bytes)."""
-    await api.status()  # without this, a dead node would be waited for as long as a snapshot may take
+    """Save a node's snapshot to a new file, and return its last log index and its size in bytes."""
+    await api.status()  # fail fast if the node is down, instead of waiting for the snapshot timeout
     url = f"{api.url}/v1/cluster/snapshot{'?fresh=true' if fresh else ''}"
     try:
         with _draft_of(file) as draft:
@@ -45,13 +45,12 @@ async def download(api: NodeApi, file: Path, *, fresh: bool) -> tuple[int, int]:
 
 @contextmanager
 def _draft_of(file: Path) -> Iterator[RealFile]:
-    """A new file beside ``file``, readable for this account alone, since it holds all messages.
-
-    At the end it is synced, checked and renamed; after an error it is removed."""
+    """Yield a temporary file next to ``file``, readable only by its owner because it holds all messages. On success,
+    sync, verify and rename it; on error, remove it."""
     disk = RealDisk()
     draft = file.with_name(file.name + ".part")
     try:
-        draft.unlink(missing_ok=True)  # of a command that was killed
+        draft.unlink(missing_ok=True)  # left by a killed command
         out = disk.open_file(draft, create=True)
         try:
             yield out
@@ -73,7 +72,7 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
 
 
 def _check(draft: Path) -> None:
-    """Check a whole download. Raises ``OperatorError`` if it is damaged or cannot be checked here, and ``OSError``."""
+    """Verify a download. Raises ``OperatorError`` if it is corrupt or its format is too new, and ``OSError``."""
     try:
         for _ in payload(RealDisk(), draft):
             pass

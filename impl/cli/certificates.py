@@ -1,13 +1,9 @@
-"""``telegraft certs``: a certificate authority and certificates for the nodes of a trial or a small group.
+"""``telegraft certs``: creates a certificate authority (CA) and node certificates for a small cluster.
 
-Theory of operation
--------------------
-A folder holds the authority (``ca.pem`` and ``ca.key``) and a file for each node, ``node-ID.pem``, with its certificate
-and its key. One file for both is replaced in one step, so a node never reads a certificate without its key. A
-certificate holds the node's name among its peers (``node_name``) and the hosts at which clients reach the node. Only
-the account that runs the command can read the keys. Existing files are not overwritten, except to renew them.
-
-A group of many nodes has an authority of its own, such as step-ca or cert-manager, and does not need this command.
+The directory holds ``ca.pem``, ``ca.key`` and a ``node-ID.pem`` per node. A node's certificate and key share one file,
+so that they are replaced atomically. A certificate lists the node's peer name (``node_name``) and its client-facing
+hosts. Keys are readable only by their owner, and only renewal overwrites a file. Larger deployments should use their
+own CA, such as step-ca or cert-manager.
 """
 
 from __future__ import annotations
@@ -29,26 +25,27 @@ from impl.transport.peer_tls import node_name
 CA_DAYS = 3650
 
 NODE_DAYS = 365
-"""Browsers accept certificates for somewhat more than a year."""
+"""Browsers accept a validity period of little more than a year."""
 
 CLOCKS_DIFFER = timedelta(hours=1)
-"""A certificate is valid for a node whose clock is this much behind."""
+"""Certificates are backdated by this much to tolerate clock skew."""
 
 THIS_MACHINE = ("localhost", "127.0.0.1", "::1")
-"""Hosts in every certificate: for an operator on the machine of the node."""
+"""Hosts included in every certificate, for local access by the operator."""
 
 ONLY_OURS = 0o600
 
 
 class CannotCertify(Exception):
-    """A certificate cannot be made; the message says why and what to do."""
+    """A certificate cannot be issued. The message gives the cause and the remedy."""
 
 
 class Authority:
-    """The authority in a folder; made, with the folder, if there is none."""
+    """A certificate authority stored in a directory."""
 
     def __init__(self, folder: Path, cluster: str) -> None:
-        """Raises ``CannotCertify``, also for a folder that holds only a part of an authority, and ``OSError``."""
+        """Load the CA, or create it if absent. Raises ``CannotCertify`` if it is incomplete or invalid, and
+        ``OSError``."""
         self._folder = folder
         self._cluster = cluster
         self.file, self._key_file = folder / "ca.pem", folder / "ca.key"
@@ -58,7 +55,7 @@ class Authority:
             self._certificate = x509.load_pem_x509_certificate(self.file.read_bytes())
             key = serialization.load_pem_private_key(self._key_file.read_bytes(), None)
             if not isinstance(key, ec.EllipticCurvePrivateKey):
-                raise ValueError("its key is of another kind than this command makes")
+                raise ValueError("its key is not an elliptic-curve key")
             self._key = key
         except FileNotFoundError as error:
             raise CannotCertify(
@@ -84,7 +81,7 @@ class Authority:
         _write(self.file, certificate.public_bytes(serialization.Encoding.PEM), replace=False, mode=0o644)
 
     def certify(self, node_id: int, hosts: list[str]) -> Path:
-        """Make the file of a node. Raises ``CannotCertify`` if there is one."""
+        """Issue a node's certificate and return its path. Raises ``CannotCertify`` if the file exists."""
         file = self.file_of(node_id)
         names = [x509.DNSName(node_name(self._cluster, node_id)), *map(_host, dict.fromkeys((*hosts, *THIS_MACHINE)))]
         try:
@@ -96,7 +93,7 @@ class Authority:
         return file
 
     def renew(self, node_id: int) -> Path:
-        """Replace the file of a node by a new one, with a new key and the same names. Raises ``CannotCertify``."""
+        """Reissue a node's certificate with a new key and the same names. Raises ``CannotCertify``."""
         file = self.file_of(node_id)
         try:
             old = x509.load_pem_x509_certificate(file.read_bytes())
@@ -163,7 +160,7 @@ def _host(text: str) -> x509.GeneralName:
     try:
         return x509.DNSName(text)
     except ValueError as error:
-        raise CannotCertify(f"{text!r} is no host: write a name in ASCII or an address") from error
+        raise CannotCertify(f"{text!r} is not a valid host: use an ASCII name or an IP address") from error
 
 
 def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
@@ -174,10 +171,11 @@ def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
 
 
 def _write(file: Path, content: bytes, *, replace: bool, mode: int = ONLY_OURS) -> None:
-    """Raises ``FileExistsError`` unless the file is to be replaced, which is done in one step."""
+    """Write and sync a file. With ``replace``, overwrite it atomically; otherwise raise ``FileExistsError`` if it
+    exists."""
     at = file.with_name(f"{file.name}.new") if replace else file
     if replace:
-        at.unlink(missing_ok=True)  # of a command that was killed
+        at.unlink(missing_ok=True)  # left by a killed command
     with open(os.open(at, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
         out.write(content)
         out.flush()
@@ -187,8 +185,7 @@ def _write(file: Path, content: bytes, *, replace: bool, mode: int = ONLY_OURS) 
 
 
 def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:
-    """``telegraft certs``. ``nodes`` are ids, each with the hosts of the node: ``1=10.0.0.1,chat.example.org``. Returns
-    the exit status."""
+    """Run ``telegraft certs`` and return the exit status. Each node is given as ``1=10.0.0.1,chat.example.org``."""
     try:
         wanted = [_parse(node, renew=renew) for node in nodes]
         authority = Authority(folder, cluster)
@@ -208,7 +205,7 @@ def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:
 def _parse(node: str, *, renew: bool) -> tuple[int, list[str]]:
     number, _, hosts = node.partition("=")
     if not number.isdecimal() or not 0 < int(number) <= MAX_NODE_ID:
-        raise CannotCertify(f"{node!r} is no node: write its id, and its hosts, as in 1=10.0.0.1,chat.example.org")
+        raise CannotCertify(f"{node!r} is not a valid node: give its id and hosts, as in 1=10.0.0.1,chat.example.org")
     if renew and hosts:
         raise CannotCertify(f"{node!r}: a renewed certificate keeps its hosts: write {number}")
     return int(number), [host for host in hosts.split(",") if host]

@@ -1,4 +1,4 @@
-"""``telegraft chat``: finds the nodes of the group, and reports errors in words."""
+"""``telegraft chat``: discovers the cluster's nodes and starts the terminal client."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from impl.ui.terminal.tty import CannotTalk, chat
 FIND_TIMEOUT_S = 5.0
 
 PATIENCE_S: Final = 120.0
-"""The time for which a node is looked for: some may be starting, or be cut off."""
+"""How long to retry discovery, since nodes may be starting or partitioned."""
 
 PAUSE_S: Final = 1.0
-"""Between two attempts."""
+"""The delay between retries."""
 
 
 def main(urls: list[str], username: str, chat_id: int | None) -> int:
-    """Returns the exit status."""
+    """Run ``telegraft chat`` and return the exit status."""
 
     async def run() -> None:
-        patience_s = PATIENCE_S if sys.stdin.isatty() else 0.0  # without a terminal, nobody can talk
+        patience_s = PATIENCE_S if sys.stdin.isatty() else 0.0  # fail fast when not interactive
         await chat(await all_nodes(urls, patience_s), username, chat_id)
 
     try:
@@ -41,8 +41,7 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
 
 
 async def all_nodes(urls: list[str], patience_s: float) -> list[str]:
-    """The URLs of the group's nodes, these first. While none of these answers it tries again, for ``patience_s``; then
-    it raises the error of the client."""
+    """Return ``urls`` followed by the other nodes' URLs. Retry for ``patience_s``, then raise the client's error."""
     give_up_s = trio.current_time() + patience_s
     is_told = False
     async with Client(urls, timeout_s=FIND_TIMEOUT_S) as client:

@@ -1,4 +1,4 @@
-"""Tells newcomers how to talk at a node: an address for a browser, and a command for a terminal."""
+"""Hints on how to connect to a node from a browser or a terminal."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SOMEBODY = "ann"
 
 
 def ways_in(link: str) -> str:
-    """How to get into the chat with this link, or to the node with this URL. Each thing to copy has its own line."""
+    """Return instructions for opening a chat link or node URL, with each item to copy on its own line."""
     option = "--join" if "#" in link else "--cluster"
     return (
         f"Open this link in a browser\n{link}\nor run this in another terminal\n"
@@ -25,16 +25,15 @@ def ways_in(link: str) -> str:
 
 
 def view_of_nodes(url: str) -> str:
-    """Where a browser shows the nodes at work, by the URL of one of them."""
+    """Return instructions for opening the cluster view in the web UI."""
     return f"See the nodes in a browser\n{url}/#nodes"
 
 
 class Invitation:
-    """Tells the operator of a local cluster how to talk there: once, when each node has been tried and a majority is
-    up."""
+    """Prints the connection hints once, after every node has been tried and a majority is up."""
 
     def __init__(self, urls: Mapping[int, str], *, has_program: bool = False) -> None:
-        """``urls``: those of all nodes, by their ids. ``has_program``: they replicate a state machine of one's own."""
+        """Take the URLs of all nodes by id. ``has_program`` adds a hint for a state-machine plug-in."""
         self._has_program = has_program
         self._urls = urls
         self._tried: set[int] = set()
@@ -42,7 +41,7 @@ class Invitation:
         self._is_said = False
 
     def tried(self, node_id: int, *, is_up: bool) -> None:
-        """The node is up, or cannot be started now."""
+        """Record whether a node has started."""
         self._tried.add(node_id)
         if is_up:
             self._up.add(node_id)
@@ -55,16 +54,16 @@ class Invitation:
 
 
 def program() -> str:
-    """The ``telegraft`` command, as another terminal finds it: that may not have this environment on its path."""
+    """Return a ``telegraft`` command that also works in a terminal where the virtual environment is not active."""
     own = Path(sys.executable).with_name("telegraft")
     return shlex.quote(str(own)) if sys.prefix != sys.base_prefix and own.exists() else "telegraft"
 
 
 def username() -> str:
-    """The name of the user of this terminal, if the chat takes such a name."""
+    """Return the login name if it is a valid chat username, otherwise a placeholder."""
     try:
         name = getpass.getuser().lower()
-    except (OSError, KeyError):  # this user has no name
+    except (OSError, KeyError):  # the user id has no login name
         return SOMEBODY
     is_possible = re.match(USERNAME_PATTERN, name) and len(name) <= USERNAME_MAX_CHARACTERS
     return name if is_possible else SOMEBODY

@@ -1,10 +1,10 @@
-"""``telegraft cluster up``: a cluster of real processes on this machine, to use and to break by hand.
+"""``telegraft cluster up``: runs and supervises a local development cluster, one process per node.
 
-``local_layout`` makes the folders; this module runs the nodes. Each node is a process of its own, which may be killed
-by its id. Unless told otherwise, a node that died is started again after ``RESTART_PAUSE_S``, long enough to see the
-others continue without it. If it cannot be started, the reason is reported once. A node whose port is in use is started
-when the port becomes free. Only founding members are supervised: the operator starts nodes that are added to the group
-later, and a founding member that was removed from the group is still started again."""
+By default, a node that exits is restarted after ``RESTART_PAUSE_S``, long enough to watch the others continue without
+it. A startup failure is reported once, and a node whose port is in use waits for it. Only the initial members are
+supervised, even after their removal from the cluster; the operator runs any nodes added later. ``dev_cluster_layout``
+creates the directories.
+"""
 
 from __future__ import annotations
 
@@ -42,21 +42,21 @@ DEFAULT_PEER_PORT = 9101
 RESTART_PAUSE_S = 3.0
 PORT_PAUSE_MIN_S = 0.5
 PORT_PAUSE_MAX_S = 8.0
-"""The greatest pause between two checks of a port in use; a minute of TIME-WAIT takes a dozen checks."""
+"""The maximum delay between checks of a busy port. A minute of TIME-WAIT takes a dozen checks."""
 
 STOP_TIMEOUT_S = 10.0
-"""A node that has not ended this long after SIGTERM is killed; its log recovers it."""
+"""The grace period between SIGTERM and SIGKILL. A killed node recovers from its log."""
 
 TRACE = "trace.jsonl"
-"""The file with the trace in a node's folder, with ``--trace``."""
+"""The file in a node's directory that ``--trace`` writes."""
 
 POLL_S = 0.05
-"""The pause between two checks of a node's process."""
+"""The polling interval for node processes."""
 
 
 def node_command(config: Path) -> list[str]:
-    """The command line of a node that ends with this process. ``-P`` keeps Python from importing modules out of the
-    current folder, which may hold some of the same names."""
+    """Return the command line of a node that exits with this process. ``-P`` prevents modules in the current directory
+    from shadowing ours."""
     command = [sys.executable, "-P", "-m", "impl", "node", "--config", str(config)]
     return [*command, "--end-with-parent", "--parent-id", str(os.getpid())]
 
@@ -70,10 +70,9 @@ async def _keep_running(
     restart: bool,
     trace: bool,
 ) -> None:
-    """Supervise one node: start it, wait for its end, and with ``restart`` start it again. Returns when it stays
-    down."""
+    """Supervise one node, restarting it if ``restart`` is set. Return when it stays down."""
     worked = False
-    said = ""  # why it ended last, empty once it has been ready again
+    said = ""  # the last reported exit reason; cleared when the node becomes ready
     by_hand = f"telegraft node --config {folder / 'node.toml'}"
     while True:
         await _until_ports_are_free(configs[node_id], invitation)
@@ -105,7 +104,7 @@ async def _keep_running(
             if why != said:
                 OUT.say(f"node {node_id}  {'has ended' if worked else 'cannot be started'}: {why}")
                 invitation.tried(node_id, is_up=False)
-            if not worked and why == said:  # failed twice without ever being ready: a third start would fail, too
+            if not worked and why == said:  # the same startup failure twice: give up
                 OUT.say(f"node {node_id}  stays down; once that is repaired, start it with: {by_hand}")
                 return
             if why == said and restart:
@@ -120,7 +119,7 @@ async def _keep_running(
 
 
 async def _until_ports_are_free(config: NodeConfig, invitation: Invitation) -> None:
-    """Wait until the node's ports are free, and report what uses them: once, and again when that changes."""
+    """Wait until the node's ports are free, reporting each change in what occupies them."""
     said = ""
     pause_s = PORT_PAUSE_MIN_S
     while why := port_in_use(config):
@@ -146,7 +145,7 @@ def _size(file: Path) -> int:
 
 
 def _last_words(log: Path, begin: int) -> str:
-    """The reason why a process ended, from its log from this byte on."""
+    """Extract a node's exit reason from its log, starting at byte offset ``begin``."""
     lines = log.read_bytes()[begin:].decode("utf-8", "replace").strip().splitlines()
     said = next((line for line in reversed(lines) if line.startswith("telegraft: ")), "")
     if not said:
@@ -188,7 +187,7 @@ async def _run(
         OUT.say(warning)
     urls = {node_id: config.url for node_id, config in configs.items()}
     invitation = Invitation(urls, has_program=any(config.state_machine for config in configs.values()))
-    # The receiver stays open to the end: a second signal must not interrupt the stopping and leave nodes running.
+    # Keep the receiver open throughout, so that a second signal cannot interrupt shutdown and leave nodes running.
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as nursery:
 
@@ -222,8 +221,7 @@ def main(
     tls: bool = False,
     state_machine: Path | None = None,
 ) -> int:
-    """Run the cluster to its end. Ports are None where the command line names none. With ``trace`` each node writes
-    down its steps in ``TRACE`` of its folder. Returns the exit status."""
+    """Run the cluster until it stops and return the exit status. Ports not given on the command line are None."""
     program = state_machine and state_machine.resolve()
     run = partial(_run, nodes, data_dir, http_port, peer_port, restart=restart, trace=trace, tls=tls)
     try:

@@ -1,12 +1,9 @@
-"""The folders of ``telegraft cluster up``: one for each founding member, formatted once.
+"""Creates and validates the node directories of ``telegraft cluster up``.
 
-Theory of operation
--------------------
-All folders are made together, each with its configuration and its formatted data, and only where there is none yet. A
-folder that exists is never formatted as a founder again, even if its data is gone: a founder that has lost its log and
-returns under the same identity can make the group lose acknowledged entries. Such a node stays down, and its operator
-is told how to replace it. The configuration files are authoritative from then on; options that differ from them are
-refused.
+All directories are created together, and only if none exists. An existing one is never bootstrapped again, even if its
+data is gone: a node that returns with the same identity and an empty log can make the cluster lose acknowledged
+entries. It stays down, and the operator gets instructions for replacing it. After creation, the configuration files are
+authoritative and conflicting options are rejected.
 """
 
 from __future__ import annotations
@@ -27,19 +24,19 @@ HOST = "127.0.0.1"
 
 
 class ClusterError(Exception):
-    """The cluster cannot be started, or one of its nodes cannot; the message says why."""
+    """The cluster or one of its nodes cannot be started."""
 
 
 CLUSTER = "local"
 
 CERTIFICATES = "certs"
-"""The folder with the certificates of a cluster that uses TLS."""
+"""The directory for the certificates of a TLS cluster."""
 
 
 def node_config(
     node_id: int, nodes: int, http_port: int, peer_port: int, *, tls: bool = False, state_machine: Path | None = None
 ) -> dict[str, Any]:
-    """The configuration of one node of a local cluster, as it is written to its TOML file."""
+    """Return the contents of a node's TOML configuration."""
     members = range(1, nodes + 1)
     scheme = "https" if tls else "http"
     certificate = f"../{CERTIFICATES}/node-{node_id}.pem"
@@ -74,11 +71,8 @@ def found(
     tls: bool = False,
     state_machine: Path | None = None,
 ) -> None:
-    """Make the folders of a new cluster: configurations, then formatted data; with ``tls``, certificates before them.
-    Ports are tried before anything is made.
-
-    Raises ``ClusterError``, ``StorageError``.
-    """
+    """Bootstrap a new cluster: check the ports, then create certificates (with ``tls``), configurations and data
+    directories. Raises ``ClusterError`` and ``StorageError``."""
     configs = {
         node_id: node_config(node_id, nodes, http_port, peer_port, tls=tls, state_machine=state_machine)
         for node_id in range(1, nodes + 1)
@@ -104,15 +98,14 @@ def _certify(folder: Path, nodes: int) -> None:
     try:
         authority = Authority(folder, CLUSTER)
         for node_id in range(1, nodes + 1):
-            if not authority.file_of(node_id).exists():  # there already if a first start was interrupted
+            if not authority.file_of(node_id).exists():  # may remain from an interrupted first start
                 authority.certify(node_id, [])
     except (CannotCertify, OSError) as error:
         raise ClusterError(f"no certificates can be made in {folder}: {error}") from error
 
 
 def check_ports(configs: Mapping[int, Mapping[str, Any]], http_port: int, peer_port: int) -> None:
-    """Check that every port is free, or will be within a minute, and that no two nodes share one. Raises
-    ``ClusterError`` before any folder is made."""
+    """Raise ``ClusterError`` if the port ranges overlap or a port is in use. Ports in TIME-WAIT count as free."""
     if abs(http_port - peer_port) < len(configs):
         raise ClusterError(
             f"--http-port {http_port} and --peer-port {peer_port} are too close for {len(configs)} nodes, each of "
@@ -133,8 +126,8 @@ def check_ports(configs: Mapping[int, Mapping[str, Any]], http_port: int, peer_p
 
 
 def port_in_use(config: NodeConfig) -> str:
-    """The address of a node that another socket uses, and which kind of socket; empty if both are free, or if the node
-    itself reports what is wrong with an address."""
+    """Describe what occupies one of the node's addresses, or return an empty string. The node itself reports all other
+    errors with an address."""
     for use, address in (("http", config.http), ("peer", config.peer)):
         with suppress(OSError):
             if taken := taken_by(*parse_address(address)):
@@ -143,8 +136,7 @@ def port_in_use(config: NodeConfig) -> str:
 
 
 def port_at_risk(configs: Mapping[int, NodeConfig]) -> str:
-    """A warning about the first port that an outgoing connection can take while its node is down; empty if there is
-    none."""
+    """Return a warning for the first node port in the ephemeral port range, or an empty string."""
     outgoing = outgoing_ports()
     for config in configs.values():
         for address in (config.http, config.peer):
@@ -157,8 +149,7 @@ def port_at_risk(configs: Mapping[int, NodeConfig]) -> str:
 
 
 def resume(data_dir: Path, nodes: int, http_port: int | None, peer_port: int | None) -> dict[int, NodeConfig]:
-    """The configurations of an existing cluster. Raises ``ClusterError`` where the options do not fit it, and
-    ``ConfigError``."""
+    """Load a cluster's configurations. Raises ``ClusterError`` for conflicting options, and ``ConfigError``."""
     check_folders(data_dir, nodes)
     configs = {node_id: load_config(node_folder(data_dir, node_id) / "node.toml") for node_id in range(1, nodes + 1)}
     for option, given, use in (("--http-port", http_port, "http"), ("--peer-port", peer_port, "peer")):
@@ -174,7 +165,7 @@ def resume(data_dir: Path, nodes: int, http_port: int | None, peer_port: int | N
 
 
 def check_folders(data_dir: Path, nodes: int) -> None:
-    """Check that the folders are those of the founding members. Raises ``ClusterError``."""
+    """Raise ``ClusterError`` unless exactly the nodes 1 to ``nodes`` have a directory."""
     existing = founders_in(data_dir)
     if existing == list(range(1, nodes + 1)):
         return
@@ -193,14 +184,14 @@ def check_folders(data_dir: Path, nodes: int) -> None:
 
 
 def founders_in(data_dir: Path) -> list[int]:
-    """The ids of the nodes that have a folder, sorted."""
+    """Return the sorted ids of the nodes that have a directory."""
     suffixes = (path.name.removeprefix("node-") for path in data_dir.glob("node-*"))
     return sorted(int(suffix) for suffix in suffixes if suffix.isdecimal())
 
 
 def lost(node_id: int, configs: Mapping[int, NodeConfig]) -> str:
-    """Instructions for a founding member whose data is gone; empty if it has data. The node itself reports damaged
-    data."""
+    """Return recovery instructions if an initial member's data is gone, otherwise an empty string. The node itself
+    reports corrupt data."""
     config = configs[node_id]
     if (config.data_dir / IDENTITY_FILE).exists() or any(config.data_dir.glob("log-*")):
         return ""

@@ -1,4 +1,4 @@
-"""``telegraft init``: a node's data directory, made once before its first start."""
+"""``telegraft init``: formats a node's data directory before its first start."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from impl.storage.initialization import DEFAULT_SEGMENT_BYTES, format_directory
 
 
 def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_SEGMENT_BYTES) -> str:
-    """Format the data directory of a node, once: as a founding member of the group that its configuration lists, or
-    as one that is to be added to a group. ``segment_bytes``: the size of the log's first file. Returns what was done,
-    in words. Raises ``StorageError``."""
+    """Format a data directory for an initial member or, with ``join``, for a node to be added later.
+
+    ``segment_bytes`` is the size of the first log segment. Returns a message for the operator. Raises ``StorageError``.
+    """
     if join:
         owner = Identity(config.cluster, config.node_id, incarnation=new_incarnation())
         base = Base()
@@ -36,7 +37,7 @@ def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_
 
 
 def main(config_path: Path, *, join: bool) -> int:
-    """``telegraft init``. Returns the exit status."""
+    """Run ``telegraft init`` and return the exit status."""
     try:
         done(format_node(load_config(config_path), join=join))
     except Exception as raised:

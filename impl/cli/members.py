@@ -1,15 +1,11 @@
-"""``telegraft member`` and ``telegraft transfer``: changing a group while it runs.
+"""``telegraft member`` and ``telegraft transfer``: membership and leadership changes in a running cluster.
 
-Theory of operation
--------------------
-Each command talks to one node, any of them, over HTTP; that node forwards to the leader what only the leader can do. A
-change names the configuration that it starts from, so that two operators at work at once do not undo each other, and a
-command that is repeated after an unknown outcome changes nothing twice. Where the outcome is unknown, or another
-operator has changed the group meanwhile, the command reads the group: if it is as asked for, the command has succeeded.
+Commands can use any node, which forwards to the leader. Each change names the configuration that it expects, so
+concurrent operators cannot overwrite each other and retries are safe. After an unknown outcome or a conflict, the
+command reads the configuration again and succeeds if it matches the request.
 
-Adding is done in the order that keeps the group safe: the node becomes a learner, gets the log or a snapshot, and votes
-only once it has caught up. Replacing adds first and then swaps the two in one change. A node that is a member already
-keeps its role when it is added again: that tells the group its address, and can be repeated.
+A new node joins as a learner and is promoted once it has caught up. Replacement adds the new node first, then swaps the
+two in one change. Adding an existing member only updates its address.
 """
 
 from __future__ import annotations
@@ -23,24 +19,25 @@ from impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, Operat
 from impl.node.service import NodeStatus
 
 CATCH_UP_TIMEOUT_S = 600.0
-"""The time that a new node has to receive the log or a snapshot: gigabytes over a common link."""
+"""The time allowed for a new node to receive the log or a snapshot, which may be gigabytes."""
 
 CAUGHT_UP_ENTRIES = 200
-"""A learner that is at most this many entries behind may vote: it gets them faster than they are made."""
+"""The maximum lag, in log entries, at which a learner can be promoted."""
 
 RACES = ("configuration-changed", "change-in-progress")
-"""Reasons for which a change is refused because another operator's change came first."""
+"""Rejection reasons that indicate a concurrent change."""
 
 MAX_RACES = 10
-"""Attempts to add a learner while other operators' changes come first."""
+"""The number of attempts to add a learner despite concurrent changes."""
 
 Say = Callable[[str], None]
 
 
 class Group:
-    """Commands on a group, through one of its nodes. ``say`` reports progress. All raise ``OperatorError``.
+    """Membership operations through one node. They report progress to ``say`` and raise ``OperatorError``.
 
-    The leader refuses a change that would leave no reachable quorum (reason ``no-quorum``), unless ``force`` is set."""
+    Unless ``force`` is set, the leader rejects a change that would leave no reachable quorum (``no-quorum``).
+    """
 
     def __init__(self, api: NodeApi, say: Say, *, force: bool = False) -> None:
         self.api = api
@@ -51,9 +48,8 @@ class Group:
         return await self.api.group()
 
     async def add(self, url: str, *, learner: bool) -> int:
-        """Add the node at ``url``; it votes in the end unless it is to stay a learner. Returns its node id.
-
-        A member keeps its role; the group is told where it is, if it has moved."""
+        """Add the node at ``url``, promote it unless ``learner`` is set, and return its id. An existing member keeps
+        its role and has its address updated."""
         group = await self.look()
         status = await self.api.at(url).status()
         new = newcomer(status, group["cluster"], url)
@@ -77,13 +73,13 @@ class Group:
         elif (there["peer"], there["url"]) != (new["peer"], new["url"]):
             others = [as_member(member) for member in group["members"] if member["node_id"] != node_id]
             await self._change(group, [*others, new], voters_of(group))
-            self.say(f"node {node_id} is a {there['role']} already; the group knows now that it is at {new['peer']}")
+            self.say(f"node {node_id} is a {there['role']} already; its address is now {new['peer']}")
         else:
             self.say(f"node {node_id} is a {there['role']} already")
         role = there["role"] if there is not None else ""
         if learner:
             if role not in ("", "learner"):
-                self.say(f"node {node_id} keeps its vote: --learner is for a node that is new to the group")
+                self.say(f"node {node_id} keeps its vote: --learner applies only to new nodes")
         elif role == "learner":
             self.say(f"node {node_id} stays a learner; to give it a vote: telegraft member promote {node_id}")
         else:
@@ -91,7 +87,7 @@ class Group:
         return node_id
 
     async def _add_learner(self, group: Json, new: Json) -> None:
-        """Add a learner to the group, and again to the changed group if another change comes first."""
+        """Add a learner, retrying after concurrent changes."""
         for _ in range(MAX_RACES):
             try:
                 await self._change(group, [*map(as_member, group["members"]), new], voters_of(group))
@@ -101,9 +97,7 @@ class Group:
                 group = await self._settled()
             else:
                 return
-        raise OperatorError(
-            f"{MAX_RACES} other changes of the group came first: repeat the command when they have ended"
-        )
+        raise OperatorError(f"{MAX_RACES} other changes came first: repeat the command when they have finished")
 
     async def promote(self, node_id: int) -> None:
         """Make a learner a voter, once it has caught up."""
@@ -119,7 +113,7 @@ class Group:
         await self._once_caught_up(node_id, give_vote)
 
     async def remove(self, node_id: int) -> None:
-        """Take a member out of the group."""
+        """Remove a member from the cluster."""
         group = await self.look()
         if member_of(group, node_id) is None:
             raise OperatorError(f"node {node_id} is not a member: {names(group)}")
@@ -133,7 +127,7 @@ class Group:
         self.say(f"node {node_id} is no longer a member; stop it, and keep or remove its data directory")
 
     async def replace(self, old: int, url: str) -> int:
-        """Put the node at ``url`` into the place of a member, in one change. Returns the new one's id."""
+        """Replace member ``old`` with the node at ``url`` in one change, and return the new node's id."""
         group = await self.look()
         if member_of(group, old) is None:
             raise OperatorError(f"node {old} is not a member: {names(group)}")
@@ -143,8 +137,8 @@ class Group:
             raise OperatorError(f"{url} is node {old} itself: give the URL of the node that takes its place")
         if new in voters_of(group):
             raise OperatorError(
-                f"node {new} at {url} votes already, so the group would only lose node {old}: give the URL of a node "
-                f"that is new to it; or, if it is to be smaller, say so: telegraft member remove {old}"
+                f"node {new} at {url} votes already, so the cluster would only lose node {old}: give the URL of "
+                f"a new node, or shrink the cluster with: telegraft member remove {old}"
             )
         await self.add(url, learner=True)
 
@@ -161,7 +155,7 @@ class Group:
         return new
 
     async def transfer(self, target: int) -> None:
-        """Hand leadership over, and wait until another node leads."""
+        """Transfer leadership and wait for the new leader."""
         group = await self.look()
         before = group["leader_id"]
         if target and target == before:
@@ -169,7 +163,9 @@ class Group:
             return
         if target and target not in voters_of(group):
             votes = ", ".join(map(str, voters_of(group)))
-            raise OperatorError(f"node {target} does not vote in this group, and so cannot lead it: voters are {votes}")
+            raise OperatorError(
+                f"node {target} does not vote in this cluster, and so cannot lead it: voters are {votes}"
+            )
         await self.api.post("/v1/cluster/transfer", {"target": target})
         deadline = trio.current_time() + LEADER_TIMEOUT_S
         while trio.current_time() < deadline:
@@ -183,8 +179,7 @@ class Group:
         )
 
     async def _once_caught_up(self, node_id: int, change: Callable[[Json], Awaitable[None]]) -> None:
-        """Change the group as soon as this member has caught up, and try again if the change is refused because the
-        member does not answer."""
+        """Apply ``change`` once the member has caught up, retrying if it stops responding."""
         deadline = trio.current_time() + CATCH_UP_TIMEOUT_S
         away = False
         while True:
@@ -200,7 +195,7 @@ class Group:
                 await trio.sleep(POLL_S)
 
     async def _caught_up(self, node_id: int, deadline: float) -> Json:
-        """The group, as soon as this member is at most ``CAUGHT_UP_ENTRIES`` behind."""
+        """Wait until the member is at most ``CAUGHT_UP_ENTRIES`` behind, and return the cluster state."""
         said = -math.inf
         while trio.current_time() < deadline:
             group = await self.look()
@@ -220,7 +215,7 @@ class Group:
         )
 
     async def _settled(self) -> Json:
-        """The group, once no change is in progress."""
+        """Return the cluster state once no change is in progress, or after a timeout."""
         deadline = trio.current_time() + LEADER_TIMEOUT_S
         while True:
             group = await self.look()
@@ -229,7 +224,7 @@ class Group:
             await trio.sleep(POLL_S)
 
     async def _change(self, group: Json, members: list[Json], voters: list[int]) -> None:
-        """Change the group to these members and voters. Raises ``OperatorError`` if this fails."""
+        """Set the cluster's members and voters. Raises ``OperatorError``."""
         try:
             await self.api.post(
                 "/v1/cluster/changes",
@@ -247,20 +242,20 @@ class Group:
             try:
                 now = await self._settled()
             except OperatorError:
-                raise error from None  # it says more than that the node does not answer now
+                raise error from None  # the original error is more informative
             there = {(member["node_id"], member["incarnation"], member["peer"]) for member in now["members"]}
             wanted = {(member["node_id"], member["incarnation"], member["peer"]) for member in members}
             if now["changing"] or there != wanted or sorted(voters_of(now)) != sorted(voters):
                 raise
 
     async def _check_incarnation(self, member: Json | None) -> None:
-        """Compare the data directory of the running node, if it answers, with the one that the group knows."""
+        """Raise ``OperatorError`` if the node is reachable and its incarnation differs from the member's."""
         if member is None or not member["url"]:
             return
         try:
             running = str((await self.api.at(member["url"]).status()).incarnation)
         except OperatorError:
-            return  # it is down, or cannot be reached from here
+            return  # down or unreachable
         if running != member["incarnation"]:
             node_id = member["node_id"]
             raise OperatorError(
@@ -271,7 +266,7 @@ class Group:
 
 
 def newcomer(status: NodeStatus, cluster: str, url: str) -> Json:
-    """A new node as a member, from its own status."""
+    """Build a member record from a new node's status. Raises ``OperatorError`` if the node cannot join."""
     if status.cluster != cluster:
         raise OperatorError(
             f"the node at {url} belongs to cluster {status.cluster!r}, and this is {cluster!r}: format its data "
@@ -302,7 +297,7 @@ def names(group: Json) -> str:
 
 
 def table(group: Json) -> str:
-    """The members, one in each line."""
+    """Format the members as a table."""
     lines = [f"cluster {group['cluster']}, configuration {group['configuration_index']}, term {group['term']}"]
     for member in group["members"]:
         behind = member["behind"] if member["match_index"] else "?"  # it has not answered this leader yet

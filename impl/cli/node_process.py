@@ -1,10 +1,9 @@
-"""One node as a process: puts its parts together, runs them until a signal or an error, and reports why it ends.
+"""Assembles a node and runs it as a process until a signal or an error.
 
-The process says that it is ready with one JSON line on standard output, after its log is recovered and both of its
-addresses answer; all other output goes to standard error. SIGTERM and SIGINT end it in order: leadership is handed
-over, clients' requests in progress are answered, then the node stops. Every mistake that an operator can make ends it
-with one paragraph that names what is wrong and what to do, and exit status 2; a node that must stop because its disk
-failed or Raft's rules were broken ends with 1.
+Once the log is recovered and both ports are listening, the process prints one JSON line to standard output. All other
+output goes to standard error. SIGTERM and SIGINT shut it down gracefully: it transfers leadership, finishes open
+requests and stops. Operator errors exit with status 2 and an explanation; disk failures and Raft invariant violations
+exit with status 1.
 """
 
 from __future__ import annotations
@@ -55,12 +54,11 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 
 HAND_OVER_ELECTION_TIMEOUTS = 7
-"""Election timeouts in which another node can take over the leadership at an orderly end."""
+"""The number of election timeouts allowed for the leadership transfer at shutdown."""
 
 GARBAGE_THRESHOLDS = (50_000, 50, 100)
-"""Thresholds of Python's garbage collector: objects, and then passes over the younger ones, between searches for
-cycles. Requests leave almost no cycles. With Python's default of 700 objects a busy node searches all the time, which
-takes a tenth of its work and causes delays of some ms. 50,000 objects hold a few MB."""
+"""Arguments for ``gc.set_threshold``. Requests create almost no cycles, yet at the default of 700 objects a busy node
+spends a tenth of its time collecting, with pauses of several ms. 50,000 objects take a few MB."""
 
 MENDABLE = (
     ConfigError,
@@ -71,17 +69,16 @@ MENDABLE = (
     SnapshotUnusable,
     StateUnusable,
 )
-"""Errors that the operator can correct; nothing was lost."""
+"""Errors that the operator can correct without data loss."""
 
 STOPPING = (StorageFailed, DiskFull, SnapshotMissing, ProtocolViolation, UnusableEntry, sqlite3.Error)
-"""Errors after which the node cannot continue: its disk failed, or its state is known to be wrong."""
+"""Fatal errors: the disk failed, or the node's state is known to be wrong."""
 
 
 class SteadyClock:
-    """Unix time in milliseconds: the machine's clock at the start of the process, advanced by the monotonic clock.
+    """Unix time in milliseconds: the wall clock at startup, advanced by the monotonic clock.
 
-    Stamps decide when answers to transactions expire. A clock that is set forward by a day under a running leader must
-    not make the service forget its answers of a second ago. So a running node does not read the machine's clock again.
+    Timestamps determine when stored responses expire, so a jump of the wall clock must not affect a running leader.
     """
 
     def __init__(
@@ -95,8 +92,7 @@ class SteadyClock:
 
 
 def provide_for_open_files(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSALS_MAX + OWN_FILES) -> None:
-    """Raise the limit on open files to the number that a node with all its clients needs, and log a warning if that is
-    refused."""
+    """Raise the open-file limit to ``wanted``, and log a warning if that fails."""
     limit = open_file_limit(wanted)
     if limit < wanted:
         log.warning(
@@ -108,18 +104,18 @@ def provide_for_open_files(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSAL
 
 
 def say_if_checksums_are_slow() -> None:
-    """Log slow checksums as an error: a node of a busy group falls behind with them."""
+    """Log an error if the checksum implementation is too slow for a busy cluster."""
     if problem := slowness():
         log.error(problem, do=HOW_TO_BE_FAST)
 
 
 def hand_over_timeout_s(config: NodeConfig) -> float:
-    """The time that a leader that has been told to end waits for another node to take over."""
+    """Return how long a leader that is shutting down waits for another node to take over."""
     return HAND_OVER_ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
 
 
 def https(config: NodeConfig) -> Https | None:
-    """TLS for clients; None: plain HTTP. Raises ``CertificateUnusable``."""
+    """Return the TLS settings for clients, or None for plain HTTP. Raises ``CertificateUnusable``."""
     if config.http_certificate is None:
         return None
     return Https(CertificateFiles(config.http_certificate, config.http_key), allow_plain=config.http_allow_plain)
@@ -128,8 +124,7 @@ def https(config: NodeConfig) -> Https | None:
 async def watch_certificates(
     *secured: PeerSecurity | Https | None, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
 ) -> None:
-    """Use new certificates as soon as they appear, until cancelled. SIGHUP, which programs that renew certificates
-    send, makes the node check at once, and does not end it."""
+    """Background task: reload certificates when they change, and immediately on SIGHUP."""
     async with trio.open_nursery() as nursery:
         certificates = [one.certificates for one in secured if one is not None]
         for each in certificates:
@@ -142,30 +137,30 @@ async def watch_certificates(
 
 
 def days_of_certificates(*secured: PeerSecurity | Https | None) -> int | None:
-    """The days until the first certificate expires; None if there is none."""
+    """Return the days until the earliest certificate expiry, or None without certificates."""
     days = [one.certificates.expiry.days() for one in secured if one is not None]
     return min((left for left in days if left is not None), default=None)
 
 
 def say_what_is_in_clear(config: NodeConfig) -> None:
-    """Log a warning for each port at which others than this machine can talk in clear."""
+    """Log a warning for each non-loopback address that accepts unencrypted connections."""
     for who, address, certificate, allow_plain in (
         ("peers", config.peer, config.peer_certificate, config.peer_allow_plain),
         ("clients", config.http, config.http_certificate, config.http_allow_plain),
     ):
         if (certificate is None or allow_plain) and not is_loopback(address):
             log.warning(
-                f"{who} can talk in clear on an address that others can reach",
+                f"{who} can connect without TLS on a non-loopback address",
                 address=address,
-                do="keep the port in a network of the nodes' own, or use TLS: see docs/operating.md",
+                do="keep the port on a private network, or use TLS: see docs/operating.md",
             )
 
 
 def make_application(
     node: ChatNode, callers: Callers, network: TcpNetwork, traffic: Traffic, writes: Attempts | None = None
 ) -> Starlette:
-    """The HTTP API of a node, with its metrics."""
-    from impl.api.app import create_app  # with the next one, a fifth of all that a node imports
+    """Create a node's HTTP application, including metrics."""
+    from impl.api.app import create_app  # deferred: these two are a fifth of a node's imports
     from impl.api.metrics import metrics_of
 
     return create_app(
@@ -180,9 +175,9 @@ def make_application(
 
 
 async def run_node(config: NodeConfig, node_class: type[ChatNode] = ChatNode) -> None:
-    """Run a node on the real disk, network and clock until cancelled or told to stop by a signal."""
+    """Run a node on the real disk, network and clock until it is canceled or receives a signal."""
     secure_peers, secure_clients = peer_security(config), https(config)
-    random = Random()  # seeded by the system: real nodes must not draw the same election timeouts
+    random = Random()  # seeded by the OS, so that nodes draw different election timeouts
     node = node_class(config, RealDisk(), random, SteadyClock())
     node.certificate_days = partial(days_of_certificates, secure_peers, secure_clients)
     network = node.raft.tcp_network(random, secure_peers)
@@ -227,7 +222,7 @@ def _say_ready(config: NodeConfig) -> None:
         "pid": os.getpid(),
     }
     OUT.say(json.dumps(ready))
-    gc.freeze()  # what is there now stays: looking through all of it would stop the node for 50 ms and more
+    gc.freeze()  # startup objects are permanent, and scanning them would pause the node for 50 ms or more
     gc.set_threshold(*GARBAGE_THRESHOLDS)
 
 
@@ -237,7 +232,7 @@ async def _complete(app: LateApplication) -> None:
 
 
 def main(config_path: Path, *, node_class: type[ChatNode] = ChatNode) -> int:
-    """Run the node that a configuration file describes, to its end. Returns the exit status."""
+    """Run the node that a configuration file describes and return the exit status."""
     configure_logging()
     try:
         config = load_config(config_path)

@@ -1,6 +1,6 @@
-"""``telegraft backup --config``: the state of a node that is stopped, out of its data directory.
+"""``telegraft backup --config``: backs up a stopped node from its data directory.
 
-A group that asks everybody to log in cannot check a token without a majority. Reading a node's disk needs no token.
+This works without a quorum, which an online backup needs to verify the operator's token.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from impl.storage.snapshots import Snapshot, SnapshotStore
 
 
 def save(config: NodeConfig, file: Path) -> Snapshot:
-    """Write all that the node has applied to a new file. Raises ``StorageError``, ``StateUnusable`` and ``OSError``; no
-    file is there then."""
+    """Write the node's applied state to a new snapshot file. Raises ``StorageError``, ``StateUnusable`` and
+    ``OSError``, in which case no file is left."""
     disk = RealDisk()
     opened = open_chat_directory(disk, config, config.data_dir / DATABASE)
     try:
@@ -39,7 +39,7 @@ def save(config: NodeConfig, file: Path) -> Snapshot:
 
 
 def main(config_path: Path, file: Path) -> int:
-    """Returns the exit status."""
+    """Run the backup and return the exit status."""
     try:
         made = save(load_config(config_path), file)
     except Exception as raised:

@@ -1,4 +1,4 @@
-"""The operator's commands and their options. Each imports what it needs when it runs: `telegraft --help` needs none."""
+"""Declares the operator commands. Each imports its implementation lazily to keep ``telegraft --help`` fast."""
 
 from __future__ import annotations
 
@@ -21,11 +21,9 @@ if TYPE_CHECKING:
     from impl.client.operator import NodeApi
 
 app = typer.Typer()
-member_app = typer.Typer(
-    cls=PlainGroup, help="The members of a running group: list, add, remove, replace them.", no_args_is_help=True
-)
+member_app = typer.Typer(cls=PlainGroup, help="List, add, remove and replace cluster members.", no_args_is_help=True)
 app.add_typer(member_app, name="member")
-cluster_app = typer.Typer(cls=PlainGroup, help="A local cluster of real processes.", no_args_is_help=True)
+cluster_app = typer.Typer(cls=PlainGroup, help="Run a local development cluster.", no_args_is_help=True)
 app.add_typer(cluster_app, name="cluster")
 app.add_typer(auth.app, name="auth")
 
@@ -39,13 +37,13 @@ def init(
     config: Annotated[Path, typer.Option("--config", help="The node's configuration, a TOML file.")],
     join: Annotated[
         bool,
-        typer.Option("--join", help="The node is to be added to a group that exists, with `telegraft member add`."),
+        typer.Option("--join", help="Prepare to join an existing cluster with `telegraft member add`."),
     ] = False,
 ) -> None:
-    """Format a node's data directory, once, before its first start.
+    """Format a node's data directory before its first start.
 
-    Without --join the node is a founding member: every one of them is formatted with the same cluster name and the
-    same set of nodes in `peers`.
+    Without --join, the node is an initial member. All initial members need the same cluster name and the same set of
+    nodes in `peers`.
     """
     from impl.cli import init as formatting
 
@@ -54,16 +52,16 @@ def init(
 
 @app.command()
 def certs(
-    cluster: Annotated[str, typer.Argument(help="The name of the cluster, as its configurations have it.")],
+    cluster: Annotated[str, typer.Argument(help="The cluster name used in the node configurations.")],
     nodes: Annotated[
-        list[str], typer.Argument(metavar="ID[=HOST,...]...", help="Nodes, with the hosts at which clients reach them.")
+        list[str], typer.Argument(metavar="ID[=HOST,...]...", help="Node ids, each with its client-facing hosts.")
     ],
-    folder: Annotated[Path, typer.Option("--dir", help="Where the authority is, or is to be made.")] = Path("certs"),
+    folder: Annotated[Path, typer.Option("--dir", help="The CA directory; created if missing.")] = Path("certs"),
     renew: Annotated[
-        bool, typer.Option("--renew", help="Replace the certificates of these nodes, which need no restart.")
+        bool, typer.Option("--renew", help="Renew these nodes' certificates. No restart is needed.")
     ] = False,
 ) -> None:
-    """Make certificates for the nodes of a trial or a small group, and the authority that signs them."""
+    """Create a certificate authority and node certificates for a small cluster."""
     _need_cryptography()
     from impl.cli import certificates
 
@@ -71,7 +69,7 @@ def certs(
 
 
 def _need_cryptography() -> None:
-    """End with a message if ``cryptography`` is not installed: only the commands that make certificates need it."""
+    """Exit with a message if the optional ``cryptography`` package is missing."""
     from importlib.util import find_spec
 
     from impl.runtime.output import ERROR
@@ -83,36 +81,34 @@ def _need_cryptography() -> None:
 
 @cluster_app.command()
 def up(
-    nodes: Annotated[int, typer.Option("--nodes", min=1, max=9, help="How many nodes.")] = 3,
-    data_dir: Annotated[Path, typer.Option("--data-dir", help="Where configurations, logs and data are kept.")] = Path(
+    nodes: Annotated[int, typer.Option("--nodes", min=1, max=9, help="The number of nodes.")] = 3,
+    data_dir: Annotated[Path, typer.Option("--data-dir", help="The directory for configs, logs and data.")] = Path(
         "cluster"
     ),
     http_port: Annotated[
         int | None,
-        typer.Option("--http-port", min=1, max=65000, help="Node 1's port for clients in a new cluster: 8101."),
+        typer.Option("--http-port", min=1, max=65000, help="Node 1's client port in a new cluster (default 8101)."),
     ] = None,
     peer_port: Annotated[
         int | None,
-        typer.Option("--peer-port", min=1, max=65000, help="Node 1's port for peers in a new cluster: 9101."),
+        typer.Option("--peer-port", min=1, max=65000, help="Node 1's peer port in a new cluster (default 9101)."),
     ] = None,
-    restart: Annotated[bool, typer.Option("--restart/--no-restart", help="Start a node that died again.")] = True,
+    restart: Annotated[bool, typer.Option("--restart/--no-restart", help="Restart nodes that exit.")] = True,
     trace: Annotated[
-        bool, typer.Option("--trace", help="Every node writes down its steps, for `telegraft model trace`.")
+        bool, typer.Option("--trace", help="Record each node's steps for `telegraft model trace`.")
     ] = False,
-    tls: Annotated[
-        bool, typer.Option("--tls", help="A new cluster gets certificates: peers and clients use TLS.")
-    ] = False,
+    tls: Annotated[bool, typer.Option("--tls", help="Use TLS for peers and clients in a new cluster.")] = False,
     state_machine: Annotated[
         Path | None,
         typer.Option(
             "--state-machine",
             exists=True,
             dir_okay=False,
-            help="A program that a new cluster replicates, such as kv.py.",
+            help="A state machine for a new cluster, such as kv.py.",
         ),
     ] = None,
 ) -> None:
-    """Run a cluster on this machine until Ctrl-C. Data is kept: the same command goes on with it."""
+    """Run a cluster on this machine until Ctrl-C. Data is kept, so the same command resumes it."""
     if tls:
         _need_cryptography()
     from impl.cli import dev_cluster
@@ -127,18 +123,14 @@ def chat(
     username: Annotated[str, typer.Argument(metavar="USERNAME")],
     cluster: Annotated[
         list[str] | None,
-        typer.Option(
-            "--cluster", metavar="URL", envvar=URL_VARIABLE, help="A node of the group; say it again for others."
-        ),
+        typer.Option("--cluster", metavar="URL", envvar=URL_VARIABLE, help="The URL of a node; can be repeated."),
     ] = None,
     link: Annotated[
         str | None,
-        typer.Option(
-            "--join", metavar="LINK", help="The chat to open, by its link, which names a node, too; or by its number."
-        ),
+        typer.Option("--join", metavar="LINK", help="The chat to open: its id, or a link that also names a node."),
     ] = None,
 ) -> None:
-    """Talk in the terminal."""
+    """Chat in the terminal."""
     from impl.cli import chat as talking
 
     url, _, number = (link or "").rpartition("#")
@@ -151,7 +143,7 @@ def chat(
 
 
 def _operate(url: str, work: Callable[[Group], Awaitable[object]], *, force: bool = False) -> None:
-    """Do something with the members of a running group."""
+    """Run a membership operation against a running cluster."""
     from impl.cli.members import Group
     from impl.runtime.output import ERROR
 
@@ -160,7 +152,7 @@ def _operate(url: str, work: Callable[[Group], Awaitable[object]], *, force: boo
 
 @member_app.command("list")
 def list_members(cluster: ClusterOption = DEFAULT_CLUSTER, as_json: JsonOption = False) -> None:
-    """List the members of the group, its leader, and how far each member is behind."""
+    """List the members, the leader and each member's replication lag."""
     from impl.cli.members import table
     from impl.runtime.output import answer
 
@@ -173,12 +165,12 @@ def list_members(cluster: ClusterOption = DEFAULT_CLUSTER, as_json: JsonOption =
 
 @member_app.command("add")
 def add_member(
-    url: Annotated[str, typer.Argument(metavar="NEW_URL", help="The new node; it runs, formatted with init --join.")],
+    url: Annotated[str, typer.Argument(metavar="NEW_URL", help="A running node formatted with init --join.")],
     cluster: ClusterOption = DEFAULT_CLUSTER,
-    learner: Annotated[bool, typer.Option("--learner", help="It gets everything, and does not vote.")] = False,
+    learner: Annotated[bool, typer.Option("--learner", help="Keep the node as a non-voting learner.")] = False,
     force: ForceOption = False,
 ) -> None:
-    """Add a node: as a learner first, and as a voter once it has caught up."""
+    """Add a node as a learner, and promote it once it has caught up."""
     _operate(cluster, lambda group: group.add(url, learner=learner), force=force)
 
 
@@ -188,7 +180,7 @@ def remove_member(
     cluster: ClusterOption = DEFAULT_CLUSTER,
     force: ForceOption = False,
 ) -> None:
-    """Take a node out of the group."""
+    """Remove a node from the cluster."""
     _operate(cluster, lambda group: group.remove(node_id), force=force)
 
 
@@ -204,12 +196,12 @@ def promote_member(
 
 @member_app.command("replace")
 def replace_member(
-    old: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID, metavar="OLD", help="The node that leaves.")],
-    url: Annotated[str, typer.Argument(metavar="NEW_URL", help="The node that takes its place.")],
+    old: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID, metavar="OLD", help="The member to remove.")],
+    url: Annotated[str, typer.Argument(metavar="NEW_URL", help="The URL of the replacement node.")],
     cluster: ClusterOption = DEFAULT_CLUSTER,
     force: ForceOption = False,
 ) -> None:
-    """Put a new node into the place of an old one: it catches up first, then both are swapped in one change."""
+    """Replace a member: the new node catches up, then the two are swapped in one change."""
     _operate(cluster, lambda group: group.replace(old, url), force=force)
 
 
@@ -217,23 +209,23 @@ def replace_member(
 def transfer(
     cluster: ClusterOption = DEFAULT_CLUSTER,
     target: Annotated[
-        int, typer.Argument(min=0, max=MAX_NODE_ID, help="A voter; 0: the one with the longest log.")
+        int, typer.Argument(min=0, max=MAX_NODE_ID, help="A voter's id; 0 picks the one with the longest log.")
     ] = 0,
 ) -> None:
-    """Hand leadership over to another node."""
+    """Transfer leadership to another node."""
     _operate(cluster, lambda group: group.transfer(target))
 
 
 @app.command()
 def backup(
-    file: Annotated[Path, typer.Argument(help="Where to write it; it must not exist.")],
+    file: Annotated[Path, typer.Argument(help="The output file, which must not exist.")],
     cluster: ClusterOption = DEFAULT_CLUSTER,
     fresh: Annotated[bool, typer.Option("--fresh/--newest", help="Take a snapshot now, or use the newest.")] = True,
     config: Annotated[
-        Path | None, typer.Option("--config", help="Of a node that is stopped: read its data directory instead.")
+        Path | None, typer.Option("--config", help="Read the data directory of this stopped node instead.")
     ] = None,
 ) -> None:
-    """Save the state of a node: a snapshot, as `telegraft restore` takes it."""
+    """Save a snapshot of a node's state for `telegraft restore`."""
     from impl.cli.backup import download
     from impl.runtime.output import ERROR, done
 
@@ -254,15 +246,17 @@ def backup(
 
 @app.command()
 def restore(
-    backup: Annotated[Path, typer.Argument(help="A file that `telegraft backup` has written.")],
-    config: Annotated[Path, typer.Option("--config", help="The configuration of a founding member of the new group.")],
+    backup: Annotated[Path, typer.Argument(help="A file written by `telegraft backup`.")],
+    config: Annotated[
+        Path, typer.Option("--config", help="The configuration of an initial member of the new cluster.")
+    ],
     same_name: Annotated[
-        bool, typer.Option("--same-name", help="The new cluster may have the name of the old one, which is gone.")
+        bool, typer.Option("--same-name", help="Allow reusing the name of the old cluster, if it is gone.")
     ] = False,
 ) -> None:
-    """Make the data directory of a founding member of a new group out of a backup.
+    """Create the data directory of an initial member of a new cluster from a backup.
 
-    Run it once for each founding member, with the same backup and each member's own configuration; then start them.
+    Run this once per initial member, with the same backup and that member's configuration, then start the nodes.
     """
     from impl.cli import restore as restoring
 
@@ -272,46 +266,50 @@ def restore(
 @app.command()
 def doctor(
     data_dir: Annotated[
-        Path | None, typer.Argument(metavar="DATA_DIR", help="The data directory of a node that is stopped.")
+        Path | None, typer.Argument(metavar="DATA_DIR", help="The data directory of a stopped node.")
     ] = None,
     as_json: JsonOption = False,
     set_aside: Annotated[
         bool,
-        typer.Option("--set-aside", help="Keep what is there in a folder beside, and format anew, to join the group."),
+        typer.Option("--set-aside", help="Move the contents aside and reformat, to rejoin the cluster."),
     ] = False,
     compare_state: Annotated[
         bool,
         typer.Option(
             "--compare-state",
-            help="Make the chat state a second time from the log, and compare: finds any changed bit.",
+            help="Rebuild the chat state from the log and compare, to detect corruption.",
         ),
     ] = False,
     config: Annotated[
         Path | None,
         typer.Option(
             "--config",
-            help="Look at the certificates that this configuration names, too. --compare-state needs it if the group "
-            "has a state machine of its own.",
+            help="Also check this configuration's certificates. Required for --compare-state with a "
+            "custom state machine.",
         ),
     ] = None,
     cluster: Annotated[
         str | None,
         typer.Option(
-            "--cluster", metavar="URL", help="Instead: do all nodes of this group do the same with its own commands?"
+            "--cluster",
+            metavar="URL",
+            help="Instead, check that a running cluster's custom state machine agrees on all nodes.",
         ),
     ] = None,
 ) -> None:
-    """Look at a data directory and say what it holds, and whether it is damaged. Changes nothing by itself."""
+    """Inspect a data directory and check it for corruption. Read-only by default."""
     if (data_dir is None) == (cluster is None):
-        raise typer.BadParameter("name a data directory, or a running group with --cluster", param_hint="DATA_DIR")
+        raise typer.BadParameter("specify either a data directory or --cluster", param_hint="DATA_DIR")
     if compare_state and (data_dir is None or set_aside):
-        raise typer.BadParameter("it is for a data directory, and not with --set-aside", param_hint="--compare-state")
+        raise typer.BadParameter(
+            "requires a data directory and conflicts with --set-aside", param_hint="--compare-state"
+        )
     if data_dir is None:
         _compare_nodes(cluster or "", as_json=as_json)
         return
     from impl.cli.doctor import report as doctor
 
-    with ended_in_order():  # a comparison removes its copy of the state then
+    with ended_in_order():  # so that a signal removes the temporary copy of the state
         status = doctor.main(data_dir, as_json=as_json, aside=set_aside, config=config, compare_state=compare_state)
     raise typer.Exit(status)
 

@@ -1,4 +1,4 @@
-"""Common options and functions of the commands that talk to a running group."""
+"""Options and helpers shared by the commands that connect to a running cluster."""
 
 from __future__ import annotations
 
@@ -14,33 +14,33 @@ if TYPE_CHECKING:
     from impl.client.operator import NodeApi
 
 DEFAULT_CLUSTER = "http://127.0.0.1:8101"
-"""The first node of a cluster that `telegraft cluster up` has made."""
+"""The URL of node 1 in a default ``telegraft cluster up``."""
 
 URL_VARIABLE = "TELEGRAFT_URL"
-"""Names the node to ask, in place of ``--cluster`` with each command."""
+"""The environment variable that supplies the default for ``--cluster``."""
 
 ClusterOption = Annotated[
-    str, typer.Option("--cluster", metavar="URL", envvar=URL_VARIABLE, help="Any node of the group.")
+    str, typer.Option("--cluster", metavar="URL", envvar=URL_VARIABLE, help="The URL of any node in the cluster.")
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as one JSON object on stdout.")]
 
 TOKEN_VARIABLE = "TELEGRAFT_TOKEN"
-"""A variable, not an option: other users of a machine see the options of its processes."""
+"""The token has no command-line option, because other local users can see a process's arguments."""
 
 NO_SESSION = {
     "session-needed": "everybody has to log in here",
     "session-ended": f"{TOKEN_VARIABLE} holds no token of an open session of this group",
 }
-"""Reasons for which a group refuses an operator who could log in."""
+"""Rejection reasons that logging in would resolve, with their messages."""
 
 
 def token() -> str:
-    """The token of the session in which the operator acts; empty without a session."""
+    """Return the operator's session token, or an empty string."""
     return os.environ.get(TOKEN_VARIABLE, "").strip()
 
 
 def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_session: bool = True) -> None:
-    """Carry out ``work`` on a running group, and report its errors in words."""
+    """Run ``work`` against a cluster. On error, print a message and exit."""
     import trio
 
     from impl.client.connections import open_http

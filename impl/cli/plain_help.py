@@ -1,7 +1,4 @@
-"""Shows the sub-commands of the command line as plain text.
-
-The library that draws boxes around a help text takes as long to import as everything else that the text needs.
-"""
+"""Plain-text help for command groups. Importing ``rich`` would double the time that ``--help`` takes."""
 
 from __future__ import annotations
 
@@ -12,8 +9,7 @@ from typer.core import TyperGroup
 
 
 class PlainGroup(TyperGroup):
-    """A command with sub-commands. The first sentence about each of them is shown whole: Typer cuts it where the line
-    ends."""
+    """A command group that shows each subcommand's first sentence in full, where Typer would truncate it."""
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         commands = ((name, self.get_command(ctx, name)) for name in self.list_commands(ctx))

@@ -1,18 +1,12 @@
-"""``telegraft restore``: a new group that begins with the state of a backup.
+"""``telegraft restore``: bootstraps a new cluster from a backup.
 
-Theory of operation
--------------------
-A backup is a snapshot file of the old group. Every founding member of the new group is made from the same backup, each
-with its own configuration. It gets a data directory that is formatted with the base at which the snapshot ends, in
-which the new members replace the old ones, and the state as a snapshot of the new group. The members' incarnations are
-computed from the backup and the name of the new cluster. So all members agree on them without a message, and a node of
-the old group that still runs is not mistaken for one of them.
+Every initial member is restored from the same snapshot file, with its own configuration. Its log starts at the
+snapshot's index, with the new membership. Incarnations are derived from the backup and the new cluster name, so members
+agree on them without communicating and cannot be confused with surviving nodes of the old cluster. The ``has_accounts``
+flag is inherited (``impl.storage.identity``).
 
-If the old group was founded by a release that has accounts, so was the new one (``impl.storage.identity``).
-
-The backup is read to its end before anything is made. Everything is made in a folder of the data directory, which may
-be the root of a disk, and then moved to its place, the file ``identity`` last: a restore that is cut short leaves
-nothing that would start.
+The backup is verified before anything is written. Files are staged inside the data directory, which may be a mount
+point, and ``identity`` is moved into place last, so an interrupted restore leaves nothing that can start.
 """
 
 from __future__ import annotations
@@ -45,10 +39,10 @@ from impl.storage.snapshots import SnapshotStore
 from impl.storage.wal import Wal
 
 MAKING = "restoring"
-"""The folder in the data directory in which everything is made."""
+"""The staging directory inside the data directory."""
 
 LOST_AND_FOUND = "lost+found"
-"""The file system's own folder at the root of a disk."""
+"""Present at the root of a file system, and ignored."""
 
 HASH_BYTES = 1024 * 1024
 
@@ -56,7 +50,7 @@ USE_ANOTHER = "Nothing was made. Copy it again from where it was taken, or use a
 
 
 class CannotRestore(Exception):
-    """The restore is refused; the message says why and what to do. Nothing was changed."""
+    """The restore failed and changed nothing. The message gives the cause and the remedy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,10 +63,8 @@ class Restored:
 
 
 def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: Disk | None = None) -> Restored:
-    """Make the data directory of one founding member out of a backup.
-
-    Raises ``CannotRestore`` and ``StorageError``; nothing is left then.
-    """
+    """Create an initial member's data directory from a backup. Raises ``CannotRestore`` and ``StorageError``, leaving
+    no files behind."""
     disk = disk or RealDisk()
     if not backup.is_file():
         raise CannotRestore(f"{backup} is not there: name a file that `telegraft backup` has written")
@@ -105,7 +97,7 @@ def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: 
 
 @contextmanager
 def _writing(target: Path) -> Iterator[None]:
-    """Turn an error of the disk into ``CannotRestore``, which says what to do."""
+    """Convert disk errors to ``CannotRestore``."""
     try:
         yield
     except (DiskFull, StorageFailed, OSError, sqlite3.Error) as error:
@@ -118,7 +110,7 @@ def _writing(target: Path) -> Iterator[None]:
 
 @contextmanager
 def _all_or_nothing(target: Path) -> Iterator[None]:
-    """Fill a directory that is empty, or not there, or leave it as it was."""
+    """Require ``target`` to be empty or absent, and return it to that state on error."""
     was_there = target.exists()
     names = [path.name for path in _content(target)] if was_there else []
     if MAKING in names and IDENTITY_FILE not in names:
@@ -137,12 +129,12 @@ def _all_or_nothing(target: Path) -> Iterator[None]:
 
 
 def _content(directory: Path) -> list[Path]:
-    """Files that belong to a node or a user. A lock alone may be left by a formatting that met a full disk."""
+    """List a directory, ignoring ``lost+found`` and the lock file, which formatting leaves behind on a full disk."""
     return [path for path in directory.iterdir() if path.name not in (LOST_AND_FOUND, LOCK_FILE)]
 
 
 def put_in_place(disk: Disk, making: Path, target: Path) -> None:
-    """Move the new files to their places, ``identity`` last: a node does not start without it."""
+    """Move the staged files into place, ``identity`` last, because a node cannot start without it."""
     for name in disk.list_directory(making):
         if name not in (IDENTITY_FILE, LOCK_FILE):
             disk.rename(making / name, target / name)
@@ -153,8 +145,7 @@ def put_in_place(disk: Disk, making: Path, target: Path) -> None:
 
 
 def check_backup(disk: Disk, backup: Path) -> Header:
-    """Check the whole backup before anything is made. Raises ``CannotRestore`` if it is damaged, and
-    ``FormatTooNew``."""
+    """Verify the backup and return its header. Raises ``CannotRestore`` if it is corrupt, and ``FormatTooNew``."""
     try:
         header, _ = read_header(disk, backup)
         for _ in payload(disk, backup):
@@ -175,12 +166,12 @@ def digest_of(backup: Path) -> bytes:
 
 
 def members_of(config: NodeConfig, digest: bytes) -> Configuration:
-    """The new group: the voters of the configuration, with incarnations that no other group has."""
+    """Return the new cluster's configuration, with incarnations derived from its name and the backup's digest."""
     group = founding(config.voters)
 
     def incarnation(node_id: NodeId) -> int:
         named = hashlib.blake2b(f"{config.cluster} {node_id} ".encode() + digest, digest_size=8).digest()
-        return (int.from_bytes(named, "big") >> 1) | 2  # below 2^63, and never that of a founding member
+        return (int.from_bytes(named, "big") >> 1) | 2  # below 2^63, and never a bootstrap incarnation
 
     members = tuple(
         msgspec.structs.replace(member, incarnation=incarnation(member.node_id)) for member in group.members
@@ -189,7 +180,7 @@ def members_of(config: NodeConfig, digest: bytes) -> Configuration:
 
 
 def remember_term(disk: Disk, directory: Path, identity: Identity, term: int) -> None:
-    """Write the term of the state to the log, so that the new group's terms continue from it."""
+    """Write the snapshot's term to the log, so that the new cluster's terms continue from it."""
     wal, _ = Wal.open(disk, directory, identity, format_new=False)
     try:
         wal.append(HardState(term), [])
@@ -199,7 +190,7 @@ def remember_term(disk: Disk, directory: Path, identity: Identity, term: int) ->
 
 
 def take_over(disk: Disk, directory: Path, backup: Path, header: Header, identity: Identity, base: Base) -> None:
-    """Write the backup's state as a snapshot of the new group; its content is checked on the way."""
+    """Validate the backup's state and write it as a snapshot of the new cluster."""
     before = Origin(header.cluster, header.group)
     origin = Origin(identity.cluster, identity.group, identity.incarnation)
     prepared = prepare_state(directory / DATABASE, payload(disk, backup), before, disk)
@@ -220,7 +211,7 @@ def take_over(disk: Disk, directory: Path, backup: Path, header: Header, identit
 
 
 def main(config_path: Path, backup: Path, *, same_name: bool) -> int:
-    """``telegraft restore``. Returns the exit status."""
+    """Run ``telegraft restore`` and return the exit status."""
     try:
         check_sqlite_version()
         config = load_config(config_path)

@@ -1,18 +1,14 @@
 """Detects passwords that are easy to guess.
 
-Theory of operation
--------------------
-Programs that guess passwords begin with common choices: a common word, a row of keys, a year, or several of these in a
-row. So a password is split into such pieces and single characters, in the way that takes the fewest guesses. The number
-of guesses is the product over the pieces: the rank of a word, or the number of pieces of the same kind. A password is
-refused below ``GUESSES_MIN``.
+A password is split into common words, keyboard runs, years and single characters, so as to minimize the estimated
+number of guesses. The estimate is the product over the pieces of a word's rank or the number of pieces of that kind.
+Passwords below ``GUESSES_MIN`` are rejected.
 
-*Why not a list.* The packages with lists of common passwords are large (30 MB) or have not changed for years, and most
-of their passwords are shorter than the ten characters that are required here. Estimators of strength take up to seconds
-for some passwords, during which Python serves nobody else. Here the time is bounded.
+Packaged password lists are large (30 MB) or unmaintained, and most entries are shorter than the required ten
+characters. Existing strength estimators can block the interpreter for seconds; this one takes bounded time.
 
-*Limits.* Of the 100 most common passwords with ten characters or more, 65 are refused. Most of the others are rare
-words, or were made by programs. A password that was stolen elsewhere is not detected.
+It rejects 65 of the 100 most common passwords of ten or more characters; most of the rest are rare words or generated.
+It does not detect leaked passwords.
 """
 
 from __future__ import annotations
@@ -25,7 +21,7 @@ GUESSES_MIN: Final = 10**6
 """A node allows 14,400 guesses a day for one account: three nodes allow this many in three weeks."""
 
 JUDGED_CHARACTERS: Final = 40
-"""Later characters are ignored: the work grows with the length."""
+"""Only this many characters are examined, to bound the work."""
 
 PIECE_MAX_CHARACTERS: Final = 20
 
@@ -111,18 +107,18 @@ KEYS: Final = (
 """Runs of keys, digits and letters. They are also matched backwards."""
 
 LOOKS_LIKE: Final = str.maketrans("0134578@$!", "oleastbasi")
-"""Digits and signs that stand for letters."""
+"""Translates digits and symbols to the letters that they commonly replace."""
 
 
 class Way(NamedTuple):
-    """The split of the beginning of a password that takes the fewest guesses."""
+    """The split of a password prefix that takes the fewest guesses."""
 
-    digits: float  # of the number of guesses
-    pieces: tuple[str, ...]  # those with more than one character
+    digits: float  # log10 of the number of guesses
+    pieces: tuple[str, ...]  # only those longer than one character
 
 
 def pieces_of(password: str, *names: str) -> tuple[str, ...]:
-    """The pieces that make the password easy to guess, which may be ``names``; empty if it is not easy to guess."""
+    """Return the pieces that make a password easy to guess, or () if it is not. ``names`` count as common words."""
     text = password.casefold()[:JUDGED_CHARACTERS]
     best = [Way(0.0, ())]
     for end in range(1, len(text) + 1):
@@ -138,8 +134,7 @@ def pieces_of(password: str, *names: str) -> tuple[str, ...]:
 
 
 def _digits(piece: str, before: str, names: tuple[str, ...]) -> float | None:
-    """The decimal logarithm of the number of guesses for a piece that follows ``before``; None if it is no such
-    piece."""
+    """Return log10 of the guesses for ``piece`` after the prefix ``before``, or None if it matches no pattern."""
     if piece in names or (len(piece) > 1 and before.endswith(piece)):
         return 0.5
     if len(piece) == 1:

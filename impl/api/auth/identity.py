@@ -1,10 +1,8 @@
-"""Finds out the id of the calling user, for all endpoints.
+"""Determines the id of the calling user.
 
-Theory of operation
--------------------
-Every endpoint that acts for a user calls ``identify``. If the request has a token, the application has already looked
-up its user (``impl.api.auth.sessions``). Otherwise the header ``Telegraft-User`` is trusted; a group that has an
-administrator refuses such requests. The client's counterpart is ``impl.client.accounts``.
+For a request with a token, the application has already looked up the user (``impl.api.auth.sessions``). Otherwise the
+``Telegraft-User`` header is trusted; a cluster with an administrator rejects such requests. The client side is
+``impl.client.accounts``.
 """
 
 from __future__ import annotations
@@ -19,28 +17,27 @@ if TYPE_CHECKING:
     from starlette.requests import Request
 
 CALLER = "telegraft.caller"
-"""The key for the user's id in the scope of a request with a token."""
+"""The ASGI scope key that holds the user id of a request with a token."""
 
 
 def identify(request: Request) -> int:
-    """The id of the calling user. Raises ``Problem`` (401), which says what to send, if the request does not identify
-    the caller."""
+    """Return the caller's user id. Raises ``Problem`` (401) if the request does not identify a user."""
     if CALLER in request.scope:
         caller: int = request.scope[CALLER]
         return caller
     values = request.headers.getlist(USER_HEADER)
     if not values:
         raise unauthenticated(
-            "Send the header 'Authorization: Bearer <token>'; POST /v1/sessions makes a token. Where nobody has to log "
-            f"in, '{USER_HEADER}: <user id>' does as well. Create a user with POST /v1/users."
+            "Send the header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token. If login is "
+            f"not required, '{USER_HEADER}: <user id>' also works. Create a user with POST /v1/users."
         )
     if len(values) > 1:
-        raise unauthenticated(f"The header {USER_HEADER} is there {len(values)} times: send it once.")
+        raise unauthenticated(f"The header {USER_HEADER} appears {len(values)} times: send it once.")
     value = values[0]
     user_id = parse_id(value)
     if user_id is None:
         raise unauthenticated(
-            f"The header {USER_HEADER} holds {value[:64]!r}, which is no user id: send the decimal number "
-            "that POST /v1/users answered."
+            f"The header {USER_HEADER} holds {value[:64]!r}, which is not a valid user id: send the decimal "
+            "number returned by POST /v1/users."
         )
     return user_id

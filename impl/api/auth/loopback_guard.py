@@ -1,11 +1,8 @@
-"""Refuses the users of a group that believes everybody, where others than the programs of the node's machine can ask.
+"""Rejects user requests if the cluster requires no login but the node is reachable from other machines.
 
-Theory of operation
--------------------
-A group that was tried out on the loopback may believe whatever a client says of itself, as long as only programs of
-that machine can be its clients (``impl.chat.node.auth_bootstrap``). The node knows its address and its proxies.
-A proxy that its configuration does not name shows itself by the headers that proxies add. The application and the fast
-path both ask here before they serve a user.
+A development cluster may trust the ``Telegraft-User`` header only while all clients are local
+(``impl.chat.node.auth_bootstrap``). The node knows its own address and its configured proxies, and detects other
+proxies by the headers they add. Both the application and the fast path apply this check.
 """
 
 from __future__ import annotations
@@ -19,7 +16,7 @@ from impl.http.problems import REACHABLE, Problem
 OF_PROXIES: Final = frozenset(
     {b"forwarded", b"via", b"x-forwarded-for", b"x-forwarded-host", b"x-forwarded-proto", b"x-real-ip"}
 )
-"""Headers that proxies add to a request: RFC 7239, RFC 9110 (section 7.6.3), and those that are older than these."""
+"""Headers that proxies add: those of RFC 7239 and RFC 9110 (section 7.6.3), and their de facto predecessors."""
 
 DETAIL: Final = (
     "Nobody has to log in to this group yet, and others can reach this node, or a proxy has forwarded the request. Its "
@@ -29,11 +26,11 @@ DETAIL: Final = (
 
 
 def is_forwarded(names: Iterable[bytes]) -> bool:
-    """Whether a proxy has forwarded the request with these headers; names in lower case."""
+    """Return whether these lowercase header names show that a proxy forwarded the request."""
     return not OF_PROXIES.isdisjoint(names)
 
 
 def check(service: ChatService, names: Iterable[bytes]) -> None:
-    """Raises ``Problem`` (403) if the node must not serve the user of a request with these headers."""
+    """Raise ``Problem`` (403) if the node must not serve a user request with these header names."""
     if refuses_users(service, is_forwarded=is_forwarded(names)):
         raise Problem(REACHABLE, DETAIL)

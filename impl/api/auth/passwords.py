@@ -1,17 +1,10 @@
-"""Passwords: hashing them, and checking one against a hash.
+"""Hashes and verifies passwords with argon2id.
 
-Theory of operation
--------------------
-argon2id is slow by design, and takes memory: a log-in costs some 50 ms of one core. So hashes are made and checked in a
-thread, one at a time. Only a few requests may wait for this; further ones are refused, not done. The node's other
-requests continue meanwhile.
+A hash takes about 50 ms of CPU time, so hashes run one at a time in a worker thread, and requests beyond
+``MAX_WAITING`` get ``NotDone``. On Linux the thread has a lower priority, because a message passes through several
+threads and each could wait behind a hash. The thread is dedicated, because it cannot raise its priority again.
 
-A message wakes several threads, one after the other, and each would wait for a core on which a hash is being made. On
-Linux the thread of the hashes therefore has a lower priority than all others. It is the same thread each time, because
-the system lets no thread have its priority back.
-
-The time of an answer must not reveal whether a user exists. So a password is always checked, if need be against a dummy
-hash.
+Response times must not reveal whether a user exists, so unknown users are checked against a dummy hash.
 """
 
 from __future__ import annotations
@@ -32,15 +25,15 @@ from impl.node.service import NotDone
 TIME_COST: Final = 2
 MEMORY_KIB: Final = 19 * 1024
 PARALLELISM: Final = 1
-"""The least that OWASP's recommendations for argon2id allow. Each guess at a stolen hash costs 50 ms."""
+"""These parameters are OWASP's recommended minimum for argon2id. Each guess at a stolen hash costs 50 ms."""
 
 MAX_WAITING: Final = 32
-"""Requests that wait for a hash: a second or two."""
+"""The maximum number of queued requests, which amounts to one or two seconds of work."""
 
 
 NICENESS: Final = 5
-"""By how much the thread that makes hashes is nicer than the others. Beside one of them that always needs its core, it
-gets a quarter of that: a log-in then takes a quarter of a second. At 10 it would get a tenth."""
+"""The nice increment of the hashing thread. Next to a busy thread it gets a quarter of a core, so a login takes 0.25 s.
+At 10 it would get a tenth."""
 
 T = TypeVar("T")
 
@@ -52,12 +45,12 @@ class Passwords:
         self._limiter = trio.CapacityLimiter(1)
 
     async def hashed(self, password: str) -> str:
-        """A new hash, which includes its parameters and its salt. Raises ``NotDone``."""
+        """Return a new hash, including its parameters and salt. Raises ``NotDone``."""
         self._refuse_crowds()
         return await trio.to_thread.run_sync(_behind_others, _hash, password, limiter=self._limiter)
 
     async def is_right(self, password: str, hashed: str) -> bool:
-        """Whether the hash is one of this password; never if it is empty. Raises ``NotDone``."""
+        """Return whether the password matches the hash. An empty hash never matches. Raises ``NotDone``."""
         self._refuse_crowds()
         return await trio.to_thread.run_sync(_behind_others, _is_right, password, hashed, limiter=self._limiter)
 
@@ -67,7 +60,7 @@ class Passwords:
 
 
 def _behind_others(function: Callable[..., T], *arguments: str) -> T:
-    """Call a function in the thread with the lower priority."""
+    """Call a function in the low-priority thread."""
     return _thread().submit(function, *arguments).result()
 
 
@@ -77,7 +70,7 @@ def _thread() -> ThreadPoolExecutor:
 
 
 def _let_others_go_first() -> None:
-    """Lower the priority of the calling thread. Elsewhere than on Linux, that would be the priority of the process."""
+    """Lower the calling thread's priority. Linux only: elsewhere it would affect the entire process."""
     if sys.platform == "linux":
         thread = threading.get_native_id()
         with suppress(OSError):
@@ -93,7 +86,7 @@ def _hasher():  # type: ignore[no-untyped-def]  # argon2 takes 10 ms to import, 
 
 @cache
 def _hash_of_nobody(hasher: object) -> str:
-    """A dummy hash, as slow to check as any other hash of this hasher."""
+    """Return a dummy hash that takes as long to verify as a real one."""
     return _hash("")
 
 

@@ -1,15 +1,11 @@
-"""Requests with tokens: finds the user of a token, and carries out commands in its session.
+"""Authenticates bearer tokens and executes commands within their sessions.
 
-Theory of operation
--------------------
-A token (``impl.http.tokens``) names a session and holds a secret, of which the replicated state has a digest. The user
-of a session never changes. So a node looks it up when it first sees the token, by a linearizable read: a node that is
-behind accepts a token that was made a moment ago. It remembers the user for ``REMEMBERED_S``; then it looks the session
-up again, and records that it is in use.
+A token (``impl.http.tokens``) holds a session id and a secret, whose digest is in the replicated state. A node looks up
+a new token with a linearizable read, so that a lagging node accepts a token that was just issued. A session's user
+never changes, so the node caches it for ``REMEMBERED_S``, then repeats the lookup and records the use.
 
-The state machine decides whether a session is still open. Each command with a token names its session
-(``WithinSession``), and is refused if the session has ended. A stale read would not notice the end in time, so it
-becomes a linearizable one.
+Every command names its session (``WithinSession``), and the state machine rejects it if the session has ended. Stale
+reads could miss the end of a session, so they are upgraded to linearizable reads.
 """
 
 from __future__ import annotations
@@ -50,28 +46,28 @@ from impl.node.service import Consistency, NodeStatus
 REMEMBERED_S: Final = 15 * 60.0
 
 MAX_REMEMBERED: Final = 10_000
-"""The number of remembered tokens; each takes a kilobyte, with its caller."""
+"""The size of the token cache. Each entry takes about a kilobyte."""
 
 _BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
 
 
 class Caller(NamedTuple):
-    """The user of a token, and the service within its session."""
+    """A token's user, and the chat service bound to its session."""
 
     user_id: int
     service: WithinSession
 
 
 class Callers:
-    """The callers whose tokens this node has seen."""
+    """A node's cache of authenticated tokens."""
 
     def __init__(self, service: ChatService, *, request_timeout_s: float) -> None:
         self._service = service
         self._request_timeout_s = request_timeout_s
-        self._known: dict[bytes, tuple[Caller, float]] = {}  # by the header's value; with its expiry in trio's time
+        self._known: dict[bytes, tuple[Caller, float]] = {}  # header value -> caller, expiry on trio's clock
 
     async def find(self, authorization: Sequence[bytes]) -> Caller:
-        """The caller by the values of the header ``Authorization``. Raises ``Problem`` (401) and ``NotDone``."""
+        """Authenticate the values of the ``Authorization`` header. Raises ``Problem`` (401) and ``NotDone``."""
         found = _BEARER.fullmatch(authorization[0]) if len(authorization) == 1 else None
         if found is None:
             raise unauthenticated("Send the header 'Authorization: Bearer <token>' once: POST /v1/sessions makes one.")
@@ -86,19 +82,21 @@ class Callers:
         return caller
 
     def known(self, authorization: bytes) -> Caller | None:
-        """The caller by the value of the header, if the node has looked it up within ``REMEMBERED_S``."""
+        """Return the cached caller for a header value, or None if it is missing or expired."""
         caller, until = self._known.get(authorization, (None, 0.0))
         return caller if until > trio.current_time() else None
 
     async def check_operator(self, caller: Caller | None, *, changes: bool) -> None:
-        """Raises ``Problem`` (401 or 403) if the caller may not look at the group, or change it. Without an
-        administrator, everybody may. This node may not know of the first administrator yet, and the leader makes every
-        change that a member forwards. So before a change, a linearizable read asks for the present state. Without a
-        change it is a stale read, which the node answers as it answers all callers that it believes."""
+        """Raise ``Problem`` (401 or 403) unless the caller may view or change the cluster.
+
+        Anyone may while no administrator exists. This node may not know of the first administrator yet, and the leader
+        accepts every forwarded change, so a change requires a linearizable check. A stale read suffices for viewing, as
+        it does for other requests without a token.
+        """
         status = self._service.status()
-        if caller is None and status.membership == "waiting":  # it has no state, and refuses changes itself
+        if caller is None and status.membership == "waiting":  # has no state, and rejects changes anyway
             return
-        has_place = status.membership in ("voter", "learner")  # any other node refuses the change itself
+        has_place = status.membership in ("voter", "learner")  # other nodes reject changes anyway
         is_believed = caller is None and not status.needs_sessions and not (changes and has_place)
         service, user_id = (self._service, 0) if caller is None else (caller.service, caller.user_id)
         consistency: Consistency = "stale" if is_believed else "linearizable"
@@ -127,12 +125,12 @@ class Callers:
 
 
 def ended() -> Problem:
-    """401, the same for a token that was never valid and for one whose session has ended."""
+    """Return the 401 problem, which is the same for an invalid token and an ended session."""
     return rejection(Rejected("session-ended", 0), None)
 
 
 class WithinSession:
-    """The chat service, for the commands of one session."""
+    """Wraps the chat service so that every command runs in one session."""
 
     def __init__(self, service: ChatService, session_id: int) -> None:
         self.session_id = session_id

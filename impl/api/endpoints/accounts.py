@@ -1,10 +1,7 @@
-"""The operations of accounts: registering, logging in and out, passwords, administrators.
+"""Account endpoints: registration, login, tokens, passwords and administrators.
 
-Theory of operation
--------------------
-Passwords are hashed and checked here, and secrets are made here; the replicated state gets only hashes. A log-in does
-not reveal whether a user exists: a wrong name and a wrong password get the same answer, after the same time. Each node
-limits the number of attempts for each account and each address.
+Passwords and secrets are hashed here; the replicated state sees only hashes. A wrong username and a wrong password get
+the same response after the same delay. Each node rate-limits attempts per account and per address.
 """
 
 from __future__ import annotations
@@ -31,7 +28,7 @@ from impl.node.service import Consistency
 
 
 class Guards(NamedTuple):
-    """The hashing of passwords and the limits on attempts, shared by all clients of one node."""
+    """A node's password hasher and login rate limiters."""
 
     passwords: Passwords
     of_account: Attempts
@@ -43,7 +40,7 @@ class Guards(NamedTuple):
 
 
 class AccountEndpoints:
-    """The operations, bound to one chat service."""
+    """The account endpoints, bound to a chat service."""
 
     def __init__(
         self, service: ChatService, guards: Guards, *, request_timeout_s: float, make_id: Callable[[], str]
@@ -72,7 +69,7 @@ class AccountEndpoints:
             reply = await self._execute(command)
         except Problem as refusal:
             if body.password is None and refusal.kind == problems.UNAUTHENTICATED:
-                refusal.detail = "Log in first, or send a password, too, to create an account: everybody logs in here."
+                refusal.detail = "This cluster requires login. Log in first, or send a password to create an account."
             raise
         assert isinstance(reply, commands.UserCreated)
         return schemas.User(user_id=str(reply.user_id), username=body.username, as_of=reply.as_of)
@@ -85,7 +82,7 @@ class AccountEndpoints:
         is_public=True,  # a client may still send the token of an ended session
     )
     async def log_in(self, address: ClientAddress, body: schemas.NewSession) -> schemas.SessionOpened:
-        """Log in: open a session, and get its token."""
+        """Log in: open a session and return its token."""
         self._guards.of_address.count(address)
         self._guards.of_account.count(body.username)
         found = await self._service.execute(commands.FindAccount(body.username), timeout_s=self._request_timeout_s)
@@ -100,7 +97,7 @@ class AccountEndpoints:
 
     @operation("POST", "/v1/tokens", status=201, problems=(problems.TOO_MANY_TOKENS, problems.UNKNOWN_CHAT))
     async def make_token(self, actor: Caller, body: schemas.NewToken) -> schemas.SessionOpened:
-        """Make a token for a program, which may do a part of what the caller may."""
+        """Create an API token with a subset of the caller's permissions."""
         only_chat = 0 if body.chat_id is None else schemas.parse_id(body.chat_id)
         if only_chat is None:
             raise problems.unknown_chat(str(body.chat_id))
@@ -119,7 +116,7 @@ class AccountEndpoints:
 
     @operation("GET", "/v1/sessions", problems=(problems.NOT_DONE,))
     async def sessions(self, actor: Caller, page: PageOfList) -> schemas.SessionList | schemas.SessionPage:
-        """List the caller's sessions, and its tokens for programs."""
+        """List the caller's sessions and API tokens."""
         reply = await self._execute(commands.ListSessions(actor))
         assert isinstance(reply, commands.Sessions)
         shown, following = cut(reply.items, page, lambda session: session.session_id)
@@ -142,13 +139,13 @@ class AccountEndpoints:
 
     @operation("DELETE", "/v1/sessions/{session}")
     async def end_session(self, actor: Caller, session_id: SessionId) -> schemas.Done:
-        """Log out, here or elsewhere: end one of the caller's sessions."""
+        """End one of the caller's sessions, or revoke an API token."""
         await self._execute(commands.EndSession(actor, session_id))
         return schemas.Done()
 
     @operation("DELETE", "/v1/sessions")
     async def end_other_sessions(self, actor: Caller) -> schemas.Done:
-        """End all of the caller's sessions but the one of this request, and its tokens for programs."""
+        """End all of the caller's other sessions and revoke the caller's API tokens."""
         await self._execute(commands.EndOtherSessions(actor))
         return schemas.Done()
 
@@ -158,7 +155,7 @@ class AccountEndpoints:
         problems=(problems.WRONG_CREDENTIALS, problems.PASSWORD_CHANGED, problems.TOO_MANY_ATTEMPTS),
     )
     async def set_password(self, actor: Caller, body: schemas.NewPassword) -> schemas.Done:
-        """Change the caller's password, or set the first."""
+        """Set or change the caller's password."""
         username, before = await self._check_again(actor, body.old)
         refuse_common(body.new, "new", username)
         hashed = await self._guards.passwords.hashed(body.new)
@@ -166,8 +163,7 @@ class AccountEndpoints:
         return schemas.Done()
 
     async def _check_again(self, actor: int, password: str) -> tuple[str, str]:
-        """Check the caller's password. Returns its name and the hash, which is empty for a user without a password.
-        Raises ``Problem``."""
+        """Verify the caller's password and return the username and hash (empty if none is set). Raises ``Problem``."""
         self._guards.of_account.count(str(actor))
         reply = await self._execute(commands.LookUpUsers(actor, (actor,)))
         assert isinstance(reply, commands.Users)
@@ -177,7 +173,7 @@ class AccountEndpoints:
         account = await self._execute(commands.FindAccount(username))
         assert isinstance(account, commands.Account)
         if account.password and not await self._guards.passwords.is_right(password, account.password):
-            raise wrong("The caller's password is another one.")
+            raise wrong("The current password is wrong.")
         return username, account.password
 
     @operation(
@@ -191,7 +187,7 @@ class AccountEndpoints:
         ),
     )
     async def close_own_account(self, actor: Caller, body: schemas.ClosedAccount) -> schemas.Done:
-        """Close the caller's account, for good. Its messages stay, and nobody gets its name again."""
+        """Permanently close the caller's account. Messages are kept, and the username cannot be reused."""
         _, checked = await self._check_again(actor, body.password)
         await self._execute(commands.CloseAccount(actor, actor, checked))
         return schemas.Done()
@@ -202,37 +198,37 @@ class AccountEndpoints:
         problems=(problems.NOT_AN_ADMINISTRATOR, problems.LAST_ADMINISTRATOR, problems.PASSWORD_CHANGED),
     )
     async def close_account(self, actor: Caller, user_id: UserId) -> schemas.Done:
-        """Close the account of another user. For administrators."""
+        """Close another user's account. Administrators only."""
         await self._execute(commands.CloseAccount(actor, user_id, ""))
         return schemas.Done()
 
     @operation("DELETE", "/v1/users/me/messages")
     async def forget_own_messages(self, actor: Caller) -> schemas.Done:
-        """Delete the texts of all messages that the caller has written, in all chats."""
+        """Erase the text of all of the caller's messages, in all chats."""
         await self._in_parts(lambda after: commands.ForgetTexts(actor, actor, after))
         return schemas.Done()
 
     @operation("DELETE", "/v1/users/{user}/messages", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def forget_messages(self, actor: Caller, user_id: UserId) -> schemas.Done:
-        """Delete the texts of all messages that a user has written, whose account may be closed. For administrators."""
+        """Erase the text of all of a user's messages, even if the account is closed. Administrators only."""
         await self._in_parts(lambda after: commands.ForgetTexts(actor, user_id, after))
         return schemas.Done()
 
     @operation("DELETE", "/v1/chats/{chat}", problems=(problems.NOT_ALLOWED,))
     async def delete_chat(self, actor: Caller, chat: ChatId) -> schemas.Done:
-        """Delete a chat, with all that was said there. For its owner, and for administrators."""
+        """Delete a chat and its messages. Owner and administrators only."""
         await self._in_parts(lambda _: commands.DeleteChat(actor, chat))
         return schemas.Done()
 
     async def _in_parts(self, part: Callable[[int], commands.Command]) -> None:
-        """Execute one part after the other, until nothing is left."""
+        """Execute an incremental command repeatedly until it completes."""
         reply = await self._execute(part(0))
         while isinstance(reply, commands.DoneInPart):
             reply = await self._execute(part(reply.next))
 
     @operation("PUT", "/v1/users/{user}/password", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def reset_password(self, actor: Caller, user_id: UserId, body: schemas.AnotherPassword) -> schemas.Done:
-        """Set a new password for a user who has forgotten the old one. For administrators."""
+        """Reset a user's password. Administrators only."""
         refuse_common(body.new, "new")
         hashed = await self._guards.passwords.hashed(body.new)
         await self._execute(commands.ResetPassword(actor, user_id, hashed))
@@ -240,7 +236,7 @@ class AccountEndpoints:
 
     @operation("PUT", "/v1/administrators/{user}", problems=(problems.NOT_AN_ADMINISTRATOR, problems.NO_PASSWORD))
     async def add_administrator(self, actor: Caller, user_id: UserId) -> schemas.Done:
-        """Make a user an administrator. From the first one on, everybody has to log in."""
+        """Make a user an administrator. Once an administrator exists, all users must log in."""
         await self._execute(commands.SetAdministrator(actor, user_id, True))
         return schemas.Done()
 
@@ -250,43 +246,43 @@ class AccountEndpoints:
         problems=(problems.NOT_AN_ADMINISTRATOR, problems.LAST_ADMINISTRATOR),
     )
     async def remove_administrator(self, actor: Caller, user_id: UserId) -> schemas.Done:
-        """Let a user be an administrator no more."""
+        """Revoke a user's administrator role."""
         await self._execute(commands.SetAdministrator(actor, user_id, False))
         return schemas.Done()
 
     @operation("PUT", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def close_registration(self, actor: Caller) -> schemas.Done:
-        """Let only administrators register users from now on. For administrators."""
+        """Close registration, so that only administrators can create users. Administrators only."""
         await self._execute(commands.SetRegistration(actor, False))
         return schemas.Done()
 
     @operation("DELETE", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def open_registration(self, actor: Caller) -> schemas.Done:
-        """Let everybody register again. For administrators."""
+        """Reopen registration to everyone. Administrators only."""
         await self._execute(commands.SetRegistration(actor, True))
         return schemas.Done()
 
     @operation("POST", "/v1/administrators", problems=(problems.WRONG_CLAIM, problems.TOO_MANY_ATTEMPTS))
     async def claim_administration(self, actor: Caller, body: schemas.Claim) -> schemas.Done:
-        """Become the first administrator of a new group."""
+        """Become the first administrator of a new cluster."""
         self._guards.of_account.count(str(actor))
         await self._execute(commands.ClaimAdministration(actor, digest_of(body.claim)))
         return schemas.Done()
 
     async def _execute(self, command: commands.Command, consistency: Consistency = "linearizable") -> commands.Reply:
-        """The reply. Raises ``Problem`` for a rejection."""
+        """Execute a command and return the reply. Raises ``Problem`` for a rejection."""
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
         return error_mapping.accepted(command, reply)
 
 
 def _shown(opened: commands.SessionOpened, secret: str, user_id: int) -> schemas.SessionOpened:
-    """The answer with a new token, which is shown only once."""
+    """Build the response that contains a new token. The token cannot be retrieved later."""
     session_id = opened.session_id
     return schemas.SessionOpened(token=token_of(session_id, secret), session_id=str(session_id), user_id=str(user_id))
 
 
 def refuse_common(password: str, field: str, *names: str) -> None:
-    """Raises ``Problem`` (422) for a password that is easy to guess."""
+    """Raise ``Problem`` (422) if the password is easy to guess."""
     pieces = pieces_of(password, "telegraft", *names)
     if pieces:
         made_of = " and ".join(repr(piece) for piece in dict.fromkeys(pieces))

@@ -1,16 +1,8 @@
-"""The operations of the chat: from a request to a command, from the reply to a body.
+"""Endpoints for users, chats, members and messages.
 
-Theory of operation
--------------------
-An endpoint gets the parts of the request already read and checked (``impl.api.parameters``), has the chat service carry
-out a command, and turns the reply into a body. A rejection becomes a ``Problem`` here. An endpoint's caller, such as
-the application or the quick way, makes the answer of a ``Problem``, and of the ``NotDone`` or ``OutcomeUnknown`` that
-the service raises (``impl.api.error_mapping``).
-
-A reply of a type that does not answer the command is a bug of the service; ``expect`` makes it a 500.
-
-Each write counts for its user before anything is done. So the application, the quick way and WebSockets share one
-limit.
+Each endpoint receives validated parameters, executes a command and converts the reply to a response body. It raises
+``Problem`` for a rejection and lets ``NotDone`` and ``OutcomeUnknown`` propagate (``impl.api.error_mapping``). Writes
+are rate-limited here, before execution, so the application, the fast path and WebSockets share one limit.
 """
 
 from __future__ import annotations
@@ -52,33 +44,31 @@ Expected = TypeVar("Expected")
 
 
 class UnexpectedReply(Exception):
-    """The chat service answered a command with a reply of another command."""
+    """The chat service returned the wrong type of reply. This is a bug and results in a 500."""
 
 
 class Endpoints:
-    """The operations, bound to one chat service."""
+    """The chat endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
 
     def __init__(
         self, service: ChatService, *, request_timeout_s: float, make_id: Callable[[], str], writes: Attempts
     ) -> None:
-        """``writes`` are those of the node's users."""
         self._service = service
         self._writes = writes
         self._request_timeout_s = request_timeout_s
         self._make_id = make_id
 
     def of(self, service: ChatService) -> Endpoints:
-        """The same operations of another service."""
+        """Return a copy bound to another service."""
         return Endpoints(service, request_timeout_s=self._request_timeout_s, make_id=self._make_id, writes=self._writes)
 
     @operation("GET", "/v1/users")
     async def users(
         self, caller: CallerForIds, consistency: HowRecent, ids: UserIds, username: Username
     ) -> schemas.UserList:
-        """Look up users: several by their ids, for a caller that says who it is, or one by its name, for any.
+        """Look up users by id (authenticated), or one user by name.
 
-        The look-up by name is the only one that asks for no caller's id: a client that has lost its user's id has
-        nothing else to find it by.
+        A lookup by name needs no caller id, so that a client can recover its own.
         """
         query: commands.LookUpUsers | commands.FindUser
         if caller is not None and ids is not None:
@@ -100,7 +90,7 @@ class Endpoints:
 
     @operation("GET", "/v1/users/{user}")
     async def user(self, actor: Caller, user_id: UserId, consistency: HowRecent) -> schemas.User:
-        """Look up one user by its id."""
+        """Look up a user by id."""
         reply = await self._execute(commands.LookUpUsers(actor, (user_id,)), commands.Users, consistency)
         if not reply.items:
             raise problems.no_such_user(str(user_id))
@@ -111,7 +101,7 @@ class Endpoints:
     async def chats(
         self, actor: Caller, page: PageOfList, consistency: HowRecent
     ) -> schemas.ChatList | schemas.ChatPage:
-        """List the chats of which the caller is a member. A page of them tells what is new in each."""
+        """List the caller's chats. Paginated responses include unread counts."""
         if page is None:
             listed = await self._execute(commands.ListChats(actor), commands.Chats, consistency)
             chats = tuple(schemas.ListedChat(**schemas.listed(chat)) for chat in listed.items)
@@ -138,7 +128,7 @@ class Endpoints:
 
     @operation("PUT", "/v1/users/{user}/chat")
     async def open_direct(self, actor: Writer, user_id: UserId, txn_id: HeaderTxnId) -> schemas.DirectChat:
-        """Find the direct chat of the caller and a user; make it if there is none."""
+        """Get or create the direct chat between the caller and a user."""
         self._writes.count(actor)
         command = commands.OpenDirect(actor, txn_id or self._make_id(), user_id)
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
@@ -150,7 +140,7 @@ class Endpoints:
     async def rename(
         self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewName
     ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
-        """Give a chat another name. For owner and moderators."""
+        """Rename a chat. Owner and moderators only."""
         command = commands.Describe(actor, chat, txn_id or self._make_id(), "name", body.name)
         return await self._change_chat(command)
 
@@ -158,7 +148,7 @@ class Endpoints:
     async def set_topic(
         self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewTopic
     ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
-        """Say what a chat is about. For owner and moderators."""
+        """Set a chat's topic. Owner and moderators only."""
         command = commands.Describe(actor, chat, txn_id or self._make_id(), "topic", body.topic)
         return await self._change_chat(command)
 
@@ -166,7 +156,7 @@ class Endpoints:
     async def make_private(
         self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId
     ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
-        """Let only invited users join from now on; present members may leave and rejoin. For owner and moderators."""
+        """Make a chat invitation-only; current members may leave and rejoin. Owner and moderators only."""
         return await self._change_chat(commands.MakePrivate(actor, chat, txn_id or self._make_id()))
 
     @operation(
@@ -185,7 +175,7 @@ class Endpoints:
     async def uninvite(
         self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
     ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
-        """Take back an invitation to a private chat that was not used. For owner and moderators."""
+        """Revoke an unused invitation to a private chat. Owner and moderators only."""
         return await self._manage(actor, chat, txn_id, "uninvite", user_id)
 
     @operation("GET", "/v1/chats/{chat}/members", problems=(problems.NOT_A_MEMBER,))
@@ -218,7 +208,7 @@ class Endpoints:
     async def remove(
         self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
     ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
-        """Remove a member. To come back into a private chat takes a new invitation. For owner and moderators."""
+        """Remove a member, who needs a new invitation to rejoin a private chat. Owner and moderators only."""
         return await self._manage(actor, chat, txn_id, "remove", user_id)
 
     @operation(
@@ -229,7 +219,7 @@ class Endpoints:
     async def give_role(
         self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId, body: schemas.NewRole
     ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
-        """Give a member another role. For the owner, who is an ordinary member after handing the chat over."""
+        """Change a member's role. Owner only; an owner who transfers ownership becomes a regular member."""
         return await self._manage(actor, chat, txn_id, body.role, user_id)
 
     async def _manage(
@@ -259,7 +249,7 @@ class Endpoints:
         before: Before = None,
         around: Around = None,
     ) -> Annotated[bytes, schemas.MessagePage]:
-        """Read the messages after a sequence number, the last ones before it, or those around it, the oldest first."""
+        """Read the messages after, before or around a sequence number, oldest first."""
         if around is not None:
             nearest = commands.ReadAround(actor, chat, around, page.limit)
             return schemas.message_page(await self._execute(nearest, commands.Messages, consistency))
@@ -272,8 +262,8 @@ class Endpoints:
     async def _read_before(
         self, actor: int, chat: int, before: int, limit: int, consistency: Consistency
     ) -> commands.Messages:
-        """Sequence numbers are dense, so the beginning of the page is known. If the chat is shorter, the first reply
-        tells its length, and the page is read again from there."""
+        """Read the page that ends before ``before``. Sequence numbers have no gaps, so its start is known. If the chat
+        is shorter, the first reply gives its length and the read is repeated."""
         end = before - 1
         while True:
             begin = max(end - limit, 0)
@@ -292,9 +282,11 @@ class Endpoints:
     async def send(
         self, actor: Writer, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage
     ) -> Annotated[bytes, schemas.Sent]:
-        """Send a message. Sending it again under the same transaction id has no effect and the same answer."""
+        """Send a message. A retry with the same transaction id has no effect and returns the same response."""
         if (body.kind == "text") != (body.about is None):
-            raise problems.invalid([("about", "goes with the kinds reply, edit and react, and with them alone")])
+            raise problems.invalid(
+                [("about", "is required for the kinds reply, edit and react, and not allowed otherwise")]
+            )
         command: commands.Send | commands.SendAbout = commands.Send(actor, chat, txn_id, body.text)
         if body.about is not None:
             command = commands.SendAbout(actor, chat, txn_id, body.kind, body.about, body.text)
@@ -308,19 +300,20 @@ class Endpoints:
     async def delete(
         self, actor: Writer, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
-        """Take back a message, by its number `seq`. For its author, the owner and moderators.
+        """Delete a message by its sequence number `seq`. Author, owner and moderators only.
 
-        It keeps its place in the chat, but its text is gone, and so are those of its edits."""
+        The message keeps its position, but its text and that of its edits are erased.
+        """
         command = commands.SendAbout(actor, chat, txn_id or self._make_id(), "delete", seq, "")
         return schemas.sent(await self._write(command, commands.Posted))
 
     @operation("POST", "/v1/messages", body_max_bytes=BATCH_MAX_BYTES)
     async def send_many(self, actor: Writer, body: schemas.NewMessages) -> Annotated[bytes, schemas.SentBatch]:
-        """Send many messages, each with its own transaction id and its own outcome; 503 if none of them was done."""
+        """Send a batch of messages, each with its own transaction id and outcome; 503 if none was executed."""
         chats = [int(message.chat_id) for message in body.messages]
         if max(chats) > wire.ID_MAX:
             place = f"messages.{chats.index(max(chats))}.chat_id"
-            raise problems.invalid([(place, "this is longer than any id of a chat")])
+            raise problems.invalid([(place, "this is too large for a chat id")])
         sends = [
             commands.Send(actor, chat, message.txn_id, message.text)
             for chat, message in zip(chats, body.messages, strict=True)
@@ -328,7 +321,7 @@ class Endpoints:
         self._writes.count(actor, len(sends))
         outcomes = await execute_many(self._service, sends, timeout_s=self._request_timeout_s)
         if isinstance(outcomes[0], NotDone) and all(isinstance(outcome, NotDone) for outcome in outcomes):
-            raise outcomes[0]  # an overloaded node spends no time on a hundred refusals
+            raise outcomes[0]  # cheaper under overload than encoding each error
         return schemas.sent_batch(map(_outcome, sends, outcomes))
 
     async def _change(self, command: commands.WriteOnChat) -> commands.Posted | commands.Unchanged:
@@ -348,7 +341,7 @@ class Endpoints:
 
 
 def _outcome(send: commands.Send, outcome: Outcome) -> bytes:
-    """The outcome of one of many sends, as JSON."""
+    """Encode the outcome of one message in a batch as JSON."""
     if isinstance(outcome, Exception):
         return error_mapping.problem_of(outcome).body()
     try:
@@ -358,7 +351,7 @@ def _outcome(send: commands.Send, outcome: Outcome) -> bytes:
 
 
 def expect(command: commands.Command, reply: commands.Reply, expected: type[Expected]) -> Expected:
-    """The reply, if it is of the expected type. Raises ``Problem`` for a rejection."""
+    """Return the reply if it has the expected type. Raises ``Problem`` for a rejection."""
     if isinstance(reply, expected):
         return reply
     other = error_mapping.accepted(command, reply)

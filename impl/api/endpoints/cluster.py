@@ -1,4 +1,4 @@
-"""The operations on the group: its members, changes of them, leadership transfer, snapshots."""
+"""Cluster endpoints: membership, leadership transfer and snapshot download."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from impl.raft.messages import Member
 
 
 class ClusterEndpoints:
-    """The operations, bound to one node."""
+    """The cluster endpoints, bound to a node."""
 
     def __init__(self, service: ClusterService | None, *, request_timeout_s: float) -> None:
         self._cluster = service
@@ -25,17 +25,17 @@ class ClusterEndpoints:
     @property
     def _service(self) -> ClusterService:
         if self._cluster is None:
-            raise Problem(problems.NOT_FOUND, "This server serves a chat service that is no cluster.")
+            raise Problem(problems.NOT_FOUND, "This server is not part of a cluster.")
         return self._cluster
 
     @operation("GET", "/v1/cluster", problems=(problems.NOT_DONE, problems.NOT_FOUND), of_operators=True)
     async def cluster(self) -> schemas.Cluster:
-        """Who belongs to the group, and how far each member is; answered by the leader, through any node."""
+        """Get the members and their replication progress, as seen by the leader. Works through any node."""
         return schemas.cluster(await self._service.cluster(timeout_s=self._request_timeout_s))
 
     @operation("POST", "/v1/cluster/changes", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), of_operators=True)
     async def change_cluster(self, body: schemas.ClusterChange) -> schemas.ClusterChanged:
-        """Make the group these members and voters, if it is still the one that the change starts from."""
+        """Set the members and voters, provided that the current configuration is the expected one."""
         members = tuple(
             Member(member.node_id, _incarnation(member.incarnation), member.peer, member.url)
             for member in sorted(body.members, key=lambda member: member.node_id)
@@ -54,7 +54,7 @@ class ClusterEndpoints:
         "POST", "/v1/cluster/transfer", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), of_operators=True
     )
     async def transfer_leadership(self, body: schemas.LeadershipTransfer) -> schemas.LeadershipTransferred:
-        """Hand leadership over to another voter."""
+        """Transfer leadership to another voter."""
         await self._service.transfer(body.target, timeout_s=CHANGE_TIMEOUT_S)
         return schemas.LeadershipTransferred(target=body.target)
 
@@ -66,19 +66,19 @@ class ClusterEndpoints:
         of_operators=True,
     )
     async def download_snapshot(self, fresh: Fresh) -> Response:
-        """This node's newest snapshot, as `telegraft restore` takes it; with `fresh` one that is taken now."""
+        """Download this node's latest snapshot for `telegraft restore`; with `fresh`, take a new one first."""
         return _Download(self._service, fresh=fresh)
 
 
 def _incarnation(text: str) -> int:
     number = schemas.parse_id(text)
     if number is None:
-        raise problems.invalid([("members.incarnation", f"{text[:64]!r} is no incarnation: take it from /v1/status")])
+        raise problems.invalid([("members.incarnation", f"{text[:64]!r} is not a valid incarnation: see /v1/status")])
     return number
 
 
 class _Download(Response):
-    """A snapshot, piece by piece, as on disk. Its length is sent first, so that the client notices a truncated one."""
+    """Streams a snapshot file. ``Content-Length`` lets the client detect truncation."""
 
     def __init__(self, service: ClusterService, *, fresh: bool) -> None:
         super().__init__(media_type="application/octet-stream")

@@ -1,4 +1,4 @@
-"""The operations on this node alone: its status, its health, its metrics."""
+"""Node endpoints: status, health checks and metrics."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ NO_PLACE = {
     "superseded": "The group knows another data directory as node {status.node_id}, so this one (incarnation "
     "{status.incarnation}) has no say: stop it. The node's log says more.",
 }
-"""Reasons, by membership, why a node that knows a leader does not serve: it cannot answer linearizable reads, and never
-will."""
+"""Membership state -> why the node is not ready. Such a node cannot serve linearizable reads even if it knows a leader.
+"""
 
 NO_USERS = (
     "Others can reach the node, and nobody has to log in to its group, so it serves no users: the node's log says what "
@@ -37,7 +37,7 @@ NO_READS = "The disk of the node is full, and it answers stale reads only: make 
 
 
 class NodeEndpoints:
-    """The operations, bound to one node. Without ``metrics`` there are no counters to ask for."""
+    """The node endpoints. Without ``metrics``, ``/metrics`` returns 404."""
 
     def __init__(self, service: ChatService, metrics: Callable[[], bytes] | None) -> None:
         self._service = service
@@ -45,24 +45,24 @@ class NodeEndpoints:
 
     @operation("GET", "/v1/status", is_public=True)
     async def status(self) -> schemas.Status:
-        """What this node knows of itself and its cluster."""
+        """Get this node's status and its view of the cluster."""
         return schemas.status(self._service.status())
 
     @operation("GET", "/metrics", problems=(problems.NOT_FOUND,), media_type="text/plain", is_public=True)
     async def metrics(self) -> Response:
-        """Counters and gauges of this node, for Prometheus."""
+        """Get this node's metrics in Prometheus format."""
         if self._metrics is None:
-            raise Problem(problems.NOT_FOUND, "This server counts nothing.")
+            raise Problem(problems.NOT_FOUND, "This server has no metrics.")
         return Response(self._metrics(), media_type=METRICS_MEDIA_TYPE)
 
     @operation("GET", "/livez", is_public=True)
     async def livez(self) -> schemas.Health:
-        """The process serves requests."""
+        """Liveness check: succeeds if the process is serving requests."""
         return schemas.Health(status="alive")
 
     @operation("GET", "/readyz", problems=(problems.NOT_READY,), is_public=True)
     async def readyz(self) -> schemas.Health:
-        """The node knows a leader."""
+        """Readiness check: succeeds if the node knows a leader and can serve users."""
         status = self._service.status()
         why = NO_PLACE.get(status.membership, "" if status.leader_id else NO_LEADER)
         if why:

@@ -1,4 +1,4 @@
-"""The operations on the custom state machine: commands, queries, and digests of the last commands at this node."""
+"""Endpoints of the state-machine plug-in: commands, queries and digests of recent commands."""
 
 from __future__ import annotations
 
@@ -21,12 +21,11 @@ OF_THE_PROGRAM = (problems.NO_STATE_MACHINE, problems.REFUSED_BY_STATE_MACHINE)
 
 
 class CustomEndpoints:
-    """The operations, bound to one node."""
+    """The plug-in endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
 
     def __init__(
         self, service: ChatService, *, request_timeout_s: float, make_id: Callable[[], str], writes: Attempts
     ) -> None:
-        """``writes`` are those of the node's users."""
         self._service = service
         self._writes = writes
         self._request_timeout_s = request_timeout_s
@@ -36,7 +35,7 @@ class CustomEndpoints:
     async def custom_command(
         self, actor: AnyCaller, txn_id: HeaderTxnId, body: schemas.NewCommand
     ) -> Annotated[bytes, schemas.StateMachineReply]:
-        """Have the group's own state machine carry out a command, once for each transaction id."""
+        """Execute a command on the custom state machine, at most once per transaction id."""
         text = _text("command", body.command)
         if actor:
             self._writes.count(actor)
@@ -46,12 +45,12 @@ class CustomEndpoints:
     async def custom_query(
         self, actor: AnyCaller, consistency: HowRecent, body: schemas.NewQuery
     ) -> Annotated[bytes, schemas.StateMachineReply]:
-        """Ask the group's own state machine for something that changes nothing."""
+        """Run a read-only query on the custom state machine."""
         return await self._reply(commands.CustomQuery(actor, _text("query", body.query)), consistency)
 
     @operation("GET", "/v1/state-machine/digests", problems=(problems.NOT_DONE,), of_operators=True)
     async def custom_digests(self, page: PageOfList) -> schemas.StateMachineDigests | schemas.StateMachineDigestPage:
-        """Tell what the last commands did at this node: the same as at all others, if the program is deterministic."""
+        """List digests of recent commands on this node. All nodes agree if the program is deterministic."""
         reply = await self._execute(commands.ListCustomDigests(), "stale")
         assert isinstance(reply, commands.CustomDigests)
         shown, following = cut(reply.items, page, lambda item: item.log_index)
@@ -75,8 +74,8 @@ class CustomEndpoints:
 
 
 def _text(field: str, value: Any) -> str:
-    """A value as JSON. Raises ``Problem`` (422)."""
+    """Encode a value as JSON. Raises ``Problem`` (422)."""
     try:
         return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
     except ValueError:
-        raise problems.invalid([(field, "it has a number that JSON does not have, or one that is too long")]) from None
+        raise problems.invalid([(field, "it contains NaN, infinity or a number that is too long")]) from None

@@ -1,4 +1,4 @@
-"""The operations that deliver new messages: server-sent events, a WebSocket, and one answer at a time."""
+"""Subscription endpoints: server-sent events, WebSocket and long polling."""
 
 from __future__ import annotations
 
@@ -28,10 +28,9 @@ from impl.node.service import NotDone
 
 
 class FeedEndpoints:
-    """The operations, for callers in one session or in none (0)."""
+    """The subscription endpoints, bound to a session (0 for none) and to that session's chat ``endpoints``."""
 
     def __init__(self, feed: Feed | None, session_id: int, endpoints: Endpoints) -> None:
-        """``endpoints`` are the other operations, for the same callers."""
         self._feed = feed
         self._session_id = session_id
         self._endpoints = endpoints
@@ -40,14 +39,14 @@ class FeedEndpoints:
     async def events(
         self, actor: Caller, position: PositionOfEvents, only_chat: OnlyChat, people: WithPeople
     ) -> Response:
-        """New messages of the caller's chats, or of one, as server-sent events."""
+        """Stream new messages from one or all of the caller's chats as server-sent events."""
         listener = self._listen(actor, position, only_chat, skips=True, wants_presence=people)
         try:
             first = await self._read(listener)
         except BaseException:
             listener.close()
             raise
-        # without the second header, nginx would wait for more data
+        # X-Accel-Buffering stops nginx from buffering the stream
         headers = {"Content-Type": MEDIA_TYPE, "X-Accel-Buffering": "no"}
         return _Stream(listener, EventStream(listener, first, position).run, 200, headers)
 
@@ -55,7 +54,7 @@ class FeedEndpoints:
     async def socket(
         self, actor: Caller, position: Position, only_chat: OnlyChat, people: WithPeople, key: SocketKey
     ) -> Response:
-        """A WebSocket, on which the caller sends messages, and gets new ones."""
+        """Open a WebSocket for sending and receiving messages."""
         listener = self._listen(actor, position, only_chat, skips=False, wants_presence=people)
         if position == ID_MAX:  # the stream begins now, not with the first frame
             await self._read(listener)
@@ -66,7 +65,7 @@ class FeedEndpoints:
     async def sync(
         self, actor: Caller, position: Position, wait_s: Wait, only_chat: OnlyChat
     ) -> Annotated[bytes, schemas.News]:
-        """The messages after a position in the caller's chats, or in one. If there are none, it waits for some."""
+        """Long-poll for messages after a position, in one or all of the caller's chats."""
         listener = self._listen(actor, position, only_chat, skips=False)
         try:
             events = await self._read(listener)
@@ -82,7 +81,7 @@ class FeedEndpoints:
 
     @operation("PUT", "/v1/chats/{chat}/typing", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
     async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
-        """Say that the caller is writing a message to the chat. It counts for some seconds, and is not stored."""
+        """Report that the caller is typing. The indicator expires after a few seconds and is not stored."""
         feed = self._get_feed()
         await self._endpoints.members(actor, chat, commands.Page(0, 1), "linearizable")  # refuses non-members
         feed.presence.types(chat, actor)
@@ -90,7 +89,7 @@ class FeedEndpoints:
 
     def _get_feed(self) -> Feed:
         if self._feed is None:
-            raise Problem(problems.NOT_FOUND, "This server serves a chat service without a feed.")
+            raise Problem(problems.NOT_FOUND, "This server does not support subscriptions.")
         return self._feed
 
     def _listen(
@@ -115,7 +114,7 @@ class FeedEndpoints:
 
 
 class _Stream(Response):
-    """The head of an answer. The application hands the rest over to a function, which also closes the listener."""
+    """Sends the response head, then hands the connection to ``run``, which must close the subscriber."""
 
     def __init__(self, listener: Listener, run: Run, status: int, headers: Mapping[str, str]) -> None:
         super().__init__(status_code=status, headers=headers)

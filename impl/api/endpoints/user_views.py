@@ -1,7 +1,6 @@
-"""The operations on the caller's own view: read markers, roles, mentions, its profile, search.
+"""Endpoints for per-user views: read markers, roles, mentions, profile and search.
 
-A read marker never goes back, so a repeated or late request does no harm: none of these operations has a transaction
-id.
+None takes a transaction id. A read marker never moves backward, so repeated or delayed requests are harmless.
 """
 
 from __future__ import annotations
@@ -21,17 +20,16 @@ from impl.node.service import Consistency
 
 
 class PersonalEndpoints:
-    """The operations, bound to one chat service."""
+    """The per-user endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
 
     def __init__(self, service: ChatService, *, request_timeout_s: float, writes: Attempts) -> None:
-        """``writes`` are those of the node's users."""
         self._service = service
         self._writes = writes
         self._request_timeout_s = request_timeout_s
 
     @operation("PUT", "/v1/chats/{chat}/marker", problems=(problems.NOT_A_MEMBER, problems.NO_SUCH_MESSAGE))
     async def move_marker(self, actor: Writer, chat: ChatId, body: schemas.NewMarker) -> schemas.Marker:
-        """Say that the caller has read a chat up to a message. The marker never goes back."""
+        """Mark a chat as read up to a message. The marker never moves backward."""
         self._writes.count(actor)
         reply = await self._execute(commands.MoveMarker(actor, chat, body.read))
         assert isinstance(reply, commands.MarkerMoved)
@@ -39,12 +37,12 @@ class PersonalEndpoints:
 
     @operation("GET", "/v1/chats/{chat}", problems=(problems.NOT_A_MEMBER,))
     async def chat(self, actor: Caller, chat: ChatId, consistency: HowRecent) -> schemas.OwnChat:
-        """Say what a page of the caller's chats says of one of them."""
-        await self._execute(commands.ListRoles(actor, chat), consistency)  # refused for a chat that is not the caller's
+        """Get one of the caller's chats, with unread counts."""
+        await self._execute(commands.ListRoles(actor, chat), consistency)  # rejects non-members
         reply = await self._execute(commands.ListOwnChats(actor, commands.Page(chat - 1, 1)), consistency)
         assert isinstance(reply, commands.OwnChats)
         found = next((item for item in reply.items if item.chat_id == chat), None)
-        if found is None:  # it was the caller's a moment ago
+        if found is None:  # membership ended between the two reads
             raise problems.unknown_chat(str(chat))
         return schemas.own_chat(found)
 
@@ -52,7 +50,7 @@ class PersonalEndpoints:
     async def roles(
         self, actor: Caller, chat: ChatId, page: PageOfList, consistency: HowRecent
     ) -> schemas.Roles | schemas.RolePage:
-        """Say who owns a chat, and who are its moderators, or a page of them."""
+        """Get a chat's owner and moderators."""
         reply = await self._execute(commands.ListRoles(actor, chat, one_more(page)), consistency)
         assert isinstance(reply, commands.Roles)
         owner = str(reply.owner) if reply.owner else None
@@ -64,7 +62,7 @@ class PersonalEndpoints:
 
     @operation("PUT", "/v1/users/me/profile")
     async def set_profile(self, actor: Writer, body: schemas.NewProfile) -> schemas.Done:
-        """Say who the caller is: what it wants to be called, and a line about itself."""
+        """Set the caller's display name and description."""
         self._writes.count(actor)
         await self._execute(commands.SetProfile(actor, body.name, body.about))
         return schemas.Done()
@@ -73,19 +71,19 @@ class PersonalEndpoints:
     async def mentions(
         self, actor: Caller, page: NewestFirst, consistency: HowRecent
     ) -> Annotated[bytes, schemas.FoundPage]:
-        """List the messages of others that mention the caller, in chats of which the caller is a member."""
+        """List other users' messages that mention the caller, in the caller's chats."""
         reply = await self._execute(commands.ListMentions(actor, *page), consistency)
         assert isinstance(reply, commands.FoundMessages)
         return schemas.found_page(reply)
 
     @operation("GET", "/v1/search", problems=(problems.NOT_DONE,))
     async def search(self, actor: Caller, words: Words, page: NewestFirst) -> Annotated[bytes, schemas.FoundPage]:
-        """Find texts and replies in the caller's chats by their words: those that have all of them, as last edited."""
+        """Search the caller's chats for texts and replies whose latest version contains all the given words."""
         await self._execute(commands.MaySearch(actor))
         question = Question(actor, words, *page)
         return schemas.found_page(await search(self._service, question, timeout_s=self._request_timeout_s))
 
     async def _execute(self, command: commands.Command, consistency: Consistency = "linearizable") -> commands.Reply:
-        """The reply. Raises ``Problem`` for a rejection."""
+        """Execute a command and return the reply. Raises ``Problem`` for a rejection."""
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
         return error_mapping.accepted(command, reply)

@@ -1,4 +1,8 @@
-"""The types of fields that several bodies have, and what all models of bodies have in common."""
+"""Shared field types and the base class of body models.
+
+Ids are 64-bit integers, sent as decimal strings because JavaScript numbers are exact only up to 2^53. Validation is
+strict: unknown fields are rejected so that typos are not ignored, and types are not coerced (``false`` is not node 0).
+"""
 
 from __future__ import annotations
 
@@ -18,11 +22,11 @@ AsOf = Annotated[
     int,
     Field(
         ge=0,
-        description="The sequence number of the chat (or the size of the directory) at which it was decided. A caller "
-        "that may not read the chat gets that of its own leave, or 0.",
+        description="The chat's sequence number (or the directory's size) when the request was decided. A "
+        "caller without read access gets the sequence number at which it left, or 0.",
     ),
 ]
-Seq = Annotated[int, Field(ge=1, le=ID_MAX, description="The place in the chat's log: 1, 2, 3 ... without gaps.")]
+Seq = Annotated[int, Field(ge=1, le=ID_MAX, description="The position in the chat's log: 1, 2, 3 ... without gaps.")]
 
 Address = Annotated[str, Field(max_length=ADDRESS_MAX_CHARACTERS, pattern=ADDRESS_PATTERN)]
 NextId = Annotated[Id | None, Field(description="Send it as `after` to get the following page; null on the last page.")]
@@ -31,7 +35,7 @@ _ID = re.compile(ID_PATTERN)
 
 
 def parse_id(text: str) -> int | None:
-    """A 64-bit id from its one decimal form; None for any other text."""
+    """Parse a 64-bit id in canonical decimal form, or return None."""
     if _ID.fullmatch(text) is None:
         return None
     number = int(text)
@@ -39,4 +43,4 @@ def parse_id(text: str) -> int | None:
 
 
 class Body(BaseModel):
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True, defer_build=True)  # a node starts without them
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True, defer_build=True)  # deferred for fast startup

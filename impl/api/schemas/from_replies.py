@@ -1,9 +1,6 @@
-"""Makes the bodies of answers from the replies of the chat and from the state of the node.
+"""Builds response bodies from chat replies and node state.
 
-Theory of operation
--------------------
-Frequent answers are written as bytes: all other requests wait while one is built, and models take several times as
-long.
+Frequent responses are encoded directly as bytes, because models take several times as long and block other requests.
 """
 
 from __future__ import annotations
@@ -21,27 +18,27 @@ from impl.chat.snowflake import unix_ms
 from impl.node.service import ClusterView, NodeStatus
 
 MESSAGES_KEPT = 1024
-"""Messages whose JSON is cached: all members of a chat read the same newest messages. With 4,000 characters each, these
-take 32 MiB."""
+"""Size of the cache of encoded messages, since members read the same recent ones. At 4,000 characters each it takes 32
+MiB."""
 
 PAGES_KEPT = 256
-"""Pages whose JSON is cached. The state machine answers all who read a page with the same tuple of messages, so its
-identity is enough to find the JSON."""
+"""Size of the cache of encoded pages. The state machine returns the same tuple to all readers of a page, so the tuple's
+identity is the key."""
 
 PAGE_KEPT_BYTES = 64 * 1024
-"""The size up to which a page is cached: all of them take 16 MiB at most."""
+"""The largest page to cache, which limits the cache to 16 MiB."""
 
 SECONDS_KEPT = 1024
-"""Seconds whose text is cached: the messages of one page fall into a few seconds."""
+"""Size of the cache of formatted timestamps. The messages on a page often share a few seconds."""
 
 _json = msgspec.json.Encoder().encode
 
 _pages: dict[int, tuple[commands.Messages, bytes]] = {}
-"""By the identity of the messages, which are kept beside their JSON: no other tuple can have it meanwhile."""
+"""Keyed by ``id()`` of the message tuple. The entry keeps the tuple alive, so its id cannot be reused."""
 
 
 def listed(chat: commands.ChatSummary | commands.OwnChat) -> dict[str, Any]:
-    """The fields of ``ListedChat``."""
+    """Return the fields of a ``ListedChat``."""
     other = str(chat.user_id) if chat.user_id else None
     return {
         "chat_id": str(chat.chat_id),
@@ -57,22 +54,22 @@ def own_chat(chat: commands.OwnChat) -> OwnChat:
 
 
 def sent(reply: commands.Posted) -> bytes:
-    """``Sent`` as JSON."""
+    """Encode a ``Sent`` body."""
     return b'{"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
 
 
 def sent_batch(outcomes: Iterable[bytes]) -> bytes:
-    """``SentBatch`` as JSON, out of its outcomes as ``sent_of_batch`` and problems write them."""
+    """Encode a ``SentBatch`` body from already encoded outcomes."""
     return b'{"outcomes":[%b]}' % b",".join(outcomes)
 
 
 def sent_of_batch(reply: commands.Posted) -> bytes:
-    """``SentOfBatch`` as JSON."""
+    """Encode a ``SentOfBatch`` item."""
     return b'{"status":201,"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
 
 
 def message_page(reply: commands.Messages) -> bytes:
-    """``MessagePage`` as JSON."""
+    """Encode a ``MessagePage`` body."""
     known = _pages.get(id(reply.items))
     if known is not None and known[0].items is reply.items and known[0].as_of == reply.as_of:
         return known[1]
@@ -88,17 +85,17 @@ def message_page(reply: commands.Messages) -> bytes:
 
 
 def event(chat_id: int, message: commands.Message) -> bytes:
-    """``Event`` as JSON."""
+    """Encode an ``Event``."""
     return b'{"chat_id":"%d",%b' % (chat_id, _message_item(message)[1:])
 
 
 def news(events: Iterable[bytes], position: int, more: bool) -> bytes:
-    """``News`` as JSON, out of its events."""
+    """Encode a ``News`` body from already encoded events."""
     return b'{"items":[%b],"position":"%d","more":%b}' % (b",".join(events), position, _json(more))
 
 
 def found_page(reply: commands.FoundMessages) -> bytes:
-    """``FoundPage`` as JSON."""
+    """Encode a ``FoundPage`` body."""
     items = b",".join([event(found.chat_id, found.message) for found in reply.items])
     following = b'"%d"' % reply.next if reply.next else b"null"
     return b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, following)
@@ -106,7 +103,7 @@ def found_page(reply: commands.FoundMessages) -> bytes:
 
 @lru_cache(MESSAGES_KEPT)
 def _message_item(message: commands.Message) -> bytes:
-    """``MessageItem`` as JSON."""
+    """Encode a ``MessageItem``."""
     text, about = message.text, b""
     if message.kind in commands.ABOUT:
         number, _, text = text.partition(" ")
@@ -124,7 +121,7 @@ def _message_item(message: commands.Message) -> bytes:
 
 
 def sent_at(message_id: int) -> str:
-    """The time inside a Snowflake id as RFC 3339, UTC, in milliseconds."""
+    """Format the timestamp in a Snowflake id as RFC 3339, in UTC with milliseconds."""
     second, millisecond = divmod(unix_ms(message_id), 1000)
     return f"{_second(second)}.{millisecond:03}Z"
 

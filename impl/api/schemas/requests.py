@@ -1,4 +1,4 @@
-"""Models of the bodies of requests."""
+"""Models of request bodies."""
 
 from __future__ import annotations
 
@@ -39,39 +39,41 @@ class NewUser(Body):
 class NewSession(Body):
     username: str = Field(max_length=USERNAME_MAX_CHARACTERS)
     password: AnyPassword
-    label: str = Field("", max_length=LABEL_MAX_CHARACTERS, description="What the user may know the session by.")
+    label: str = Field("", max_length=LABEL_MAX_CHARACTERS, description="A label for the session.")
 
 
 class NewToken(Body):
-    """For a program that acts for the caller."""
+    """An API token for a program that acts on the caller's behalf."""
 
-    label: str = Field(min_length=1, max_length=LABEL_MAX_CHARACTERS, description="What the user may know it by.")
-    scope: Literal["read", "write"] = Field("read", description="What it allows in chats; `write` reads, too.")
-    chat_id: Id | None = Field(None, description="The only chat in which it counts; by default, all of the caller.")
-    lasts_s: int | None = Field(None, ge=1, le=TOKEN_LASTS_MAX_S, description="After which it ends; by default, never.")
+    label: str = Field(min_length=1, max_length=LABEL_MAX_CHARACTERS, description="A label for the token.")
+    scope: Literal["read", "write"] = Field("read", description="The access to chats; `write` includes `read`.")
+    chat_id: Id | None = Field(None, description="Restricts the token to one chat; by default, all chats.")
+    lasts_s: int | None = Field(
+        None, ge=1, le=TOKEN_LASTS_MAX_S, description="Lifetime in seconds; default: unlimited."
+    )
 
 
 class NewPassword(Body):
-    """All other sessions of the user end."""
+    """A password change. It ends the user's other sessions."""
 
     old: AnyPassword = Field("", description="Empty if the user has none yet.")
     new: Password
 
 
 class AnotherPassword(Body):
-    """All sessions of the user end."""
+    """A password reset. It ends all of the user's sessions."""
 
     new: Password
 
 
 class ClosedAccount(Body):
-    """Everything that is kept of the user goes, for good. Its messages stay."""
+    """Confirms closing an account. Its data is permanently deleted, except for its messages."""
 
-    password: AnyPassword = Field("", description="The caller's own, once more. Empty if the user has none.")
+    password: AnyPassword = Field("", description="The caller's password; empty if none is set.")
 
 
 class Claim(Body):
-    claim: str = Field(max_length=200, description="What the node that founded the group has written down.")
+    claim: str = Field(max_length=200, description="The contents of the bootstrapping node's claim file.")
 
 
 class NewChat(Body):
@@ -89,7 +91,7 @@ class NewTopic(Body):
 
 class NewRole(Body):
     role: Literal["moderator", "member", "owner"] = Field(
-        description="There is one owner: the last hands the chat over."
+        description="A chat has one owner, so `owner` transfers ownership."
     )
 
 
@@ -106,19 +108,19 @@ class MessageOfBatch(Body):
 
 
 class NewMessages(Body):
-    """Messages to any chats of the caller; those to one chat keep their order."""
+    """Messages for any of the caller's chats. Order is preserved within each chat."""
 
     messages: tuple[MessageOfBatch, ...] = Field(min_length=1, max_length=BATCH_MAX_MESSAGES)
 
 
 class NewProfile(Body):
-    """Texts without a meaning to the service: a client shows them as they are."""
+    """Free-form profile text, which the service does not interpret."""
 
     name: str = Field(
         "",
         max_length=NAME_MAX_CHARACTERS,
         pattern=LINE_PATTERN,
-        description="To be shown beside the username. It need not be unique.",
+        description="The display name, which need not be unique.",
     )
     about: str = Field("", max_length=ABOUT_MAX_CHARACTERS, pattern=LINE_PATTERN)
 
@@ -128,33 +130,31 @@ class NewMarker(Body):
 
 
 class NewCommand(Body):
-    command: Any = Field(description="What the program takes: any JSON.")
+    command: Any = Field(description="Any JSON value; passed to the state machine.")
 
 
 class NewQuery(Body):
-    query: Any = Field(description="What the program takes: any JSON.")
+    query: Any = Field(description="Any JSON value; passed to the state machine.")
 
 
 class Credits(Body):
-    credits: int = Field(ge=1, le=CREDITS_MAX, description="How many more messages the client takes.")
+    credits: int = Field(ge=1, le=CREDITS_MAX, description="The number of additional messages to deliver.")
 
 
 class MemberBody(Body):
-    """One member of the group as it is to be."""
+    """One member of the requested configuration."""
 
     node_id: int = Field(ge=1, le=MAX_NODE_ID)
-    incarnation: Id = Field(description="Of the node's data directory, as its /v1/status says.")
+    incarnation: Id = Field(description="The data directory's id, from the node's /v1/status.")
     peer: Address = Field("", description="host:port at which other nodes reach it.")
-    url: Address = Field("", description="Where clients reach it.")
+    url: Address = Field("", description="The URL for clients.")
 
 
 class ClusterChange(Body):
-    """The whole group as it is to be: members that are not listed leave; members that are no voters are learners."""
+    """The complete requested configuration. Unlisted members are removed, and non-voters are learners."""
 
-    expected_index: int = Field(
-        ge=0, le=ID_MAX, description="The `configuration_index` of the group that this changes."
-    )
-    expected_term: int = Field(ge=0, le=ID_MAX, description="The `configuration_term` of the group that this changes.")
+    expected_index: int = Field(ge=0, le=ID_MAX, description="The cluster's current `configuration_index`.")
+    expected_term: int = Field(ge=0, le=ID_MAX, description="The cluster's current `configuration_term`.")
     members: tuple[MemberBody, ...] = Field(min_length=1, max_length=MEMBERS_MAX)
     voters: tuple[Annotated[int, Field(ge=1, le=MAX_NODE_ID)], ...] = Field(min_length=1, max_length=MEMBERS_MAX)
     force: bool = Field(
@@ -163,4 +163,4 @@ class ClusterChange(Body):
 
 
 class LeadershipTransfer(Body):
-    target: int = Field(ge=0, le=MAX_NODE_ID, description="The node id of a voter; 0: the one that is furthest.")
+    target: int = Field(ge=0, le=MAX_NODE_ID, description="A voter's node id; 0 picks the most up-to-date one.")

@@ -1,4 +1,4 @@
-"""Models of the bodies of answers."""
+"""Models of response bodies."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ class SessionItem(Body):
     session_id: Id
     label: str
     is_this: bool = Field(description="Whether the request was made in this session.")
-    idle_s: int = Field(description="Since its last use that was noted. Uses are noted once an hour.")
-    scope: Literal["all", "read", "write"] = Field(description="`all`, except for the token of a program.")
-    chat_id: Id | None = Field(description="The only chat in which a program's token counts; null: it counts in all.")
-    ends_in_s: int | None = Field(description="When a program's token ends; null: when nobody uses it, or ends it.")
+    idle_s: int = Field(description="Seconds since the last recorded use. Use is recorded once an hour.")
+    scope: Literal["all", "read", "write"] = Field(description="`all`, except for API tokens.")
+    chat_id: Id | None = Field(description="The chat to which an API token is restricted; null if unrestricted.")
+    ends_in_s: int | None = Field(description="Seconds until an API token expires; null if it has no fixed lifetime.")
 
 
 class SessionList(Body):
@@ -36,13 +36,13 @@ class SessionPage(SessionList):
 
 
 class StateMachineReply(Body):
-    reply: Any = Field(description="What the program has answered: any JSON.")
+    reply: Any = Field(description="The state machine's reply: any JSON value.")
 
 
 class CommandDigest(Body):
-    index: int = Field(ge=1, description="Of the entry of the log.")
-    digest: str = Field(description="Of all that the command changed, and of its reply.")
-    command: str = Field(description="Its beginning.")
+    index: int = Field(ge=1, description="The index of the log entry.")
+    digest: str = Field(description="A digest of the command's changes and reply.")
+    command: str = Field(description="The start of the command.")
 
 
 class StateMachineDigests(Body):
@@ -54,14 +54,14 @@ class StateMachineDigestPage(StateMachineDigests):
 
 
 class Done(Body):
-    """It is as was asked, whether that changed anything or not."""
+    """The request succeeded, whether or not it changed anything."""
 
 
 class UserItem(Body):
     user_id: Id
     username: str
-    name: str = Field(default="", description="What the user wants to be called; empty: it does not say.")
-    about: str = Field(default="", description="What the user says of itself.")
+    name: str = Field(default="", description="The display name; empty if not set.")
+    about: str = Field(default="", description="The user's self-description.")
 
 
 class User(UserItem):
@@ -69,7 +69,7 @@ class User(UserItem):
 
 
 class UserList(Body):
-    """The users that were found. An id or a name that no user has is left out."""
+    """The matching users. Unknown ids and names are omitted."""
 
     items: tuple[UserItem, ...]
     as_of: AsOf
@@ -82,17 +82,15 @@ class Chat(Body):
 
 
 class ListedChat(Chat):
-    topic: str = Field(
-        "", exclude_if=lambda topic: not topic, description="What the chat is about, if somebody has said it."
-    )
+    topic: str = Field("", exclude_if=lambda topic: not topic, description="The chat's topic, if set.")
     user_id: Id | None = Field(
-        None, exclude_if=lambda user_id: user_id is None, description="Only of a direct chat: the other user."
+        None, exclude_if=lambda user_id: user_id is None, description="The other user, in a direct chat."
     )
 
 
 class DirectChat(Body):
     chat_id: Id
-    created: bool = Field(description="Whether it is new.")
+    created: bool = Field(description="Whether this request created the chat.")
     as_of: AsOf
 
 
@@ -103,20 +101,20 @@ class OwnChat(ListedChat):
     unread: int = Field(
         ge=0,
         le=COUNTED,
-        description=f"Texts and replies of others after it, among the last {COUNTED} messages of the chat.",
+        description=f"Unread texts and replies by others, among the chat's last {COUNTED} messages.",
     )
     mentions: int = Field(
-        ge=0, le=COUNTED, description=f"Those after it that mention the caller, however old; {COUNTED}: or more."
+        ge=0, le=COUNTED, description=f"Unread mentions of the caller, of any age; capped at {COUNTED}."
     )
 
 
 class Marker(Body):
-    read: Seq = Field(description="Where the marker is now: it may have been further before.")
+    read: Seq = Field(description="The marker's position, which may be beyond the requested one.")
     as_of: AsOf
 
 
 class Roles(Body):
-    owner: Id | None = Field(description="The owner; null in a chat of two people.")
+    owner: Id | None = Field(description="The owner; null in a direct chat.")
     moderators: tuple[Id, ...]
     as_of: AsOf
 
@@ -126,7 +124,7 @@ class RolePage(Roles):
 
 
 class MembershipChanged(Body):
-    """Something is so that was not so before: a message of the chat says it."""
+    """The chat changed, and a message in it records the change."""
 
     chat_id: Id
     changed: Literal[True] = True
@@ -136,7 +134,7 @@ class MembershipChanged(Body):
 
 
 class MembershipUnchanged(Body):
-    """The wish was already true."""
+    """The chat was already in the requested state."""
 
     changed: Literal[False] = False
     as_of: AsOf
@@ -158,8 +156,8 @@ class MessageItem(Body):
     kind: MessageKind
     author: Id
     txn_id: str
-    text: str = Field(description="With `direct`, and `invite` to `owner`: the id of the user to whom it is done.")
-    about: Seq | None = Field(None, description="Only with the last four kinds: the message that this one is about.")
+    text: str = Field(description="For `direct`, and the kinds from `invite` to `owner`: the affected user's id.")
+    about: Seq | None = Field(None, description="The message that this one refers to (last four kinds only).")
     sent_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
 
 
@@ -175,18 +173,18 @@ class Event(MessageItem):
 
 class News(Body):
     items: tuple[Event, ...]
-    position: Id = Field(description="Send it as `since` to get what follows; it is good at every node.")
-    more: bool = Field(description="Whether there is more already.")
+    position: Id = Field(description="Send it as `since` to continue; valid on every node.")
+    more: bool = Field(description="Whether more messages are available now.")
 
 
 class FoundPage(Body):
-    """Messages out of several chats, the newest first."""
+    """Messages from several chats, newest first."""
 
     items: tuple[Event, ...]
     as_of: AsOf
     next: Id | None = Field(
-        description="Send it as `before` to go on; null at the end. A page may have fewer messages than there are, or "
-        "none, and be followed by others."
+        description="Send it as `before` to get the next page; null at the end. A short or empty page may "
+        "still be followed by others."
     )
 
 
@@ -211,15 +209,15 @@ class ChatPage(Body):
 
 
 class Status(Body):
-    """What one node knows of itself and its cluster, at one instant."""
+    """A node's current status and view of the cluster."""
 
     cluster: str
     node_id: int
     run_id: str = Field(description="Changes at every start of the process.")
-    incarnation: Id = Field(description="Of the data directory: each that was ever formatted has its own.")
+    incarnation: Id = Field(description="The unique id that the data directory got when it was formatted.")
     membership: Literal["voter", "learner", "waiting", "removed", "superseded"] = Field(
-        description="What this node is in the group; `waiting`: to be added for the first time; `superseded`: the "
-        "group knows another data directory as this node."
+        description="The node's membership state. `waiting`: not yet added. `superseded`: the cluster knows "
+        "another data directory under this node id."
     )
     role: str
     term: int
@@ -228,28 +226,26 @@ class Status(Body):
     commit_index: int
     applied_index: int
     last_index: int
-    configuration_index: int = Field(description="Of the log entry that made the group as it is; 0: as founded.")
+    configuration_index: int = Field(description="The log index of the current configuration; 0 for the initial one.")
     peer: str = Field(description="The address at which other nodes reach this one.")
     url: str = Field(description="The address at which clients reach this one.")
     peers: dict[int, str] = Field(description="Node id to HTTP address, this node included.")
-    refuses_reads: str = Field(
-        "", description="Why this node answers stale reads only (`disk-full`); empty: it answers all."
-    )
+    refuses_reads: str = Field("", description="Why the node serves only stale reads (`disk-full`); otherwise empty.")
     needs_sessions: bool = Field(
-        False, description="Whether one has to log in; else the header `Telegraft-User` is believed."
+        False, description="Whether login is required. If not, the `Telegraft-User` header is trusted."
     )
     refuses_users: str = Field(
         "",
-        description="Why this node serves no users (`reachable`: others can reach it, and nobody has to log in to its "
-        "group); empty: it does.",
+        description="Why the node rejects user requests (`reachable`: it is reachable from other machines, "
+        "and the cluster requires no login); otherwise empty.",
     )
     certificate_days: int | None = Field(
-        None, description="Until the first certificate of this node expires; null: it has none."
+        None, description="Days until the node's earliest certificate expiry; null without certificates."
     )
     write_ms: float | None = Field(
         None,
-        description="What the latest measured write has taken at this node, from its arrival until it was applied; "
-        "null: this node does not lead, or has measured none for 10 s.",
+        description="The latency of the last sampled write, from arrival until applied; null if the node is "
+        "not the leader or has no sample from the last 10 s.",
     )
 
 
@@ -261,19 +257,19 @@ class MemberState(Body):
     peer: str
     url: str
     role: Literal["voter", "learner", "joining", "leaving"]
-    match_index: int = Field(description="Of the last log entry that it is known to hold, durable; 0: unknown.")
-    behind: int = Field(description="Entries of the leader's log that it is not known to hold.")
+    match_index: int = Field(description="The last log index known to be durable on the member; 0 if unknown.")
+    behind: int = Field(description="The replication lag in log entries.")
 
 
 class Cluster(Body):
-    """The group at one instant, as the leader sees it."""
+    """The cluster's current state, as seen by the leader."""
 
     cluster: str
-    configuration_index: int = Field(description="Of the log entry that made the group as it is; 0: as founded.")
+    configuration_index: int = Field(description="The log index of the current configuration; 0 for the initial one.")
     configuration_term: int = Field(
-        description="Of the same entry; 0: so old that the leader knows no more than that it is committed."
+        description="The term of that entry; 0 if it is committed and too old for the leader to know its term."
     )
-    changing: bool = Field(description="A change of the group is under way: wait until it is done.")
+    changing: bool = Field(description="Whether a membership change is in progress.")
     leader_id: int
     term: int
     commit_index: int
@@ -282,11 +278,11 @@ class Cluster(Body):
 
 
 class ClusterChanged(Body):
-    configuration_index: int = Field(description="Of the log entry that made the group as it is now; committed.")
+    configuration_index: int = Field(description="The log index of the new, committed configuration.")
 
 
 class LeadershipTransferred(Body):
-    """Another election has begun; `GET /v1/status` says who leads."""
+    """An election has started; `GET /v1/status` reports the new leader."""
 
     target: int
 
@@ -301,7 +297,7 @@ class FieldError(BaseModel):
 
 
 class ProblemDetails(BaseModel):
-    """RFC 9457. `type` never changes once published; `reason` and `as_of` together are the state machine's refusal."""
+    """An error (RFC 9457). `type` never changes; `reason` and `as_of` describe a state-machine rejection."""
 
     type: str
     title: str
@@ -313,6 +309,6 @@ class ProblemDetails(BaseModel):
 
 
 class SentBatch(Body):
-    """One outcome for each message, in the order of the request: ``status`` is that of a request for it alone."""
+    """One outcome per message, in request order. `status` is what the message would have received on its own."""
 
     outcomes: tuple[SentOfBatch | ProblemDetails, ...]

@@ -42,8 +42,8 @@ async def test_requests_become_commands_as_json():
     [
         (COMMANDS, b"{}", 422, "command: missing"),
         (COMMANDS, b'{"command": 1, "value": 2}', 422, "no such field"),
-        (COMMANDS, b'{"command": 1e999}', 422, "a number that JSON does not have"),
-        (COMMANDS, b'{"command": NaN}', 422, "a number that JSON does not have"),
+        (COMMANDS, b'{"command": 1e999}', 422, "NaN, infinity or a number that is too long"),
+        (COMMANDS, b'{"command": NaN}', 422, "NaN, infinity or a number that is too long"),
         (COMMANDS, b'{"command": "\\ud800"}', 422, "surrogate"),
         (COMMANDS, b'{"command": %b}' % (b"[" * 9000 + b"]" * 9000), 400, "recursion"),
         (COMMANDS, b'{"command": "%b"}' % (b"x" * 70_000), 413, "65,536"),

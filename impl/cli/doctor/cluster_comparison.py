@@ -1,8 +1,7 @@
-"""``telegraft doctor --cluster``: checks that all nodes do the same with the commands of a custom state machine.
+"""``telegraft doctor --cluster``: checks that a state-machine plug-in behaves the same on all nodes.
 
-Each node keeps a digest of what the last commands changed and replied. Here they are compared entry by entry. The first
-entry at which two nodes differ names the command that is not deterministic. Later entries may differ only because the
-state already does.
+Each node keeps digests of the changes and replies of recent commands. The first entry whose digests differ identifies
+the nondeterministic command; later differences may only be consequences.
 """
 
 from __future__ import annotations
@@ -15,22 +14,22 @@ from impl.client.operator import NodeApi, OperatorError
 from impl.runtime.output import ERROR, answer
 
 WHAT_TO_DO = (
-    "The program is not deterministic: docs/your_own_state_machine.md tells what to use in place of clocks and random "
-    "numbers. Mend it, and restore the group from a backup of one node"
+    "The program is not deterministic: see docs/your_own_state_machine.md for alternatives to clocks and random "
+    "numbers. Fix it, and restore the cluster from a backup of one node"
 )
 
 
 class Comparison(NamedTuple):
     """The result of a comparison."""
 
-    compared: int  # entries that at least two nodes know
-    entry: int = 0  # the index of the first at which nodes differ; 0: there is none
+    compared: int  # entries known to at least two nodes
+    entry: int = 0  # index of the first differing entry, or 0
     command: str = ""
-    nodes: tuple[tuple[int, ...], ...] = ()  # in groups that did the same
+    nodes: tuple[tuple[int, ...], ...] = ()  # node ids, grouped by digest
 
 
 def compare(digests: Mapping[int, Mapping[int, tuple[str, str]]]) -> Comparison:
-    """``digests``: by node and entry, the digest and the command."""
+    """Find the first differing entry in a mapping of node -> log index -> (digest, command)."""
     entries: dict[int, dict[int, tuple[str, str]]] = {}
     for node, known in digests.items():
         for index, one in known.items():
@@ -46,7 +45,7 @@ def compare(digests: Mapping[int, Mapping[int, tuple[str, str]]]) -> Comparison:
 
 
 async def ask(api: NodeApi) -> Comparison:
-    """Compare the nodes of a group, and report those that cannot be asked. Raises ``OperatorError``."""
+    """Fetch and compare the nodes' digests, reporting nodes that fail to respond. Raises ``OperatorError``."""
     digests = {}
     for member in (await api.group())["members"]:
         try:
@@ -59,7 +58,7 @@ async def ask(api: NodeApi) -> Comparison:
 
 
 def tell(found: Comparison, *, as_json: bool) -> int:
-    """Print the result. Returns the exit status: 0 no difference, 1 nodes differ, 2 there was nothing to compare."""
+    """Print the result and return the exit status: 0 if nodes agree, 1 if they differ, 2 if nothing was compared."""
     status = 1 if found.entry else 0 if found.compared else 2
     if as_json:
         return answer(json.dumps(found._asdict()), status)
@@ -71,6 +70,6 @@ def tell(found: Comparison, *, as_json: bool) -> int:
 
 
 def difference(found: Comparison) -> str:
-    """The difference in words; empty if there is none."""
+    """Describe the difference, or return an empty string."""
     sides = " and ".join(f"node{'s' * (len(nodes) > 1)} {', '.join(map(str, nodes))}" for nodes in found.nodes)
     return f"At log entry {found.entry} {sides} differ. The command: {found.command}" if found.entry else ""

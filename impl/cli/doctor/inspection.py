@@ -1,14 +1,10 @@
-"""The examination of the data directory of a stopped node: its content, and whether it is damaged.
+"""Inspects a stopped node's data directory for corruption.
 
-Theory of operation
--------------------
-The directory is read as a start would read it, by the same code, but nothing is changed: no torn tail is cut and no
-draft removed; only its lock is held meanwhile, unless the file system is read-only, or too full to make it. One
-segment, and one block of a snapshot, is in memory at a time; entries are looked at and dropped. For a damaged log the
-report covers the part before the damage.
+It uses the startup recovery code but repairs nothing: torn tails and temporary files stay. It holds the directory lock
+unless the file system is read-only or full. Only one log segment and one snapshot block are in memory at a time. For a
+corrupt log, the report covers the part before the corruption.
 
-The database of the chat state is read with its journal, unless the file system or the rights of this account are
-read-only. Then it is read without the journal, and its applied index may be lower than a start would find.
+Without write access, the chat database is read without its journal, so the applied index may be lower than at startup.
 """
 
 from __future__ import annotations
@@ -53,11 +49,11 @@ Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted",
 
 
 class NotComparable(Exception):
-    """The chat state and the log cannot be compared; the message says why."""
+    """The chat state cannot be compared with the log."""
 
 
 class SegmentReport(msgspec.Struct):
-    """One file of the log. Sizes in bytes; indexes and terms are those of the entries in it, 0 if there are none."""
+    """One log segment. Indexes and terms are 0 if it has no entries."""
 
     name: str
     first_index: int = 0
@@ -70,25 +66,25 @@ class SegmentReport(msgspec.Struct):
 
 
 class SnapshotReport(msgspec.Struct):
-    """One snapshot, or a part of one that is being received."""
+    """One snapshot file, complete or partial."""
 
     name: str
     size_bytes: int
     index: int = 0
     term: int = 0
     complete: bool = True
-    problem: str = ""  # empty: every block was read and verified
+    problem: str = ""  # empty if all blocks were verified
 
 
 class CertificateReport(msgspec.Struct):
-    """One file with a certificate that the node's configuration names."""
+    """One certificate file from the node's configuration."""
 
     file: str
-    days: int | None  # that are left; None: it cannot be read
+    days: int | None  # until expiry; None if unreadable
 
 
 class Report(msgspec.Struct):
-    """The findings of an examination."""
+    """The result of inspecting a data directory."""
 
     directory: str
     verdict: Verdict = "healthy"
@@ -105,14 +101,14 @@ class Report(msgspec.Struct):
     damaged_file: str = ""
     damaged_offset: int = 0
     snapshots: list[SnapshotReport] = []
-    applied_index: int | None = None  # of the chat state, or later; None: there is no readable database
-    pins: int = 0  # peers whose data directory the node remembers, by incarnation
-    state_problem: str = ""  # why the database cannot be read; empty: it can, or there is none
-    state_differences: list[str] | None = None  # from what the log says; None: they were not compared
+    applied_index: int | None = None  # a lower bound; None without a readable database
+    pins: int = 0  # number of peers with a pinned incarnation
+    state_problem: str = ""  # why the database is unreadable, if it is
+    state_differences: list[str] | None = None  # between the state and the log; None if not compared
     certificates: list[CertificateReport] = []
-    needs_sessions: bool | None = None  # whether everybody has to log in, by the state of this node; None: not known
-    has_accounts: bool = False  # the group was founded by a release that has accounts
-    is_reachable: bool | None = None  # by others than the programs of its machine; None: no configuration was named
+    needs_sessions: bool | None = None  # whether login is required; None if unknown
+    has_accounts: bool = False  # the cluster was bootstrapped by a release that has accounts
+    is_reachable: bool | None = None  # from other machines; None without a configuration
 
 
 class Inspection(Recovery):
@@ -144,13 +140,13 @@ class Inspection(Recovery):
 
 
 def examine(directory: Path, compare: Compare | None = None) -> Report:
-    """Examine a data directory. Never raises for damage; changes nothing. ``compare`` also compares the chat state with
-    the log, if that is whole."""
+    """Inspect a data directory without changing it. Corruption is reported, not raised. If the log is intact,
+    ``compare`` checks the chat state against it."""
     report = Report(str(directory))
     disk = RealDisk()
     if directory.exists() and not directory.is_dir():
-        return _judged(report, "not formatted", f"{directory} is no directory: name the data_dir of a node.")
-    if not _is_of_a_node(disk, directory):  # its lock is not made either
+        return _judged(report, "not formatted", f"{directory} is not a directory: name the data_dir of a node.")
+    if not _is_of_a_node(disk, directory):  # avoids creating a lock file in an unrelated directory
         return _judged(report, "not formatted", str(NotFormatted(directory)))
     lock: DiskLock | None = None
     try:
@@ -195,7 +191,7 @@ def _is_of_a_node(disk: RealDisk, directory: Path) -> bool:
     except FileNotFoundError:
         return False
     except OSError:
-        return True  # taking its lock meets the same error, and reports it
+        return True  # locking will hit the same error and report it
 
 
 def _judged(report: Report, verdict: Verdict, advice: str) -> Report:
@@ -243,7 +239,7 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
 
 
 def _judge_snapshots(directory: Path, report: Report) -> None:
-    """Whether a snapshot covers the entries before the log, and what to do about a damaged snapshot."""
+    """Update the verdict if a snapshot is corrupt or none covers the compacted part of the log."""
     begin = report.base.index if report.base is not None else 0
     complete = sorted((one for one in report.snapshots if one.complete), key=lambda one: one.name)
     damaged = next((one for one in complete if one.problem), None)
@@ -264,7 +260,7 @@ def _judge_snapshots(directory: Path, report: Report) -> None:
             f"{missing}: the node does not start. If one was moved away, put it back, and look once more. If it is "
             f"gone: {KEEP_AND_REPLACE}"
         )
-    elif complete[-1].index >= begin:  # a start reads only its header, unless it needs the state
+    elif complete[-1].index >= begin:  # startup reads only its header, unless it needs the state
         advice = (
             f"{report.damaged_file}: {damaged.problem}. {missing} and is whole: leave it where it is, and start the "
             "node. If chat.db has the state, the node goes on from that, and `telegraft backup FILE --cluster "
@@ -277,7 +273,7 @@ def _judge_snapshots(directory: Path, report: Report) -> None:
 
 
 def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
-    """The recorded data directories of the node's peers. Damage of the log has priority in the report."""
+    """Check the file of pinned peer incarnations. Log corruption takes precedence in the report."""
     try:
         report.pins = len(Pins(disk, directory).all)
     except LogDamaged as error:
@@ -320,14 +316,14 @@ def _examine_snapshots(disk: RealDisk, directory: Path, report: Report) -> None:
 
 
 def _needs_sessions(database: Path) -> bool | None:
-    """Whether everybody has to log in, by the state of this node; None if it cannot be read."""
+    """Return whether the node's state requires login, or None if it is unreadable."""
     try:
         with open_read_only(database, journal=True) as connection:
             row = connection.execute(
                 "SELECT EXISTS (SELECT 1 FROM claims) OR EXISTS (SELECT 1 FROM administrators)"
             ).fetchone()
             return bool(row[0])
-    except sqlite3.Error:  # also a state of the first release, which had neither
+    except sqlite3.Error:  # includes databases of the first release, which lack both tables
         return None
 
 
@@ -338,13 +334,13 @@ def _compare_state(differences: list[str], report: Report) -> None:
         _judged(
             report,
             "damaged",
-            f"{report.damaged_file} is not what the log says: {'; '.join(differences)}. Log and snapshots are whole. "
-            "Move this one file away, and start the node: it makes the state anew from them.",
+            f"{report.damaged_file} is not what the log says: {'; '.join(differences)}. The log and snapshots "
+            "are intact. Move this one file away, and start the node: it rebuilds the state from them.",
         )
 
 
 def _applied_index(database: Path) -> tuple[int | None, str]:
-    """(the applied index of the chat state, ""), or (None, why it cannot be read)."""
+    """Return the chat state's applied index (None if unavailable) and the read error, if any."""
     if not database.exists():
         return None, ""
     problem = ""

@@ -1,4 +1,4 @@
-"""``telegraft doctor``: what an examination of a data directory found, in words, and replacing a damaged directory."""
+"""``telegraft doctor``: reports on a data directory, or sets a corrupt one aside."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ EXIT_STATUS: dict[Verdict, int] = {
 
 
 def certificates_of(config: NodeConfig) -> list[CertificateReport]:
-    """The certificates that the node shows to peers and clients."""
+    """Report on the certificates that the node presents to peers and clients."""
     files = {file for file in (config.peer_certificate, config.http_certificate) if file is not None}
     return [CertificateReport(str(file), Expiry(file).days()) for file in sorted(files)]
 
 
 def in_words(configuration: Configuration) -> str:
-    """The members of a configuration, in words."""
+    """Describe the members of a configuration."""
     if not configuration.members:
         return "no members yet"
     words = f"voters {', '.join(map(str, configuration.voters))}"
@@ -46,7 +46,7 @@ def in_words(configuration: Configuration) -> str:
 
 
 def lines_of(report: Report) -> list[str]:
-    """The report for people."""
+    """Format the report as text lines."""
     lines = [f"{report.directory}: {report.verdict}"]
     if report.identity is not None:
         directory = report.directory_id or "without an id"
@@ -103,11 +103,11 @@ def lines_of(report: Report) -> list[str]:
 
 
 def access(report: Report) -> str:
-    """Who is believed, in words."""
+    """Describe the authentication mode."""
     if report.needs_sessions:
         return "everybody has to log in"
     if report.has_accounts and report.is_reachable:
-        from impl.chat.node.auth_bootstrap import HOW_TO_SERVE, REFUSES_USERS  # a whole node, for few reports
+        from impl.chat.node.auth_bootstrap import HOW_TO_SERVE, REFUSES_USERS  # slow import, rarely needed
 
         return f"{REFUSES_USERS}; {HOW_TO_SERVE}"
     where = " where only programs of this machine reach the node" if report.has_accounts else ""
@@ -115,11 +115,11 @@ def access(report: Report) -> str:
 
 
 def steps_after(made: SetAside) -> list[str]:
-    """The operator's next steps."""
+    """Return the operator's next steps after ``--set-aside``."""
     node_id = made.before.node_id
     return [
         f"Everything is kept in {made.folder}; the directory is formatted as {made.after}.",
-        "It does not vote until it is a member again. On any node of the group that works:",
+        "It does not vote until it is a member again. On any working node of the cluster:",
         f"  1. telegraft member remove {node_id} --cluster URL",
         "  2. start this node: telegraft node --config FILE",
         "  3. telegraft member add URL_OF_THIS_NODE --cluster URL",
@@ -135,7 +135,7 @@ def main(
     config: Path | None = None,
     compare_state: bool = False,
 ) -> int:
-    """``telegraft doctor``. Returns the exit status: 0 healthy, 1 damaged, 2 nothing to look at."""
+    """Run ``telegraft doctor`` and return the exit status: 0 if healthy, 1 if damaged, 2 if it cannot be inspected."""
     try:
         check_sqlite_version()
     except StateUnusable as error:
@@ -175,7 +175,7 @@ def main(
 
 
 def _comparison(config: NodeConfig | None) -> Compare:
-    from impl.cli.doctor.state_comparison import differences  # the state machine, for few examinations
+    from impl.cli.doctor.state_comparison import differences  # slow import, rarely needed
 
     program = config.state_machine if config is not None else None
     return lambda disk, directory, identity: differences(disk, directory, identity, program)

@@ -1,7 +1,6 @@
-"""Comparing the chat state of a stopped node with its log, from the files of its data directory.
+"""Compares a stopped node's chat state with a temporary copy rebuilt from its snapshot and log.
 
-Only ``chat.db`` has no checksums, so this is the way to find a changed bit in it. The second state is made beside it,
-and removed afterwards.
+``chat.db`` is the only file without checksums, so this is the only way to detect a flipped bit in it.
 """
 
 from __future__ import annotations
@@ -25,10 +24,10 @@ from impl.storage.snapshot_file import payload, read_header
 
 
 def differences(disk: Disk, directory: Path, identity: Identity, program: Path | None) -> list[str]:
-    """A sentence for each difference between ``chat.db`` and what snapshots and log say; none if they agree.
+    """Describe each difference between ``chat.db`` and the rebuilt state.
 
-    ``program`` is the state machine of a service, if the group has one. The caller holds the lock of the directory.
-    Raises ``NotComparable``, and ``StorageError`` for a log that cannot be read.
+    ``program`` is the state-machine plug-in, if any. The caller must hold the directory lock. Raises ``NotComparable``,
+    and ``StorageError`` for an unreadable log.
     """
     log = Recovery(directory, check_formatted(disk, directory), disk.read_file, identity)
     log.run()
@@ -52,7 +51,7 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
 
 
 def _newest(disk: Disk, directory: Path, applied_index: int) -> Path | None:
-    """The newest complete snapshot that is no newer than the state."""
+    """Return the newest complete snapshot at or before ``applied_index``, if any."""
     names = sorted(disk.list_directory(directory), reverse=True) if directory.exists() else []
     for name in names:
         if "." not in name and read_header(disk, directory / name)[0].base.index <= applied_index:

@@ -90,7 +90,7 @@ def test_a_program_gets_a_token_of_its_own(auth, monkeypatch):
     assert session.endswith("write in chat 12, idle 0 days  weather bot")
     assert mine.endswith("all, idle 0 days  telegraft auth (this one)")
     monkeypatch.setenv("TELEGRAFT_TOKEN", made)
-    assert "It is the token of a program" in auth("token", "another")
+    assert "This API token's scope does not allow the request" in auth("token", "another")
     monkeypatch.setenv("TELEGRAFT_TOKEN", own)
     assert auth("end", session.split()[0]) == ""
     assert "you have no open session" in auth("end", session.split()[0])

@@ -124,7 +124,7 @@ def test_the_list_of_commands_imports_what_shows_it_and_no_more():
 
 def test_the_list_of_commands_shows_the_first_sentence_about_each_whole():
     shown = " ".join(CliRunner().invoke(cli.app, ["--help"], env={"COLUMNS": "80"}).output.split())
-    assert "Look at a data directory and say what it holds, and whether it is damaged." in shown
+    assert "Create the data directory of an initial member of a new cluster from a backup." in shown
 
 
 def test_a_node_starts_without_what_only_other_commands_need(tmp_path):

@@ -67,10 +67,10 @@ def test_a_renewed_certificate_has_the_same_names_and_another_key(tmp_path):
         (["1"], False, "node-1.pem exists: to replace it by a new one with the same names, use --renew"),
         (["2"], True, "node-2.pem does not exist: leave out --renew to make it"),
         (["1=10.0.0.1"], True, "a renewed certificate keeps its hosts: write 1"),
-        (["0"], False, "'0' is no node: write its id, and its hosts, as in 1="),
-        (["1024"], False, "'1024' is no node"),
-        (["chat.example.org"], False, "'chat.example.org' is no node"),
-        (["2=käse.example"], False, "'käse.example' is no host"),
+        (["0"], False, "'0' is not a valid node: give its id and hosts, as in 1="),
+        (["1024"], False, "'1024' is not a valid node"),
+        (["chat.example.org"], False, "'chat.example.org' is not a valid node"),
+        (["2=käse.example"], False, "'käse.example' is not a valid host"),
     ],
 )
 def test_what_cannot_be_made_is_explained_and_nothing_is_written_over(tmp_path, capsys, nodes, renew, words):

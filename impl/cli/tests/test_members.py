@@ -166,7 +166,7 @@ async def test_handing_over(played, autojump_clock):
     await group.transfer(3)
     await group.transfer(3)
     assert said == ["node 3 leads now", "node 3 leads already"]
-    with pytest.raises(OperatorError, match=r"node 9 does not vote in this group.*: voters are 1, 2, 3"):
+    with pytest.raises(OperatorError, match=r"node 9 does not vote in this cluster.*: voters are 1, 2, 3"):
         await group.transfer(9)
 
 

@@ -74,4 +74,4 @@ async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):
 def test_the_log_says_at_the_start_what_others_can_overhear(options, said):
     with structlog.testing.capture_logs() as lines:
         say_what_is_in_clear(config(**options))
-    assert [line["event"].partition(" can talk in clear")[0] for line in lines] == said
+    assert [line["event"].partition(" can connect without TLS")[0] for line in lines] == said

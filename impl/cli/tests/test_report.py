@@ -218,10 +218,10 @@ def test_a_changed_bit_in_a_text_is_found_by_comparing_with_the_log(node, capsys
 
 KILLED = """
 import os, sys
-from impl.chat.store import log_comparison
+from impl.chat import recovery
 from impl.cli.app import app
 
-log_comparison._compare = lambda ours, second: os.kill(os.getpid(), int(sys.argv[2]))
+recovery._compare = lambda ours, second: os.kill(os.getpid(), int(sys.argv[2]))
 app(["doctor", sys.argv[1], "--compare-state"])
 """
 
@@ -276,7 +276,7 @@ def test_remains_of_a_node_are_not_formatted_anew(directory, capsys):
 
 
 @pytest.mark.parametrize(
-    ("name", "words"), [("file", "is no directory"), ("empty", "telegraft init"), ("x", "not been formatted")]
+    ("name", "words"), [("file", "is not a directory"), ("empty", "telegraft init"), ("x", "not been formatted")]
 )
 def test_what_is_no_data_directory_is_said_and_left(tmp_path, name, words, doctor):
     (tmp_path / "file").write_text("text")
