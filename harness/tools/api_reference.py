@@ -10,7 +10,7 @@ from typing import Any
 
 from impl.api import openapi
 from impl.api.openapi import OPERATIONS
-from impl.api.routing import ALWAYS, OF_A_BODY, OF_A_WRITE, Operation
+from impl.api.routing import ALWAYS, BODY_PROBLEMS, WRITE_PROBLEMS, Operation
 from impl.http import problems, wire
 from impl.http.problems import KINDS, Kind
 
@@ -29,7 +29,7 @@ COMMON_PARAMETERS = {wire.USER_HEADER, "If-None-Match"}
 
 AUTH_PROBLEMS = {problems.UNAUTHENTICATED, problems.UNKNOWN_USER, problems.REACHABLE}
 
-COMMON_PROBLEMS = {*ALWAYS, *OF_A_BODY, *OF_A_WRITE, problems.UNEXPECTED_BODY, *AUTH_PROBLEMS}
+COMMON_PROBLEMS = {*ALWAYS, *BODY_PROBLEMS, *WRITE_PROBLEMS, problems.UNEXPECTED_BODY, *AUTH_PROBLEMS}
 """Problem types that a row lists only by status code."""
 
 

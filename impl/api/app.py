@@ -26,12 +26,12 @@ from impl.api.endpoints.accounts import AccountEndpoints, Guards
 from impl.api.endpoints.chats import Endpoints
 from impl.api.endpoints.cluster import ClusterEndpoints
 from impl.api.endpoints.node import NodeEndpoints
-from impl.api.endpoints.plugin import CustomEndpoints
-from impl.api.endpoints.subscriptions import FeedEndpoints
-from impl.api.endpoints.user_views import PersonalEndpoints
+from impl.api.endpoints.plugin import PluginEndpoints
+from impl.api.endpoints.subscriptions import SubscriptionEndpoints
+from impl.api.endpoints.user_views import UserViewEndpoints
 from impl.api.middleware import Edge, urls_of
 from impl.api.parameters import only_parameters
-from impl.api.rate_limiter import Attempts, writes_of_users
+from impl.api.rate_limiter import Attempts, user_write_limiter
 from impl.api.request_body import no_body, parse_body
 from impl.api.routing import Operation
 from impl.chat.service import ChatService
@@ -70,7 +70,7 @@ def create_app(
     ``X-Forwarded-For`` header is trusted.
     """
     guards = Guards.new()
-    writes = writes or writes_of_users(0)
+    writes = writes or user_write_limiter(0)
     feed = getattr(service, "feed", None)
     callers = callers or Callers(service, request_timeout_s=request_timeout_s)
     others = (
@@ -86,9 +86,9 @@ def create_app(
         return (
             endpoints,
             AccountEndpoints(asked, guards, request_timeout_s=request_timeout_s, make_id=make_id),
-            PersonalEndpoints(asked, request_timeout_s=request_timeout_s, writes=writes),
-            CustomEndpoints(asked, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes),
-            FeedEndpoints(feed, 0 if caller is None else caller.service.session_id, endpoints),
+            UserViewEndpoints(asked, request_timeout_s=request_timeout_s, writes=writes),
+            PluginEndpoints(asked, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes),
+            SubscriptionEndpoints(feed, 0 if caller is None else caller.service.session_id, endpoints),
             *others,
         )
 
@@ -103,11 +103,11 @@ def create_app(
         ],
         middleware=[Middleware(Edge, service=service, make_id=make_id, allowed_origins=allowed_origins)],
         exception_handlers={
-            Problem: _answer_problem,
-            NotDone: _answer_problem,
-            OutcomeUnknown: _answer_problem,
-            HTTPException: _answer_http_exception,
-            Exception: _answer_error_of_the_edge,
+            Problem: _handle_problem,
+            NotDone: _handle_problem,
+            OutcomeUnknown: _handle_problem,
+            HTTPException: _handle_http_exception,
+            Exception: _handle_middleware_error,
         },
     )
     app.state.proxies = frozenset(proxies)
@@ -145,7 +145,7 @@ def _endpoint(
         found: Callable[..., Awaitable[BaseModel | bytes | Response]] = getattr(room, operation.endpoint)
         return found
 
-    for_anybody = function(None)
+    anonymous_endpoint = function(None)
 
     async def respond(request: Request) -> Response:
         if not operation.is_public:
@@ -154,7 +154,7 @@ def _endpoint(
         caller = await callers.find(authorization) if authorization and not operation.is_public else None
         if caller is not None:
             request.scope[CALLER] = caller.user_id
-        if operation.of_operators:
+        if operation.admin_only:
             await callers.check_operator(caller, changes=operation.method != "GET")
         only_parameters(request, operation.query_names)
         if operation.request is None:
@@ -162,7 +162,7 @@ def _endpoint(
         taken = {name: part.read(request) for name, part in operation.parts.items()}
         if operation.request is not None:
             taken["body"] = await parse_body(request, operation.request, operation.body_max_bytes)
-        answer = await (for_anybody if caller is None else function(caller))(**taken)
+        answer = await (anonymous_endpoint if caller is None else function(caller))(**taken)
         if isinstance(answer, Response):
             return answer
         encoded = answer if isinstance(answer, bytes) else answer.model_dump_json().encode()
@@ -185,13 +185,13 @@ def _values(request: Request, name: bytes) -> list[bytes]:
 # --- exception handlers ----------------------------------------------------------------------------------------------
 
 
-async def _answer_problem(request: Request, error: Exception) -> Response:
+async def _handle_problem(request: Request, error: Exception) -> Response:
     assert isinstance(error, error_mapping.Refusal)
-    about_the_group = request.url.path.startswith("/v1/cluster")
-    return error_mapping.problem_of(error, about_the_group=about_the_group).response()
+    is_cluster_change = request.url.path.startswith("/v1/cluster")
+    return error_mapping.problem_of(error, is_cluster_change=is_cluster_change).response()
 
 
-async def _answer_http_exception(request: Request, error: Exception) -> Response:
+async def _handle_http_exception(request: Request, error: Exception) -> Response:
     """Convert a router exception to a problem: 404 for an unknown path, 405 for an unsupported method."""
     assert isinstance(error, HTTPException)
     path = request.scope["path"][:200]
@@ -203,7 +203,7 @@ async def _answer_http_exception(request: Request, error: Exception) -> Response
     return Problem(problems.NOT_FOUND, detail).response()
 
 
-async def _answer_error_of_the_edge(request: Request, error: Exception) -> Response:
+async def _handle_middleware_error(request: Request, error: Exception) -> Response:
     """Return 500 for an exception in the middleware itself, which handles all others. The server logs it."""
     problem = Problem(problems.INTERNAL, "This is a bug of the node; its log says more.", headers=problems.NO_CACHE)
     return problem.response()

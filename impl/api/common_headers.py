@@ -36,7 +36,7 @@ class CommonHeaders:
 
     def request_id(self, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
         """Return the client's request id, or generate one."""
-        return stated_request_id(headers) or self._make_id().encode("ascii")
+        return client_request_id(headers) or self._make_id().encode("ascii")
 
     def beside(self, own: Sequence[tuple[bytes, bytes]], request_id: bytes) -> list[tuple[bytes, bytes]]:
         """Return a response's ``own`` headers followed by the common ones."""
@@ -63,7 +63,7 @@ class CommonHeaders:
         self._lines = header_lines((*self._of_node, *CACHING))
 
 
-def stated_request_id(headers: Iterable[tuple[bytes, bytes]]) -> bytes | None:
+def client_request_id(headers: Iterable[tuple[bytes, bytes]]) -> bytes | None:
     """Return the first valid request id in the headers, if any."""
     for name, value in headers:
         if name == _REQUEST_ID_NAME and _REQUEST_ID.fullmatch(value):

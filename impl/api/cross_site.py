@@ -51,7 +51,7 @@ PREFLIGHT = (
 """Response headers for a CORS preflight from the web UI of another member."""
 
 
-def refuse_other_sites(
+def reject_cross_site(
     method: str,
     headers: Headers,
     urls: Callable[[], Iterable[str]],
@@ -67,7 +67,7 @@ def refuse_other_sites(
     if method in SAFE_METHODS and path not in WRITING_QUERIES:
         return
     sites, origins = headers.getlist("Sec-Fetch-Site"), headers.getlist("Origin")
-    if origins and (all(origin in allowed_origins for origin in origins) or page_of_group(headers, urls())):
+    if origins and (all(origin in allowed_origins for origin in origins) or member_origin(headers, urls())):
         return
     if any(site not in OWN_SITES for site in sites):
         raise _refusal(", ".join(origins))
@@ -81,7 +81,7 @@ def refuse_other_sites(
             raise _refusal(origin)
 
 
-def page_of_group(headers: Headers, urls: Iterable[str]) -> str:
+def member_origin(headers: Headers, urls: Iterable[str]) -> str:
     """Return the request's origin if it matches one of the members' ``urls``, otherwise an empty string."""
     origins = headers.getlist("Origin")
     if len(origins) != 1:
@@ -90,7 +90,7 @@ def page_of_group(headers: Headers, urls: Iterable[str]) -> str:
     return origins[0] if page.hostname and _place(page) in map(_place, map(_split, urls)) else ""
 
 
-def headers_for_page(origin: str) -> tuple[tuple[str, str], ...]:
+def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
     """Return the CORS headers that let ``origin`` read the response."""
     return (
         ("Access-Control-Allow-Origin", origin),

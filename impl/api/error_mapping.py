@@ -170,12 +170,12 @@ def change_unknown(reason: OutcomeUnknown) -> Problem:
     return Problem(OUTCOME_UNKNOWN, f"{_sentence(reason.detail)} {advice}")
 
 
-def problem_of(refusal: Refusal, *, about_the_group: bool = False) -> Problem:
+def problem_of(refusal: Refusal, *, is_cluster_change: bool = False) -> Problem:
     """Convert an operation's exception to a problem."""
     if isinstance(refusal, NotDone):
         return not_done(refusal)
     if isinstance(refusal, OutcomeUnknown):
-        return change_unknown(refusal) if about_the_group else outcome_unknown(refusal)
+        return change_unknown(refusal) if is_cluster_change else outcome_unknown(refusal)
     return refusal
 
 

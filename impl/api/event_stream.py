@@ -24,7 +24,7 @@ MEDIA_TYPE: Final = "text/event-stream"
 RETRY_MS: Final = 1000
 """The reconnection delay for browsers."""
 
-STILL_HERE: Final = b":\n\n"
+KEEP_ALIVE: Final = b":\n\n"
 
 
 class EventStream:
@@ -49,7 +49,7 @@ class EventStream:
                 if news or told:
                     await stream.send(_encoded(news) + b"".join([_people(one) for one in told.values()]))
                 elif listener.is_quiet:
-                    await stream.send(STILL_HERE)
+                    await stream.send(KEEP_ALIVE)
                 else:
                     continue
                 listener.quiet_since = trio.current_time()

@@ -27,10 +27,10 @@ from pydantic import BaseModel, ValidationError
 from impl.api import error_mapping, schemas
 from impl.api.auth.loopback_guard import is_forwarded
 from impl.api.auth.sessions import Callers
-from impl.api.common_headers import CommonHeaders, stated_request_id
+from impl.api.common_headers import CommonHeaders, client_request_id
 from impl.api.endpoints.chats import Endpoints, expect
 from impl.api.parameters import CONSISTENCIES
-from impl.api.rate_limiter import Attempts, writes_of_users
+from impl.api.rate_limiter import Attempts, user_write_limiter
 from impl.api.routing import Operation, operations_of
 from impl.chat import commands
 from impl.chat.commands import Posted
@@ -50,7 +50,7 @@ Begin: TypeAlias = Callable[[ChatService, int, bytes, bytes], commands.Send | Aw
 """Parses a request, given the caller's service and id, the target and the body. Returns the command for a single
 message, an unstarted coroutine for other operations, or None if the request is not in the plain form."""
 
-IDS_KEPT = 1024
+ID_CACHE_SIZE = 1024
 """Size of the cache of parsed user and chat ids. An invalid id takes up to 16 KiB, so the cache up to 16 MiB."""
 
 _CONSISTENCIES = {text.encode("ascii"): text for text in CONSISTENCIES}
@@ -84,7 +84,7 @@ def make_request_id() -> str:
     return (next(_made_ids) & _ID_MASK).to_bytes(MADE_ID_BYTES).hex()
 
 
-class Stated:
+class ParsedHeaders:
     """The request headers that the fast path needs, parsed."""
 
     __slots__ = ("is_unusual", "is_page", "is_forwarded", "authorization", "user", "request_id", "if_none_match")
@@ -96,7 +96,7 @@ class Stated:
         self.is_forwarded = is_forwarded(headers)
         self.authorization = headers.get(_AUTHORIZATION)
         self.user = _id(headers.get(_USER, b""))
-        self.request_id = stated_request_id(fields.headers)
+        self.request_id = client_request_id(fields.headers)
         self.if_none_match = headers.get(IF_NONE_MATCH, b"")
 
 
@@ -114,7 +114,7 @@ class QuickWay:
     ) -> None:
         """Take the same arguments as ``create_app``, except that ``make_id`` generates only request ids."""
         self._callers = callers or Callers(service, request_timeout_s=request_timeout_s)
-        self._writes = writes = writes or writes_of_users(0)
+        self._writes = writes = writes or user_write_limiter(0)
         self._endpoints = Endpoints(service, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes)
         self._timeout_s = request_timeout_s
         self._common = CommonHeaders(service, make_id)
@@ -133,8 +133,8 @@ class QuickWay:
             return None
         operation, begin = self._ways[head.method]
         stated = head.fields.noted
-        if type(stated) is not Stated:
-            stated = head.fields.noted = Stated(head.fields)
+        if type(stated) is not ParsedHeaders:
+            stated = head.fields.noted = ParsedHeaders(head.fields)
         if stated.is_unusual or len(body) > operation.body_max_bytes or (stated.is_page and head.method != "GET"):
             return None
         if self._refuses_users(is_forwarded=stated.is_forwarded):
@@ -212,7 +212,7 @@ class QuickWay:
         return self._endpoints_of(service).read(actor, chat, page, _CONSISTENCIES[found[4] or b"linearizable"])
 
 
-@lru_cache(IDS_KEPT)
+@lru_cache(ID_CACHE_SIZE)
 def _id(text: bytes) -> int | None:
     return schemas.parse_id(text.decode("latin-1"))
 

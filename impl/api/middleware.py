@@ -14,7 +14,7 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from impl.api.common_headers import CommonHeaders
-from impl.api.cross_site import PREFLIGHT, headers_for_page, page_of_group, refuse_other_sites
+from impl.api.cross_site import PREFLIGHT, cors_headers, member_origin, reject_cross_site
 from impl.api.error_mapping import unexpected
 from impl.api.request_body import Disconnected
 from impl.chat.service import ChatService
@@ -44,14 +44,14 @@ class Edge:
         started = False
 
         headers = Headers(scope=scope)
-        page = page_of_group(headers, self._urls()) if "Origin" in headers else ""
+        page = member_origin(headers, self._urls()) if "Origin" in headers else ""
 
         async def send_with_headers(message: Message) -> None:
             nonlocal started
             if message["type"] == "http.response.start":
                 message["headers"] = self._common.beside(list(message.get("headers", ())), request_id)
                 if page:
-                    message["headers"] += encoded(headers_for_page(page))
+                    message["headers"] += encoded(cors_headers(page))
                 started = True
             await send(message)
 
@@ -59,7 +59,7 @@ class Edge:
             await Response(status_code=204, headers=dict(PREFLIGHT))(scope, receive, send_with_headers)
             return
         try:
-            refuse_other_sites(scope["method"], headers, self._urls, self._allowed_origins, path=scope["path"])
+            reject_cross_site(scope["method"], headers, self._urls, self._allowed_origins, path=scope["path"])
             await self._app(scope, receive, send_with_headers)
         except Problem as problem:
             await problem.response()(scope, receive, send_with_headers)

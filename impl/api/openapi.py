@@ -19,9 +19,9 @@ from impl.api.endpoints.accounts import AccountEndpoints
 from impl.api.endpoints.chats import Endpoints
 from impl.api.endpoints.cluster import ClusterEndpoints
 from impl.api.endpoints.node import NodeEndpoints
-from impl.api.endpoints.plugin import CustomEndpoints
-from impl.api.endpoints.subscriptions import FeedEndpoints
-from impl.api.endpoints.user_views import PersonalEndpoints
+from impl.api.endpoints.plugin import PluginEndpoints
+from impl.api.endpoints.subscriptions import SubscriptionEndpoints
+from impl.api.endpoints.user_views import UserViewEndpoints
 from impl.api.routing import Operation, operation, operations_of
 from impl.http import wire
 from impl.http.problems import HEADERS, METHOD_NOT_ALLOWED, Kind
@@ -46,9 +46,9 @@ class Description:
 OPERATIONS = operations_of(
     AccountEndpoints,
     Endpoints,
-    PersonalEndpoints,
-    FeedEndpoints,
-    CustomEndpoints,
+    UserViewEndpoints,
+    SubscriptionEndpoints,
+    PluginEndpoints,
     ClusterEndpoints,
     NodeEndpoints,
     Description,

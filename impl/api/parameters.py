@@ -53,21 +53,21 @@ _USER = _parameter(
 
 # --- the caller --------------------------------------------------------------------------------------------------
 
-_OF_THE_CALLER = (problems.UNAUTHENTICATED, problems.UNKNOWN_USER)
+_CALLER_PROBLEMS = (problems.UNAUTHENTICATED, problems.UNKNOWN_USER)
 
-Caller = Annotated[int, Part(identify, (_USER,), _OF_THE_CALLER)]
+Caller = Annotated[int, Part(identify, (_USER,), _CALLER_PROBLEMS)]
 """The id of the calling user."""
 
-Writer = Annotated[int, Part(identify, (_USER,), (*_OF_THE_CALLER, problems.TOO_MANY_WRITES))]
+Writer = Annotated[int, Part(identify, (_USER,), (*_CALLER_PROBLEMS, problems.TOO_MANY_WRITES))]
 """The id of the calling user, for operations subject to the write rate limit (``impl.api.rate_limiter``)."""
 
 
-def _identify_if_said(request: Request) -> int:
+def _identify_if_present(request: Request) -> int:
     is_said = CALLER in request.scope or wire.USER_HEADER in request.headers
     return identify(request) if is_said else 0
 
 
-AnyCaller = Annotated[int, Part(_identify_if_said, (_USER,), _OF_THE_CALLER)]
+AnyCaller = Annotated[int, Part(_identify_if_present, (_USER,), _CALLER_PROBLEMS)]
 """The id of the calling user, or 0 for an anonymous request."""
 
 
@@ -87,7 +87,7 @@ def _identify_for_ids(request: Request) -> int | None:
     return identify(request) if "ids" in request.query_params and "username" not in request.query_params else None
 
 
-CallerForIds = Annotated[int | None, Part(_identify_for_ids, (_USER,), _OF_THE_CALLER)]
+CallerForIds = Annotated[int | None, Part(_identify_for_ids, (_USER,), _CALLER_PROBLEMS)]
 """The calling user for a lookup by ids; None for a lookup by name, which needs no caller."""
 
 # --- ids in the path ---------------------------------------------------------------------------------------------
@@ -116,7 +116,7 @@ SessionId = Annotated[int, _path_id("session", problems.no_such_session, problem
 # --- transaction ids ---------------------------------------------------------------------------------------------
 
 _TXN_SCHEMA = {"type": "string", "pattern": TXN_PATTERN}
-_OF_A_TRANSACTION = (problems.TRANSACTION_REUSED, INVALID_REQUEST)
+_TXN_PROBLEMS = (problems.TRANSACTION_REUSED, INVALID_REQUEST)
 
 
 def _path_txn_id(request: Request) -> str:
@@ -149,10 +149,10 @@ def _name(character: str) -> str:
 
 
 PathTxnId = Annotated[
-    str, Part(_path_txn_id, (_parameter("path", "txn_id", _TXN_SCHEMA, required=True),), _OF_A_TRANSACTION)
+    str, Part(_path_txn_id, (_parameter("path", "txn_id", _TXN_SCHEMA, required=True),), _TXN_PROBLEMS)
 ]
 HeaderTxnId = Annotated[
-    str | None, Part(_header_txn_id, (_parameter("header", wire.TXN_HEADER, _TXN_SCHEMA),), _OF_A_TRANSACTION)
+    str | None, Part(_header_txn_id, (_parameter("header", wire.TXN_HEADER, _TXN_SCHEMA),), _TXN_PROBLEMS)
 ]
 """The transaction id header. If it is absent (None), the server generates an id and the client cannot retry safely."""
 
@@ -380,7 +380,7 @@ PageOfList = Annotated[
 ]
 """A page of a list ordered by id, or None for the entire list."""
 
-HowRecent = Annotated[
+ConsistencyParameter = Annotated[
     Consistency,
     _query(
         _consistency,

@@ -48,7 +48,7 @@ class Attempts:
         self._full_at.pop(key, None)
 
 
-def writes_of_users(per_s: int) -> Attempts:
+def user_write_limiter(per_s: int) -> Attempts:
     """Create a node's limiter of ``per_s`` writes per user (0: unlimited). The burst always fits a full batch."""
     at_once = max(round(per_s * WRITES_AT_ONCE_S), BATCH_MAX_MESSAGES)
     return Attempts(at_once, 1 / per_s if per_s else 0.0, TOO_MANY_WRITES)

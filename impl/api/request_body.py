@@ -41,7 +41,7 @@ _LONE_SURROGATE = re.compile(r"[\ud800-\udfff]")
 BODY_LEVELS = 3
 """The maximum nesting depth of a body: an object with a list of objects."""
 
-SAYING_NOTHING = (b"", b"{}", b"null")
+EMPTY_BODIES = (b"", b"{}", b"null")
 """Bodies that count as empty, after stripping whitespace."""
 
 FORMS = {
@@ -65,7 +65,7 @@ async def no_body(request: Request) -> None:
         body = await read_body(request)
     except Problem as problem:  # too large or too slow, so not empty
         raise _unexpected_body(problem.detail, problem.headers) from None
-    if body.strip(b" \t\r\n") not in SAYING_NOTHING:
+    if body.strip(b" \t\r\n") not in EMPTY_BODIES:
         raise _unexpected_body(f"One of {len(body):,} bytes came.")
 
 

@@ -33,8 +33,8 @@ ALWAYS = (
     kinds.INTERNAL,
     kinds.NOT_DONE,  # the connection limit is reached
 )
-OF_A_BODY = (kinds.MALFORMED_JSON, kinds.BODY_TIMEOUT, kinds.BODY_TOO_LARGE, kinds.INVALID_REQUEST)
-OF_A_WRITE = (kinds.OUTCOME_UNKNOWN, kinds.FOREIGN_PAGE)
+BODY_PROBLEMS = (kinds.MALFORMED_JSON, kinds.BODY_TIMEOUT, kinds.BODY_TOO_LARGE, kinds.INVALID_REQUEST)
+WRITE_PROBLEMS = (kinds.OUTCOME_UNKNOWN, kinds.FOREIGN_PAGE)
 
 
 class Part(NamedTuple):
@@ -60,7 +60,7 @@ class Operation(NamedTuple):
     problems: tuple[Kind, ...]  # all problems that it can return
     body_max_bytes: int
     is_public: bool  # needs no authentication
-    of_operators: bool  # requires an administrator, once one exists
+    admin_only: bool  # requires an administrator, once one exists
     has_etag: bool  # on success: see ``impl.http.etags``
     cache_control: str  # on success
 
@@ -85,7 +85,7 @@ def operation(
     media_type: str = "application/json",
     body_max_bytes: int = BODY_MAX_BYTES,
     is_public: bool = False,
-    of_operators: bool = False,
+    admin_only: bool = False,
     cache_control: str = NO_STORE,
 ) -> Callable[[Endpoint], Endpoint]:
     """Declare a method as an API operation. ``problems`` lists only those that the declaration does not imply."""
@@ -97,10 +97,10 @@ def operation(
         parts = {name: next(part for part in get_args(hint) if isinstance(part, Part)) for name, hint in hints.items()}
         responses = tuple(model for model in get_args(answer) or (answer,) if issubclass(model, BaseModel))
         possible = {*ALWAYS, *problems, *(kind for part in parts.values() for kind in part.problems)}
-        possible |= set() if method in SAFE_METHODS else set(OF_A_WRITE)
+        possible |= set() if method in SAFE_METHODS else set(WRITE_PROBLEMS)
         possible |= set() if is_public else {kinds.UNAUTHENTICATED, kinds.OUT_OF_SCOPE, kinds.REACHABLE}
-        possible |= {kinds.NOT_AN_ADMINISTRATOR} if of_operators else set()
-        possible |= {kinds.UNEXPECTED_BODY} if request is None else set(OF_A_BODY)
+        possible |= {kinds.NOT_AN_ADMINISTRATOR} if admin_only else set()
+        possible |= {kinds.UNEXPECTED_BODY} if request is None else set(BODY_PROBLEMS)
         endpoint.operation = Operation(  # type: ignore[attr-defined]
             method,
             path,
@@ -114,7 +114,7 @@ def operation(
             tuple(kind for kind in kinds.KINDS if kind in possible),
             body_max_bytes,
             is_public,
-            of_operators,
+            admin_only,
             method == "GET" and (answer is bytes or bool(responses)),
             cache_control,
         )

@@ -59,12 +59,12 @@ class WebSocket:
         try:
             await stream.send(head)
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._until_over, self._tell, stream, nursery.cancel_scope)
-                nursery.start_soon(self._until_over, self._take, stream, nursery.cancel_scope)
+                nursery.start_soon(self._run_and_cancel, self._tell, stream, nursery.cancel_scope)
+                nursery.start_soon(self._run_and_cancel, self._take, stream, nursery.cancel_scope)
         finally:
             self._listener.close()
 
-    async def _until_over(
+    async def _run_and_cancel(
         self, part: Callable[[ClientStream], Awaitable[None]], stream: ClientStream, both: trio.CancelScope
     ) -> None:
         with suppress(trio.BrokenResourceError):  # the client disconnected

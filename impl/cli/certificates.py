@@ -27,13 +27,13 @@ CA_DAYS = 3650
 NODE_DAYS = 365
 """Browsers accept a validity period of little more than a year."""
 
-CLOCKS_DIFFER = timedelta(hours=1)
+CLOCK_SKEW = timedelta(hours=1)
 """Certificates are backdated by this much to tolerate clock skew."""
 
 THIS_MACHINE = ("localhost", "127.0.0.1", "::1")
 """Hosts included in every certificate, for local access by the operator."""
 
-ONLY_OURS = 0o600
+PRIVATE_MODE = 0o600
 
 
 class CannotCertify(Exception):
@@ -133,7 +133,7 @@ def _draft(subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - CLOCKS_DIFFER)
+        .not_valid_before(now - CLOCK_SKEW)
         .not_valid_after(now + timedelta(days=days))
     )
 
@@ -170,7 +170,7 @@ def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     return pem
 
 
-def _write(file: Path, content: bytes, *, replace: bool, mode: int = ONLY_OURS) -> None:
+def _write(file: Path, content: bytes, *, replace: bool, mode: int = PRIVATE_MODE) -> None:
     """Write and sync a file. With ``replace``, overwrite it atomically; otherwise raise ``FileExistsError`` if it
     exists."""
     at = file.with_name(f"{file.name}.new") if replace else file

@@ -23,7 +23,7 @@ from impl.cli.dev_cluster_layout import (
     CERTIFICATES,
     ClusterError,
     found,
-    founders_in,
+    initial_members,
     lost,
     node_folder,
     port_at_risk,
@@ -100,7 +100,7 @@ async def _keep_running(
         status = process.returncode or 0
         how = f"killed by {signal.Signals(-status).name}" if status < 0 else f"ended with status {status}"
         if status > 0 or (status == 0 and not worked):
-            why = lost(node_id, configs) or _last_words(folder / "node.log", log_begins)
+            why = lost(node_id, configs) or _exit_reason(folder / "node.log", log_begins)
             if why != said:
                 OUT.say(f"node {node_id}  {'has ended' if worked else 'cannot be started'}: {why}")
                 invitation.tried(node_id, is_up=False)
@@ -144,7 +144,7 @@ def _size(file: Path) -> int:
     return file.stat().st_size if file.exists() else 0
 
 
-def _last_words(log: Path, begin: int) -> str:
+def _exit_reason(log: Path, begin: int) -> str:
     """Extract a node's exit reason from its log, starting at byte offset ``begin``."""
     lines = log.read_bytes()[begin:].decode("utf-8", "replace").strip().splitlines()
     said = next((line for line in reversed(lines) if line.startswith("telegraft: ")), "")
@@ -164,7 +164,7 @@ async def _run(
     tls: bool,
     state_machine: Path | None,
 ) -> None:
-    if not founders_in(data_dir):
+    if not initial_members(data_dir):
         ports = http_port or DEFAULT_HTTP_PORT, peer_port or DEFAULT_PEER_PORT
         found(data_dir, nodes, *ports, tls=tls, state_machine=state_machine)
     configs = resume(data_dir, nodes, http_port, peer_port)
@@ -191,12 +191,12 @@ async def _run(
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as nursery:
 
-            async def stop_when_told() -> None:
+            async def stop_on_signal() -> None:
                 await anext(aiter(signals))
                 OUT.say("stopping")
                 nursery.cancel_scope.cancel()
 
-            nursery.start_soon(stop_when_told)
+            nursery.start_soon(stop_on_signal)
             async with trio.open_nursery() as supervisors:
                 for node_id in configs:
                     folder = node_folder(data_dir, node_id)

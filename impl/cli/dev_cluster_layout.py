@@ -166,7 +166,7 @@ def resume(data_dir: Path, nodes: int, http_port: int | None, peer_port: int | N
 
 def check_folders(data_dir: Path, nodes: int) -> None:
     """Raise ``ClusterError`` unless exactly the nodes 1 to ``nodes`` have a directory."""
-    existing = founders_in(data_dir)
+    existing = initial_members(data_dir)
     if existing == list(range(1, nodes + 1)):
         return
     names = ", ".join(f"node-{node_id}" for node_id in existing)
@@ -183,7 +183,7 @@ def check_folders(data_dir: Path, nodes: int) -> None:
     raise ClusterError(f"{data_dir} holds a cluster of {len(existing)} nodes ({names}), not {nodes}: {advice}")
 
 
-def founders_in(data_dir: Path) -> list[int]:
+def initial_members(data_dir: Path) -> list[int]:
     """Return the sorted ids of the nodes that have a directory."""
     suffixes = (path.name.removeprefix("node-") for path in data_dir.glob("node-*"))
     return sorted(int(suffix) for suffix in suffixes if suffix.isdecimal())

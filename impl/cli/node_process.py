@@ -25,7 +25,7 @@ import trio
 
 from impl.api.auth.sessions import Callers
 from impl.api.fast_path import QuickWay
-from impl.api.rate_limiter import Attempts, writes_of_users
+from impl.api.rate_limiter import Attempts, user_write_limiter
 from impl.chat.node.node import ChatNode
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
@@ -60,7 +60,7 @@ GARBAGE_THRESHOLDS = (50_000, 50, 100)
 """Arguments for ``gc.set_threshold``. Requests create almost no cycles, yet at the default of 700 objects a busy node
 spends a tenth of its time collecting, with pauses of several ms. 50,000 objects take a few MB."""
 
-MENDABLE = (
+OPERATOR_ERRORS = (
     ConfigError,
     CertificateUnusable,
     StorageError,
@@ -91,7 +91,7 @@ class SteadyClock:
         return (self._offset_ns + self._monotonic_ns()) // 1_000_000
 
 
-def provide_for_open_files(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSALS_MAX + OWN_FILES) -> None:
+def raise_open_file_limit(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSALS_MAX + OWN_FILES) -> None:
     """Raise the open-file limit to ``wanted``, and log a warning if that fails."""
     limit = open_file_limit(wanted)
     if limit < wanted:
@@ -142,7 +142,7 @@ def days_of_certificates(*secured: PeerSecurity | Https | None) -> int | None:
     return min((left for left in days if left is not None), default=None)
 
 
-def say_what_is_in_clear(config: NodeConfig) -> None:
+def warn_about_plaintext(config: NodeConfig) -> None:
     """Log a warning for each non-loopback address that accepts unencrypted connections."""
     for who, address, certificate, allow_plain in (
         ("peers", config.peer, config.peer_certificate, config.peer_allow_plain),
@@ -183,7 +183,7 @@ async def run_node(config: NodeConfig, node_class: type[ChatNode] = ChatNode) ->
     network = node.raft.tcp_network(random, secure_peers)
     traffic = Traffic()
     callers = Callers(node, request_timeout_s=REQUEST_TIMEOUT_S)
-    writes = writes_of_users(config.user_writes_per_s)
+    writes = user_write_limiter(config.user_writes_per_s)
     app = LateApplication(partial(make_application, node, callers, network, traffic, writes))
     async with trio.open_nursery() as nursery:
         event_loop.install()
@@ -237,10 +237,10 @@ def main(config_path: Path, *, node_class: type[ChatNode] = ChatNode) -> int:
     try:
         config = load_config(config_path)
         structlog.contextvars.bind_contextvars(node=config.node_id)
-        provide_for_open_files()
+        raise_open_file_limit()
         say_if_checksums_are_slow()
-        say_what_is_in_clear(config)
+        warn_about_plaintext(config)
         trio.run(run_node, config, node_class)
     except BaseException as raised:
-        return explain(raised, MENDABLE, STOPPING)
+        return explain(raised, OPERATOR_ERRORS, STOPPING)
     return 0

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 GUESSES_MIN: Final = 10**6
 """A node allows 14,400 guesses a day for one account: three nodes allow this many in three weeks."""
 
-JUDGED_CHARACTERS: Final = 40
+CHECKED_CHARACTERS: Final = 40
 """Only this many characters are examined, to bound the work."""
 
 PIECE_MAX_CHARACTERS: Final = 20
@@ -106,7 +106,7 @@ KEYS: Final = (
 )
 """Runs of keys, digits and letters. They are also matched backwards."""
 
-LOOKS_LIKE: Final = str.maketrans("0134578@$!", "oleastbasi")
+SUBSTITUTIONS: Final = str.maketrans("0134578@$!", "oleastbasi")
 """Translates digits and symbols to the letters that they commonly replace."""
 
 
@@ -119,7 +119,7 @@ class Way(NamedTuple):
 
 def pieces_of(password: str, *names: str) -> tuple[str, ...]:
     """Return the pieces that make a password easy to guess, or () if it is not. ``names`` count as common words."""
-    text = password.casefold()[:JUDGED_CHARACTERS]
+    text = password.casefold()[:CHECKED_CHARACTERS]
     best = [Way(0.0, ())]
     for end in range(1, len(text) + 1):
         ways = []
@@ -139,7 +139,7 @@ def _digits(piece: str, before: str, names: tuple[str, ...]) -> float | None:
         return 0.5
     if len(piece) == 1:
         return 1.0 if piece.isdigit() else 1.5
-    rank = _ranks().get(piece) or _ranks().get(piece.translate(LOOKS_LIKE))
+    rank = _ranks().get(piece) or _ranks().get(piece.translate(SUBSTITUTIONS))
     if rank is not None:
         return log10(rank)
     if len(set(piece)) == 1:

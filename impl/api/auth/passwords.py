@@ -46,30 +46,30 @@ class Passwords:
 
     async def hashed(self, password: str) -> str:
         """Return a new hash, including its parameters and salt. Raises ``NotDone``."""
-        self._refuse_crowds()
-        return await trio.to_thread.run_sync(_behind_others, _hash, password, limiter=self._limiter)
+        self._check_queue_length()
+        return await trio.to_thread.run_sync(_run_at_low_priority, _hash, password, limiter=self._limiter)
 
     async def is_right(self, password: str, hashed: str) -> bool:
         """Return whether the password matches the hash. An empty hash never matches. Raises ``NotDone``."""
-        self._refuse_crowds()
-        return await trio.to_thread.run_sync(_behind_others, _is_right, password, hashed, limiter=self._limiter)
+        self._check_queue_length()
+        return await trio.to_thread.run_sync(_run_at_low_priority, _is_right, password, hashed, limiter=self._limiter)
 
-    def _refuse_crowds(self) -> None:
+    def _check_queue_length(self) -> None:
         if self._limiter.statistics().tasks_waiting >= MAX_WAITING:
             raise NotDone("overloaded", "too many log-ins at the same time")
 
 
-def _behind_others(function: Callable[..., T], *arguments: str) -> T:
+def _run_at_low_priority(function: Callable[..., T], *arguments: str) -> T:
     """Call a function in the low-priority thread."""
     return _thread().submit(function, *arguments).result()
 
 
 @cache
 def _thread() -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(1, "passwords", initializer=_let_others_go_first)
+    return ThreadPoolExecutor(1, "passwords", initializer=_lower_priority)
 
 
-def _let_others_go_first() -> None:
+def _lower_priority() -> None:
     """Lower the calling thread's priority. Linux only: elsewhere it would affect the entire process."""
     if sys.platform == "linux":
         thread = threading.get_native_id()
@@ -85,7 +85,7 @@ def _hasher():  # type: ignore[no-untyped-def]  # argon2 takes 10 ms to import, 
 
 
 @cache
-def _hash_of_nobody(hasher: object) -> str:
+def _dummy_hash(hasher: object) -> str:
     """Return a dummy hash that takes as long to verify as a real one."""
     return _hash("")
 
@@ -100,7 +100,7 @@ def _is_right(password: str, hashed: str) -> bool:
 
     try:
         hasher = _hasher()
-        hasher.verify(hashed or _hash_of_nobody(hasher), password)
+        hasher.verify(hashed or _dummy_hash(hasher), password)
     except (Argon2Error, InvalidHashError):
         return False
     return hashed != ""

@@ -2,7 +2,7 @@
 
 A token (``impl.http.tokens``) holds a session id and a secret, whose digest is in the replicated state. A node looks up
 a new token with a linearizable read, so that a lagging node accepts a token that was just issued. A session's user
-never changes, so the node caches it for ``REMEMBERED_S``, then repeats the lookup and records the use.
+never changes, so the node caches it for ``TOKEN_CACHE_TTL_S``, then repeats the lookup and records the use.
 
 Every command names its session (``WithinSession``), and the state machine rejects it if the session has ended. Stale
 reads could miss the end of a session, so they are upgraded to linearizable reads.
@@ -43,9 +43,9 @@ from impl.http.problems import Problem, unauthenticated
 from impl.http.tokens import read_token
 from impl.node.service import Consistency, NodeStatus
 
-REMEMBERED_S: Final = 15 * 60.0
+TOKEN_CACHE_TTL_S: Final = 15 * 60.0
 
-MAX_REMEMBERED: Final = 10_000
+TOKEN_CACHE_SIZE: Final = 10_000
 """The size of the token cache. Each entry takes about a kilobyte."""
 
 _BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
@@ -76,8 +76,8 @@ class Callers:
         if caller is None:
             caller = await self._look_up(found[1].decode("ascii"))
             self._known.pop(value, None)
-            self._known[value] = caller, trio.current_time() + REMEMBERED_S
-            if len(self._known) > MAX_REMEMBERED:
+            self._known[value] = caller, trio.current_time() + TOKEN_CACHE_TTL_S
+            if len(self._known) > TOKEN_CACHE_SIZE:
                 del self._known[next(iter(self._known))]
         return caller
 
@@ -97,9 +97,9 @@ class Callers:
         if caller is None and status.membership == "waiting":  # has no state, and rejects changes anyway
             return
         has_place = status.membership in ("voter", "learner")  # other nodes reject changes anyway
-        is_believed = caller is None and not status.needs_sessions and not (changes and has_place)
+        is_trusted = caller is None and not status.needs_sessions and not (changes and has_place)
         service, user_id = (self._service, 0) if caller is None else (caller.service, caller.user_id)
-        consistency: Consistency = "stale" if is_believed else "linearizable"
+        consistency: Consistency = "stale" if is_trusted else "linearizable"
         reply = await service.execute(MayOperate(user_id), timeout_s=self._request_timeout_s, consistency=consistency)
         if isinstance(reply, Rejected):
             raise rejection(reply, None)

@@ -20,8 +20,8 @@ from impl.api.parameters import (
     Caller,
     CallerForIds,
     ChatId,
+    ConsistencyParameter,
     HeaderTxnId,
-    HowRecent,
     MessageSeq,
     Page,
     PageOfList,
@@ -64,7 +64,7 @@ class Endpoints:
 
     @operation("GET", "/v1/users")
     async def users(
-        self, caller: CallerForIds, consistency: HowRecent, ids: UserIds, username: Username
+        self, caller: CallerForIds, consistency: ConsistencyParameter, ids: UserIds, username: Username
     ) -> schemas.UserList:
         """Look up users by id (authenticated), or one user by name.
 
@@ -84,12 +84,12 @@ class Endpoints:
         return schemas.UserList(items=items, as_of=reply.as_of)
 
     @operation("GET", "/v1/users/me")
-    async def me(self, actor: Caller, consistency: HowRecent) -> schemas.User:
+    async def me(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.User:
         """Look up the caller."""
         return await self.user(actor, actor, consistency)
 
     @operation("GET", "/v1/users/{user}")
-    async def user(self, actor: Caller, user_id: UserId, consistency: HowRecent) -> schemas.User:
+    async def user(self, actor: Caller, user_id: UserId, consistency: ConsistencyParameter) -> schemas.User:
         """Look up a user by id."""
         reply = await self._execute(commands.LookUpUsers(actor, (user_id,)), commands.Users, consistency)
         if not reply.items:
@@ -99,7 +99,7 @@ class Endpoints:
 
     @operation("GET", "/v1/users/me/chats")
     async def chats(
-        self, actor: Caller, page: PageOfList, consistency: HowRecent
+        self, actor: Caller, page: PageOfList, consistency: ConsistencyParameter
     ) -> schemas.ChatList | schemas.ChatPage:
         """List the caller's chats. Paginated responses include unread counts."""
         if page is None:
@@ -180,7 +180,7 @@ class Endpoints:
 
     @operation("GET", "/v1/chats/{chat}/members", problems=(problems.NOT_A_MEMBER,))
     async def members(
-        self, actor: Caller, chat: ChatId, page: PageOfList, consistency: HowRecent
+        self, actor: Caller, chat: ChatId, page: PageOfList, consistency: ConsistencyParameter
     ) -> schemas.MemberList | schemas.MemberPage:
         """List the members of a chat."""
         reply = await self._execute(commands.ListMembers(actor, chat, one_more(page)), commands.Members, consistency)
@@ -245,7 +245,7 @@ class Endpoints:
         actor: Caller,
         chat: ChatId,
         page: Page,
-        consistency: HowRecent,
+        consistency: ConsistencyParameter,
         before: Before = None,
         around: Around = None,
     ) -> Annotated[bytes, schemas.MessagePage]:

@@ -28,12 +28,12 @@ class ClusterEndpoints:
             raise Problem(problems.NOT_FOUND, "This server is not part of a cluster.")
         return self._cluster
 
-    @operation("GET", "/v1/cluster", problems=(problems.NOT_DONE, problems.NOT_FOUND), of_operators=True)
+    @operation("GET", "/v1/cluster", problems=(problems.NOT_DONE, problems.NOT_FOUND), admin_only=True)
     async def cluster(self) -> schemas.Cluster:
         """Get the members and their replication progress, as seen by the leader. Works through any node."""
         return schemas.cluster(await self._service.cluster(timeout_s=self._request_timeout_s))
 
-    @operation("POST", "/v1/cluster/changes", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), of_operators=True)
+    @operation("POST", "/v1/cluster/changes", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
     async def change_cluster(self, body: schemas.ClusterChange) -> schemas.ClusterChanged:
         """Set the members and voters, provided that the current configuration is the expected one."""
         members = tuple(
@@ -50,9 +50,7 @@ class ClusterEndpoints:
         )
         return schemas.ClusterChanged(configuration_index=index)
 
-    @operation(
-        "POST", "/v1/cluster/transfer", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), of_operators=True
-    )
+    @operation("POST", "/v1/cluster/transfer", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
     async def transfer_leadership(self, body: schemas.LeadershipTransfer) -> schemas.LeadershipTransferred:
         """Transfer leadership to another voter."""
         await self._service.transfer(body.target, timeout_s=CHANGE_TIMEOUT_S)
@@ -63,7 +61,7 @@ class ClusterEndpoints:
         "/v1/cluster/snapshot",
         problems=(problems.NOT_DONE, problems.NOT_FOUND, problems.FOREIGN_PAGE),
         media_type="application/octet-stream",
-        of_operators=True,
+        admin_only=True,
     )
     async def download_snapshot(self, fresh: Fresh) -> Response:
         """Download this node's latest snapshot for `telegraft restore`; with `fresh`, take a new one first."""

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from impl.api import error_mapping, schemas
 from impl.api.pagination import cut
-from impl.api.parameters import AnyCaller, HeaderTxnId, HowRecent, PageOfList
+from impl.api.parameters import AnyCaller, ConsistencyParameter, HeaderTxnId, PageOfList
 from impl.api.rate_limiter import Attempts
 from impl.api.routing import operation
 from impl.chat import commands
@@ -17,10 +17,10 @@ from impl.http import problems
 from impl.http.problems import Problem
 from impl.node.service import Consistency
 
-OF_THE_PROGRAM = (problems.NO_STATE_MACHINE, problems.REFUSED_BY_STATE_MACHINE)
+PLUGIN_PROBLEMS = (problems.NO_STATE_MACHINE, problems.REFUSED_BY_STATE_MACHINE)
 
 
-class CustomEndpoints:
+class PluginEndpoints:
     """The plug-in endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
 
     def __init__(
@@ -31,7 +31,7 @@ class CustomEndpoints:
         self._request_timeout_s = request_timeout_s
         self._make_id = make_id
 
-    @operation("POST", "/v1/state-machine/commands", problems=(*OF_THE_PROGRAM, problems.TOO_MANY_WRITES))
+    @operation("POST", "/v1/state-machine/commands", problems=(*PLUGIN_PROBLEMS, problems.TOO_MANY_WRITES))
     async def custom_command(
         self, actor: AnyCaller, txn_id: HeaderTxnId, body: schemas.NewCommand
     ) -> Annotated[bytes, schemas.StateMachineReply]:
@@ -41,14 +41,14 @@ class CustomEndpoints:
             self._writes.count(actor)
         return await self._reply(commands.CustomCommand(actor, txn_id or self._make_id(), text))
 
-    @operation("POST", "/v1/state-machine/queries", problems=OF_THE_PROGRAM)
+    @operation("POST", "/v1/state-machine/queries", problems=PLUGIN_PROBLEMS)
     async def custom_query(
-        self, actor: AnyCaller, consistency: HowRecent, body: schemas.NewQuery
+        self, actor: AnyCaller, consistency: ConsistencyParameter, body: schemas.NewQuery
     ) -> Annotated[bytes, schemas.StateMachineReply]:
         """Run a read-only query on the custom state machine."""
         return await self._reply(commands.CustomQuery(actor, _text("query", body.query)), consistency)
 
-    @operation("GET", "/v1/state-machine/digests", problems=(problems.NOT_DONE,), of_operators=True)
+    @operation("GET", "/v1/state-machine/digests", problems=(problems.NOT_DONE,), admin_only=True)
     async def custom_digests(self, page: PageOfList) -> schemas.StateMachineDigests | schemas.StateMachineDigestPage:
         """List digests of recent commands on this node. All nodes agree if the program is deterministic."""
         reply = await self._execute(commands.ListCustomDigests(), "stale")

@@ -27,7 +27,7 @@ from impl.http.wire import ID_MAX
 from impl.node.service import NotDone
 
 
-class FeedEndpoints:
+class SubscriptionEndpoints:
     """The subscription endpoints, bound to a session (0 for none) and to that session's chat ``endpoints``."""
 
     def __init__(self, feed: Feed | None, session_id: int, endpoints: Endpoints) -> None:

@@ -9,7 +9,7 @@ from typing import Annotated
 
 from impl.api import error_mapping, schemas
 from impl.api.pagination import cut, one_more
-from impl.api.parameters import Caller, ChatId, HowRecent, NewestFirst, PageOfList, Words, Writer
+from impl.api.parameters import Caller, ChatId, ConsistencyParameter, NewestFirst, PageOfList, Words, Writer
 from impl.api.rate_limiter import Attempts
 from impl.api.routing import operation
 from impl.chat import commands
@@ -19,7 +19,7 @@ from impl.http import problems
 from impl.node.service import Consistency
 
 
-class PersonalEndpoints:
+class UserViewEndpoints:
     """The per-user endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
 
     def __init__(self, service: ChatService, *, request_timeout_s: float, writes: Attempts) -> None:
@@ -36,7 +36,7 @@ class PersonalEndpoints:
         return schemas.Marker(read=reply.read, as_of=reply.as_of)
 
     @operation("GET", "/v1/chats/{chat}", problems=(problems.NOT_A_MEMBER,))
-    async def chat(self, actor: Caller, chat: ChatId, consistency: HowRecent) -> schemas.OwnChat:
+    async def chat(self, actor: Caller, chat: ChatId, consistency: ConsistencyParameter) -> schemas.OwnChat:
         """Get one of the caller's chats, with unread counts."""
         await self._execute(commands.ListRoles(actor, chat), consistency)  # rejects non-members
         reply = await self._execute(commands.ListOwnChats(actor, commands.Page(chat - 1, 1)), consistency)
@@ -48,7 +48,7 @@ class PersonalEndpoints:
 
     @operation("GET", "/v1/chats/{chat}/roles", problems=(problems.NOT_A_MEMBER,))
     async def roles(
-        self, actor: Caller, chat: ChatId, page: PageOfList, consistency: HowRecent
+        self, actor: Caller, chat: ChatId, page: PageOfList, consistency: ConsistencyParameter
     ) -> schemas.Roles | schemas.RolePage:
         """Get a chat's owner and moderators."""
         reply = await self._execute(commands.ListRoles(actor, chat, one_more(page)), consistency)
@@ -69,7 +69,7 @@ class PersonalEndpoints:
 
     @operation("GET", "/v1/users/me/mentions")
     async def mentions(
-        self, actor: Caller, page: NewestFirst, consistency: HowRecent
+        self, actor: Caller, page: NewestFirst, consistency: ConsistencyParameter
     ) -> Annotated[bytes, schemas.FoundPage]:
         """List other users' messages that mention the caller, in the caller's chats."""
         reply = await self._execute(commands.ListMentions(actor, *page), consistency)

@@ -17,18 +17,18 @@ from impl.chat import commands
 from impl.chat.snowflake import unix_ms
 from impl.node.service import ClusterView, NodeStatus
 
-MESSAGES_KEPT = 1024
+MESSAGE_CACHE_SIZE = 1024
 """Size of the cache of encoded messages, since members read the same recent ones. At 4,000 characters each it takes 32
 MiB."""
 
-PAGES_KEPT = 256
+PAGE_CACHE_SIZE = 256
 """Size of the cache of encoded pages. The state machine returns the same tuple to all readers of a page, so the tuple's
 identity is the key."""
 
-PAGE_KEPT_BYTES = 64 * 1024
+CACHED_PAGE_MAX_BYTES = 64 * 1024
 """The largest page to cache, which limits the cache to 16 MiB."""
 
-SECONDS_KEPT = 1024
+TIMESTAMP_CACHE_SIZE = 1024
 """Size of the cache of formatted timestamps. The messages on a page often share a few seconds."""
 
 _json = msgspec.json.Encoder().encode
@@ -77,8 +77,8 @@ def message_page(reply: commands.Messages) -> bytes:
     following = b"%d" % last_seq if 0 < last_seq < reply.as_of else b"null"
     items = b",".join([_message_item(message) for message in reply.items])
     page = b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, following)
-    if len(page) <= PAGE_KEPT_BYTES:
-        if len(_pages) >= PAGES_KEPT:
+    if len(page) <= CACHED_PAGE_MAX_BYTES:
+        if len(_pages) >= PAGE_CACHE_SIZE:
             _pages.clear()
         _pages[id(reply.items)] = reply, page
     return page
@@ -101,7 +101,7 @@ def found_page(reply: commands.FoundMessages) -> bytes:
     return b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, following)
 
 
-@lru_cache(MESSAGES_KEPT)
+@lru_cache(MESSAGE_CACHE_SIZE)
 def _message_item(message: commands.Message) -> bytes:
     """Encode a ``MessageItem``."""
     text, about = message.text, b""
@@ -126,7 +126,7 @@ def sent_at(message_id: int) -> str:
     return f"{_second(second)}.{millisecond:03}Z"
 
 
-@lru_cache(SECONDS_KEPT)
+@lru_cache(TIMESTAMP_CACHE_SIZE)
 def _second(unix_s: int) -> str:
     return datetime.fromtimestamp(unix_s, UTC).strftime("%Y-%m-%dT%H:%M:%S")
 

@@ -6,7 +6,7 @@ from impl.api import rate_limiter
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.auth.common_passwords import pieces_of
-from impl.api.auth.sessions import REMEMBERED_S, Callers
+from impl.api.auth.sessions import TOKEN_CACHE_TTL_S, Callers
 from impl.api.fast_path import QuickWay
 from impl.api.tests.asgi import call, head_of
 from impl.api.tests.one_machine import OneMachine
@@ -405,7 +405,7 @@ async def test_a_session_in_which_is_only_read_stays_alive(app, service, ann, au
         service.now_ms += 3600 * 1000
         await ask(app, "", "POST", "/v1/users", b'{"username":"user-%d"}' % number)
     assert await idle_s() >= 2 * 3600
-    autojump_clock.jump(REMEMBERED_S + 1)
+    autojump_clock.jump(TOKEN_CACHE_TTL_S + 1)
     assert await idle_s() == 0
 
 

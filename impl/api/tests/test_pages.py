@@ -30,9 +30,9 @@ def test_messages_that_replace_others_are_written_anew():
 
 
 def test_few_pages_are_kept_and_no_large_ones():
-    kept = [page_of(str(number)) for number in range(from_replies.PAGES_KEPT + 5)]
+    kept = [page_of(str(number)) for number in range(from_replies.PAGE_CACHE_SIZE + 5)]
     for messages in kept:
         from_replies.message_page(Messages(messages, 1))
     assert len(from_replies._pages) == 5
-    large = Messages(page_of("x" * from_replies.PAGE_KEPT_BYTES), 1)
+    large = Messages(page_of("x" * from_replies.CACHED_PAGE_MAX_BYTES), 1)
     assert from_replies.message_page(large) is not from_replies.message_page(large)

@@ -5,7 +5,7 @@ import pytest
 from impl.api.app import create_app
 from impl.api.fast_path import QuickWay
 from impl.api.openapi import OPERATIONS
-from impl.api.rate_limiter import Attempts, writes_of_users
+from impl.api.rate_limiter import Attempts, user_write_limiter
 from impl.api.tests.asgi import call, head_of
 from impl.api.tests.fake_service import FakeService
 from impl.api.tests.test_closed_cluster import least_request
@@ -63,7 +63,7 @@ def test_all_that_users_write_is_limited():
 
 
 async def test_any_batch_is_taken_in_time_and_no_rate_is_no_limit(autojump_clock):
-    writes_of_users(1).count(7, limits.BATCH_MAX_MESSAGES)
-    free = writes_of_users(0)
+    user_write_limiter(1).count(7, limits.BATCH_MAX_MESSAGES)
+    free = user_write_limiter(0)
     for _ in range(3):
         free.count(7, 10**9)

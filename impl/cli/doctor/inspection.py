@@ -145,19 +145,19 @@ def examine(directory: Path, compare: Compare | None = None) -> Report:
     report = Report(str(directory))
     disk = RealDisk()
     if directory.exists() and not directory.is_dir():
-        return _judged(report, "not formatted", f"{directory} is not a directory: name the data_dir of a node.")
-    if not _is_of_a_node(disk, directory):  # avoids creating a lock file in an unrelated directory
-        return _judged(report, "not formatted", str(NotFormatted(directory)))
+        return _set_verdict(report, "not formatted", f"{directory} is not a directory: name the data_dir of a node.")
+    if not _is_data_directory(disk, directory):  # avoids creating a lock file in an unrelated directory
+        return _set_verdict(report, "not formatted", str(NotFormatted(directory)))
     lock: DiskLock | None = None
     try:
         lock = lock_directory(disk, directory)
     except DirectoryInUse as error:
-        return _judged(report, "in use", str(error))
+        return _set_verdict(report, "in use", str(error))
     except NotFormatted as error:
-        return _judged(report, "not formatted", str(error))
+        return _set_verdict(report, "not formatted", str(error))
     except StorageError as error:
         if not isinstance(error, StorageFailed) or error.error.errno not in NO_ROOM | {errno.EROFS}:
-            return _judged(report, "unreadable", str(error))
+            return _set_verdict(report, "unreadable", str(error))
     try:
         _examine_snapshots(disk, directory / SNAPSHOTS_FOLDER, report)
         report.applied_index, report.state_problem = _applied_index(directory / STATE_FILE)
@@ -168,23 +168,23 @@ def examine(directory: Path, compare: Compare | None = None) -> Report:
         if compare is not None and report.identity is not None and report.verdict in ("healthy", "torn tail"):
             _compare_state(compare(disk, directory, report.identity), report)
     except NotComparable as error:
-        _judged(report, "unreadable", f"The state was not compared with the log: {error}.")
+        _set_verdict(report, "unreadable", f"The state was not compared with the log: {error}.")
     except NotFormatted as error:
-        _judged(report, "not formatted", str(error))
+        _set_verdict(report, "not formatted", str(error))
     except LogDamaged as error:
         report.damaged_file, report.damaged_offset = str(error.file), error.offset
-        _judged(report, "damaged", str(error))
+        _set_verdict(report, "damaged", str(error))
     except RemainsOfANode as error:
-        _judged(report, "damaged", str(error))
+        _set_verdict(report, "damaged", str(error))
     except StorageError as error:
-        _judged(report, "unreadable", str(error))
+        _set_verdict(report, "unreadable", str(error))
     finally:
         if lock is not None:
             lock.release()
     return report
 
 
-def _is_of_a_node(disk: RealDisk, directory: Path) -> bool:
+def _is_data_directory(disk: RealDisk, directory: Path) -> bool:
     try:
         names = disk.list_directory(directory)
         return any(name.startswith(OURS) for name in names) or last_aside(names) > 0
@@ -194,7 +194,7 @@ def _is_of_a_node(disk: RealDisk, directory: Path) -> bool:
         return True  # locking will hit the same error and report it
 
 
-def _judged(report: Report, verdict: Verdict, advice: str) -> Report:
+def _set_verdict(report: Report, verdict: Verdict, advice: str) -> Report:
     report.verdict, report.advice = verdict, advice
     return report
 
@@ -218,7 +218,7 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
         report.term, report.voted_for = found.hard_state.term, found.hard_state.voted_for
         report.base, report.last_index, report.torn_bytes = found.base, found.end.last_index, found.cut_bytes
     if report.torn_bytes:
-        _judged(
+        _set_verdict(
             report,
             "torn tail",
             f"{report.torn_bytes} bytes of a write that a crash has cut short stand at the end of the log. This "
@@ -227,7 +227,7 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
             "lost: then replace the node.",
         )
     if report.applied_index is not None and report.applied_index > report.last_index:
-        _judged(
+        _set_verdict(
             report,
             "damaged",
             f"The log ends at entry {report.last_index}, and chat.db has applied entries up to {report.applied_index}: "
@@ -235,10 +235,10 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
             f"since it could help a majority to forget them. {KEEP_AND_REPLACE}",
         )
     if report.verdict != "damaged":
-        _judge_snapshots(directory / SNAPSHOTS_FOLDER, report)
+        _check_snapshots(directory / SNAPSHOTS_FOLDER, report)
 
 
-def _judge_snapshots(directory: Path, report: Report) -> None:
+def _check_snapshots(directory: Path, report: Report) -> None:
     """Update the verdict if a snapshot is corrupt or none covers the compacted part of the log."""
     begin = report.base.index if report.base is not None else 0
     complete = sorted((one for one in report.snapshots if one.complete), key=lambda one: one.name)
@@ -247,7 +247,7 @@ def _judge_snapshots(directory: Path, report: Report) -> None:
         report.damaged_file = str(directory / damaged.name)
     if begin == 0 or any(one.index >= begin and not one.problem for one in complete):
         if damaged is not None:
-            _judged(
+            _set_verdict(
                 report,
                 "damaged",
                 f"{report.damaged_file}: {damaged.problem}. The log does not depend on it: move this one file away, "
@@ -269,7 +269,7 @@ def _judge_snapshots(directory: Path, report: Report) -> None:
         )
     else:
         advice = f"{report.damaged_file}: {damaged.problem}. {missing}: the node does not start. {KEEP_AND_REPLACE}"
-    _judged(report, "damaged", advice)
+    _set_verdict(report, "damaged", advice)
 
 
 def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
@@ -279,7 +279,7 @@ def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
     except LogDamaged as error:
         if report.verdict in ("healthy", "torn tail"):
             report.damaged_file, report.damaged_offset = str(error.file), error.offset
-            _judged(
+            _set_verdict(
                 report,
                 "damaged",
                 f"{error.file} is damaged: {error.problem}. It holds which data directory is that of which peer, and "
@@ -331,7 +331,7 @@ def _compare_state(differences: list[str], report: Report) -> None:
     report.state_differences = differences
     if differences:
         report.damaged_file = str(Path(report.directory) / STATE_FILE)
-        _judged(
+        _set_verdict(
             report,
             "damaged",
             f"{report.damaged_file} is not what the log says: {'; '.join(differences)}. The log and snapshots "

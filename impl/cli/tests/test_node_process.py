@@ -18,7 +18,7 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService
 from impl.cli import node_process
 from impl.cli.init import format_node
-from impl.cli.node_process import MENDABLE, STOPPING, SteadyClock, provide_for_open_files
+from impl.cli.node_process import OPERATOR_ERRORS, STOPPING, SteadyClock, raise_open_file_limit
 from impl.http.counters import Traffic
 from impl.raft import ProtocolViolation
 from impl.runtime import shutdown
@@ -27,7 +27,7 @@ from impl.runtime.log_config import configure_logging
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, explain
 from impl.storage.errors import LogDamaged, StorageFailed
 
-ENDS = (MENDABLE, STOPPING)
+ENDS = (OPERATOR_ERRORS, STOPPING)
 
 
 def test_a_clock_that_is_set_while_the_node_runs_changes_nothing():
@@ -142,9 +142,9 @@ def test_a_busy_child_ends_with_a_parent_that_is_killed(platform):
 def test_a_limit_on_open_files_that_cannot_be_raised_is_said_at_the_start(logging_as_before, monkeypatch, capsys):
     configure_logging()
     monkeypatch.setattr(node_process, "open_file_limit", lambda wanted: min(wanted, 256))
-    provide_for_open_files(256)
+    raise_open_file_limit(256)
     assert capsys.readouterr().err == ""
-    provide_for_open_files()
+    raise_open_file_limit()
     said = json.loads(capsys.readouterr().err)
     assert said["limit"] == 256
     assert f"ulimit -Hn {said['needed']}" in said["do"]

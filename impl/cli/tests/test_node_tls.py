@@ -9,7 +9,7 @@ import pytest
 import structlog
 import trio
 
-from impl.cli.node_process import days_of_certificates, https, say_what_is_in_clear, watch_certificates
+from impl.cli.node_process import days_of_certificates, https, warn_about_plaintext, watch_certificates
 from impl.runtime.config import NodeConfig
 from impl.transport.peer_tls import peer_security
 from impl.transport.tls.tests.authority import files_of_node
@@ -73,5 +73,5 @@ async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):
 )
 def test_the_log_says_at_the_start_what_others_can_overhear(options, said):
     with structlog.testing.capture_logs() as lines:
-        say_what_is_in_clear(config(**options))
+        warn_about_plaintext(config(**options))
     assert [line["event"].partition(" can connect without TLS")[0] for line in lines] == said
