@@ -60,6 +60,8 @@ def load(system: str) -> type[System]:
     try:
         found = point.load()
     except (Exception, SystemExit) as error:
+        if sys.platform == "win32" and isinstance(error, ModuleNotFoundError):
+            raise  # the command line explains that the harness needs Linux or macOS
         raise SystemUnknown(f"the adapter {point.value} of {system} does not load: {describe_error(error)}") from error
     if not (isinstance(found, type) and issubclass(found, System)):
         raise SystemUnknown(f"{point.value} is not a subclass of telegraft.harness.systems.System")
@@ -73,6 +75,8 @@ def create(system: str, model: str = "", chosen: Mapping[str, str] | None = None
         instance = adapter(model, chosen)
         missing = instance.missing()
     except (Exception, SystemExit) as error:
+        if sys.platform == "win32" and isinstance(error, ModuleNotFoundError):
+            raise  # the command line explains that the harness needs Linux or macOS
         raise SystemUnknown(f"the adapter of {shown(system)} failed: {describe_error(error)}") from error
     if missing:
         raise SystemUnknown(missing)

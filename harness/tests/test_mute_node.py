@@ -26,6 +26,9 @@ def is_ready(url: str) -> bool:
     try:
         with urllib.request.urlopen(url, timeout=10):
             return True
+    except urllib.error.HTTPError as error:
+        error.close()
+        return False
     except urllib.error.URLError:
         return False
 

@@ -35,7 +35,7 @@ class Following:
         self._operations: dict[int, Operation] = {}
         self._appends: dict[Hashable, Operation] = {}  # by message, as known by now
         self._binding = SparseBinding(self._appends)
-        self._bounds = RunningBounds()
+        self._bounds = _RunningBounds()
         self._unlocated: dict[Hashable, list[Presence]] = {}  # claims about messages of unknown position
         self._length = 0  # claimed
         self._now: int | None = None
@@ -235,7 +235,7 @@ class _PrefixMaximum:
         return found
 
 
-class RunningBounds:
+class _RunningBounds:
     """Time bounds that are added and checked one at a time, in logarithmic time: the incremental form of ``Bounds``.
 
     One tree holds the prefix maxima of the lower bounds, and another, reversed and negated, the suffix minima of the

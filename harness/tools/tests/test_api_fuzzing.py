@@ -58,7 +58,7 @@ def test_the_second_caller_waits_if_the_tool_has_used_up_the_log_ins_of_its_addr
             assert any(client.post(url + "/v1/users", json=account).status_code == 429 for _ in range(1000))
         return True, {"POST /v1/sessions"}
 
-    monkeypatch.setattr(api_fuzzing, "judge", use_up_the_attempts)
-    monkeypatch.setattr(sys, "argv", ["judged", "1"])
+    monkeypatch.setattr(api_fuzzing, "fuzz", use_up_the_attempts)
+    monkeypatch.setattr(sys, "argv", ["api_fuzzing", "1"])
     assert api_fuzzing.main() == 0
     assert callers == [wire.USER_HEADER, "Authorization"]

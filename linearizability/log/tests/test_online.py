@@ -12,7 +12,7 @@ from harness.bench.histories.simulation import Shape
 from linearizability import HistoryError, Operation, Outcome, Verdict
 from linearizability.history import UNKNOWN
 from linearizability.log.check import check_log
-from linearizability.log.online import FIRST_CAPACITY, Following, RunningBounds
+from linearizability.log.online import FIRST_CAPACITY, Following, _RunningBounds
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
 from linearizability.log.tests.test_agreement import history, no_tick
 
@@ -132,7 +132,7 @@ def test_what_cannot_be_followed_is_refused() -> None:
 
 
 def test_bounds_grow_with_the_log() -> None:
-    bounds = RunningBounds()
+    bounds = _RunningBounds()
     for position in range(1, 3 * FIRST_CAPACITY):
         assert bounds.not_yet(position, position)
         assert bounds.already(position, position + 1)

@@ -8,7 +8,7 @@ from linearizability import ModelError, Verdict, check
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
 from linearizability.monitors.tests import test_monitors
-from linearizability.tests import test_against_brute_force
+from linearizability.search.tests import test_against_brute_force
 from linearizability.tests.histories import SUBJECTS, Subject
 from linearizability.tests.test_models import sequence
 
