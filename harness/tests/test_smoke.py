@@ -10,6 +10,7 @@ import select
 import shlex
 import subprocess
 import sys
+import termios
 import time
 import urllib.request
 from contextlib import ExitStack
@@ -196,6 +197,7 @@ def test_terminal_chat(shell):
     url = f"http://127.0.0.1:{port}"
     wait_for(lambda: get(f"{url}/readyz"))
     screen, terminal = pty.openpty()
+    termios.tcsetwinsize(terminal, (24, 80))  # a new terminal has no size, and the prompt would scroll out of view
     shell.exit_stack.callback(os.close, screen)
     shell.exit_stack.callback(os.close, terminal)
     chat = shell.popen(
