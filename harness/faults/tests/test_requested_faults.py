@@ -64,7 +64,7 @@ def test_a_folder_without_named_faults_still_loads(faults, required, tmp_path):
 
 
 async def verdict_after(params, plans, tmp_path, down=()):
-    """The verdict of an otherwise good run in which the nemesis has carried out these plans."""
+    """The verdict of an otherwise good run in which the nemesis has executed these plans."""
     schedule, recorder, here = Schedule(1, 4, plans), Recorder(io.BytesIO(), lanes=1), target(params.nodes)
     for node in down:
         here.cluster.nodes[node].state = "down"

@@ -1,4 +1,4 @@
-"""The state machine against ``spec.chat.accounts``, in lockstep, over random programs, and planted bugs that this
+"""The state machine against ``spec.chat.accounts``, in lockstep, over random programs, and injected bugs that this
 catches.
 
 There are three users, a handful of passwords and secrets, and a clock that goes on by hours or by weeks. Who asks, and

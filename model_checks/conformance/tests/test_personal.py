@@ -1,4 +1,4 @@
-"""The state machine against ``spec.chat.user_views``, in lockstep over random programs, and planted bugs that this
+"""The state machine against ``spec.chat.user_views``, in lockstep over random programs, and injected bugs that this
 catches."""
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The check of the whole service at once: what it says is so, and it says it of nearly all that is valid.
 
-It only ever says ``valid``, with an order that the specification has carried out. ``test_model`` compares what it
+It only returns ``valid``, with an order that the specification has executed. ``test_model`` compares what it
 says with brute force; here it is compared with the partitions (``fast=False``).
 """
 
