@@ -1,4 +1,4 @@
-"""The bot of docs/listening.md does what the page says."""
+"""The bot of docs/subscriptions.md does what the page says."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,7 @@ import trio
 
 from impl.client.tests.nodes import serving
 
-PAGE = (Path(__file__).parents[3] / "docs" / "listening.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[3] / "docs" / "subscriptions.md").read_text(encoding="utf-8")
 
 
 async def test_the_bot_answers_each_ping_once_and_goes_on_at_its_position(tmp_path, monkeypatch):
