@@ -12,10 +12,10 @@ from linearizability.fast_paths import (
     unique_priority_queue,
     unique_stack,
 )
+from linearizability.fast_paths.tests.test_collections import compare
 from linearizability.models import find
 from linearizability.search.witness import replay_error
 from linearizability.tests.collections_played import KINDS, played
-from linearizability.tests.test_collections import compare
 
 NAMES = ("stack", "priority-queue", "unordered-queue")
 

@@ -7,10 +7,10 @@ from collections import Counter
 
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.fast_paths import minimal_conflicts
+from linearizability.fast_paths.tests.test_against_search import in_time
 from linearizability.models import find
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
-from linearizability.tests.test_fast_paths import in_time
 from linearizability.tests.test_models import sequence
 
 HISTORIES = 600
