@@ -67,7 +67,7 @@ class EmbeddedCounter(System):
                     found[node] = await call(stream, {})
         return found
 
-    async def is_whole(self, sites: Mapping[int, Site]) -> bool:
+    async def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         leaders = [leader for _, leader in (await self.leaders(sites)).values()]
         return len(leaders) == len(sites) and len(set(leaders)) == 1 and leaders[0] != 0
 

@@ -127,7 +127,7 @@ class Chat(System):
         own = str(authority.file_of(node_id).resolve())
         return {"peer_certificate": own, "peer_ca": str(authority.file.resolve()), "http_certificate": own}
 
-    async def is_whole(self, sites: Mapping[int, Site]) -> bool:
+    async def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         statuses = await self._statuses(sites)
         return len(statuses) == len(sites) and len({status.leader_id for status in statuses} - {0}) == 1
 

@@ -18,7 +18,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from harness.simulation.invariants import Judge, Violation
+from harness.simulation.invariants import InvariantChecker, Violation
 from harness.simulation.member import STATE_BYTES, Member, Partial, Snapshot, content_of, state_of
 from impl.raft import Core, Settings, invariants
 from impl.raft.configuration import founding
@@ -64,7 +64,7 @@ LEASE_SHARE = (1 - DRIFT) / (1 + DRIFT)
 
 
 @dataclass(slots=True)
-class Actions(Judge):
+class Actions(InvariantChecker):
     """A cluster with ``size`` initial members, numbered from 1. Others may join."""
 
     size: int

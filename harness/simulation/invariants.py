@@ -102,7 +102,7 @@ def decides(configuration: Configuration, agreeing: Iterable[NodeId]) -> bool:
 
 
 @dataclass(slots=True)
-class Judge:
+class InvariantChecker:
     """Checks each step against the facts that earlier steps established."""
 
     members: dict[NodeId, Member] = field(init=False)

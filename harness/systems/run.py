@@ -179,7 +179,7 @@ class SystemRun(Run[SystemCluster]):
     async def _wait_until_healthy(self, cluster: SystemCluster, *, at_start: bool = False) -> str:
         """Wait until the cluster is healthy and return "", or return why it is not.
 
-        Give up early if a node has crashed, or if ``is_whole`` raises ``NotImplementedError`` at the start.
+        Give up early if a node has crashed, or if ``is_healthy`` raises ``NotImplementedError`` at the start.
         """
         said = shown = ""
         began_s = shown_s = trio.current_time()
@@ -187,12 +187,12 @@ class SystemRun(Run[SystemCluster]):
             while True:
                 answer, error = None, None
                 with trio.move_on_after(HEALTH_CHECK_TIMEOUT_S) as asking:
-                    answer, error = await _query(self.system.is_whole, cluster)
+                    answer, error = await _query(self.system.is_healthy, cluster)
                 if answer:
                     return ""
-                said = _describe_call("is_whole", answer, error)
+                said = _describe_call("is_healthy", answer, error)
                 if asking.cancelled_caught:
-                    said = f"`is_whole` of the adapter took more than {HEALTH_CHECK_TIMEOUT_S:g} s"
+                    said = f"`is_healthy` of the adapter took more than {HEALTH_CHECK_TIMEOUT_S:g} s"
                 if at_start and isinstance(error, NotImplementedError):
                     return f": {said}"
                 ended = [str(number) for number, node in cluster.nodes.items() if node.crashed]

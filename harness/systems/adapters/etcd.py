@@ -48,7 +48,7 @@ class Etcd(System):
         }
         return [[programs.find("etcd"), *(f"--{name}={value}" for name, value in options.items())]]
 
-    async def is_whole(self, sites: Mapping[int, Site]) -> bool:
+    async def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         statuses = await self._statuses(sites)
         return len(statuses) == len(sites) and len({status["leader"] for status in statuses.values()} - {"0"}) == 1
 

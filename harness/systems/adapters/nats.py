@@ -61,7 +61,7 @@ cluster {{
         )
         return [[programs.find("nats-server", "/usr/sbin"), "--config", str(configuration)]]
 
-    def is_whole(self, sites: Mapping[int, Site]) -> bool:
+    def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         """Return whether JetStream is up on every node and the bucket, if it exists, has all replicas current."""
         for site in sites.values():
             connection = Connection(site.bind["client"])

@@ -74,7 +74,7 @@ class Patroni(PostgreSQL):
             },
         }
 
-    def is_whole(self, sites: Mapping[int, Site]) -> bool:
+    def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         for site in sites.values():
             members = _get_json(site.bind["status"], "/cluster")["members"]
             states = sorted(member["state"] for member in members)

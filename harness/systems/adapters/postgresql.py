@@ -82,7 +82,7 @@ class PostgreSQL(System):
             )
         return [[*as_its_user(site.directory), "sh", "-c", script]]
 
-    def is_whole(self, sites: Mapping[int, Site]) -> bool:
+    def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         for site in sites.values():
             if site.node != PRIMARY:
                 with _connected(site.bind["sql"]) as connection:

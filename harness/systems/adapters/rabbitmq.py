@@ -10,7 +10,7 @@ Partitions are handled with ``autoheal``, because with ``pause_minority`` nodes 
 pause. If a node is killed during autoheal, the others wait a minute for it.
 
 A node crashes if it joins while the first one is still creating its tables. At the first start, each node therefore
-waits for a file that ``is_whole`` creates once the previous node serves clients.
+waits for a file that ``is_healthy`` creates once the previous node serves clients.
 """
 
 from __future__ import annotations
@@ -159,7 +159,7 @@ class RabbitMQ(System):
         wait = f"until [ -e {MAY_START} ]; do sleep 0.2; done"
         return [["sh", "-c", f"{compile_}\n{wait}\nexec {server}"]]
 
-    async def is_whole(self, sites: Mapping[int, Site]) -> bool:
+    async def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         """Return whether all nodes see each other, and each queue has all replicas and no unacknowledged message."""
         since_s, self._whole_since_s = self._whole_since_s, None
         async with _opened(SLOW_STATUS_TIMEOUT_S) as http:

@@ -77,7 +77,7 @@ class Redis(System):
         path = programs.find(self.program)
         return [[path, str(server)], [path, str(sentinel), "--sentinel"]]
 
-    def is_whole(self, sites: Mapping[int, Site]) -> bool:
+    def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         for site in sites.values():
             with _opened(site.bind["sentinel"], STATUS_TIMEOUT_S) as sentinel:
                 known = sentinel.execute_command("SENTINEL", "REPLICAS", GROUP)

@@ -58,7 +58,7 @@ class ZooKeeper(System):
         server = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
         return [[programs.find("java"), "-Xmx256m", "-cp", jars, server, str(configuration)]]
 
-    def is_whole(self, sites: Mapping[int, Site]) -> bool:
+    def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         modes = sorted(_status(site).get("Mode", "") for site in sites.values())
         return modes == ["follower"] * (len(sites) - 1) + ["leader"]
 

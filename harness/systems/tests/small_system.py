@@ -25,7 +25,7 @@ class SmallStore(System):
             server.append(f"--keeper={site.sites[1].advertise['client']}")
         return [[*server, f"--bug={self.chosen.get('bug', '')}"]]
 
-    def is_whole(self, sites):
+    def is_healthy(self, sites):
         for site in sites.values():
             connection = opened(site.bind["client"])
             self.ask(connection, "read", "nothing", None)

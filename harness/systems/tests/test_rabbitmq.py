@@ -66,12 +66,17 @@ async def test_a_queue_of_rabbitmq_counts_as_empty_when_no_message_can_come_back
     monkeypatch.setattr(rabbitmq, "_get_json", told)
     monkeypatch.setattr(rabbitmq, "monotonic", lambda: clock_s[0])
     sites = {node: Site(node, tmp_path, {"client": 1}, {}) for node in (1, 2, 3)}
-    assert await system.is_whole(sites)
+    assert await system.is_healthy(sites)
     system.set_up(sites)
-    for clock_s[0], unacknowledged[0], is_whole in ((100, 0, False), (103, 1, False), (105, 0, False), (110, 0, True)):
+    for clock_s[0], unacknowledged[0], is_healthy in (
+        (100, 0, False),
+        (103, 1, False),
+        (105, 0, False),
+        (110, 0, True),
+    ):
         with pytest.raises(NotDone, match="may come back"):
             system.ask(FakeQueue(), "dequeue", "0-1", None)
-        assert await system.is_whole(sites) == is_whole
+        assert await system.is_healthy(sites) == is_healthy
     assert system.ask(FakeQueue(), "dequeue", "0-1", None) is None
 
 
@@ -89,7 +94,7 @@ async def test_a_node_of_rabbitmq_starts_when_the_one_before_it_serves(monkeypat
         site.directory.mkdir()
     for node in sites:
         with pytest.raises(httpx2.ConnectError):
-            await RabbitMQ().is_whole(sites)
+            await RabbitMQ().is_healthy(sites)
         assert {int(path.parent.name) for path in tmp_path.glob(f"*/{rabbitmq.MAY_START}")} == serving | {node}
         serving.add(node)
 

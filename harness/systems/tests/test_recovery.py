@@ -37,13 +37,13 @@ VALID = Judgement("valid", "all is explained")
 class Table(System):
     """One table in memory, which ``set_up`` creates."""
 
-    rows, set_ups, is_whole_again, refuses = None, 0, True, ()
+    rows, set_ups, is_healthy_again, refuses = None, 0, True, ()
 
     def commands(self, site):
         return [["sleep", "60"]]
 
-    async def is_whole(self, sites):
-        return self.is_whole_again
+    async def is_healthy(self, sites):
+        return self.is_healthy_again
 
     async def leader(self, sites): ...
 
@@ -109,8 +109,8 @@ async def recovered(system, damage, tmp_path):
     ("damage", "verdict", "set_ups"),
     [
         ({"rows": None}, "invalid", 3),
-        ({"rows": None, "is_whole_again": False}, "invalid", 3),
-        ({"rows": {}, "is_whole_again": False}, "invalid", 1),
+        ({"rows": None, "is_healthy_again": False}, "invalid", 3),
+        ({"rows": {}, "is_healthy_again": False}, "invalid", 1),
         ({"rows": {}, "refuses": ("write",)}, "invalid", 1),
         ({"refuses": ("write",)}, "valid", 1),
         ({"refuses": ("read", "write")}, "valid", 2),
@@ -268,7 +268,7 @@ class Crashing(Table):
 @pytest.mark.parametrize(
     ("function", "crash"),
     [
-        *((function, "sys.exit(0)") for function in ("version", "commands", "is_whole", "set_up", "ask")),
+        *((function, "sys.exit(0)") for function in ("version", "commands", "is_healthy", "set_up", "ask")),
         ("ask", "raise MemoryError"),
         ("version", "raise KeyError"),
     ],

@@ -152,7 +152,10 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
     [
         ("import nothing_of_the_kind", "does not load: ModuleNotFoundError"),
         ("x = 1", "needs one subclass of telegraft.harness.systems.System, and has none"),
-        ("from harness.systems import System\nclass Half(System): ...", "Half lacks ask, commands, connect, is_whole"),
+        (
+            "from harness.systems import System\nclass Half(System): ...",
+            "Half lacks ask, commands, connect, is_healthy",
+        ),
     ],
 )
 def test_an_adapter_that_cannot_be_used_says_why(text, said, tmp_path):
@@ -298,7 +301,7 @@ def test_wrong_answers_without_faults_are_first_sought_in_the_adapter(a_run):
     assert "look first whether `ask` returns" in run.verdict_extras()["adapter"]["hints"][-1]
 
 
-async def test_nobody_waits_for_nodes_that_cannot_become_whole(a_run, tmp_path, autojump_clock):
+async def test_nobody_waits_for_nodes_that_cannot_become_healthy(a_run, tmp_path, autojump_clock):
     def missing(more, crashed=""):
         path = tmp_path / f"adapter{len(more)}.py"
         path.write_text(f"{SMALL.read_text()}\n\n{more}")
@@ -306,14 +309,14 @@ async def test_nobody_waits_for_nodes_that_cannot_become_whole(a_run, tmp_path, 
         node = SimpleNamespace(crashed=crashed)
         return run._wait_until_healthy(SimpleNamespace(sites={}, nodes={1: node}), at_start=True)
 
-    replaced = "async def is_whole(self, sites):\n    {}\nSmallStore.is_whole = is_whole\n"
+    replaced = "async def is_healthy(self, sites):\n    {}\nSmallStore.is_healthy = is_healthy\n"
     began_s = trio.current_time()
     said = await missing(replaced.format("raise NotImplementedError('ask each node')"))
-    assert re.fullmatch(r": `is_whole` .* failed: NotImplementedError: ask each node \(adapter.*py, line \d+\)", said)
+    assert re.fullmatch(r": `is_healthy` .* failed: NotImplementedError: ask each node \(adapter.*py, line \d+\)", said)
     assert await missing(replaced.format("return False"), "exit code 2") == ": node 1 ended by itself"
     assert trio.current_time() == began_s
     said = await missing(replaced.format("return {}['role']"))
-    assert said.startswith(" within 60 s. `is_whole` of the adapter failed: KeyError: 'role' (")
+    assert said.startswith(" within 60 s. `is_healthy` of the adapter failed: KeyError: 'role' (")
     said = await missing(replaced.format("return False") + "SmallStore.patience_s = 90\n")
     assert said.startswith(" within 90 s.")
 
@@ -330,7 +333,7 @@ class Scripted(System):
 
     def commands(self, site): ...
 
-    def is_whole(self, sites): ...
+    def is_healthy(self, sites): ...
 
     def leader(self, sites): ...
 
