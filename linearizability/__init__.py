@@ -1,7 +1,10 @@
 """A standalone linearizability checker: ``check(model, operations)`` returns a verdict with its reason."""
 
+import sys
 from importlib import import_module
-from typing import TYPE_CHECKING
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from linearizability.checker import check
@@ -33,6 +36,38 @@ __all__ = [
     "Verdict",
 ]
 
+_MOVED = {
+    "fast": "fast_check",
+    "log.decision": "log.solver",
+    "models.cas_register": "models.register",
+    "models.collection": "models.queue",
+    "models.lease": "models.lock",
+    "models.map": "models.kv",
+    "models.mutex": "models.lock",
+    "models.ranked_queue": "models.queue",
+    "models.whole_kv": "models.kv",
+    "search.lookahead": "search.just_in_time",
+    "wrapped": "model_wrappers",
+}
+"""The released name of each public module that has moved, and its current name. This package is also distributed
+alone, so it cannot use the table in ``telegraft.compat``."""
+
+
+class _MovedModules:
+    """Import hook that resolves the keys of ``_MOVED`` on demand, each to the same object as its current name."""
+
+    def find_spec(self: Any, fullname: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        package, _, name = fullname.partition(".")
+        return ModuleSpec(fullname, self) if package == __name__ and name in _MOVED else None
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Let the import system create a placeholder."""
+
+    def exec_module(self, placeholder: ModuleType) -> None:
+        sys.modules[placeholder.__name__] = import_module(f"{__name__}.{_MOVED[placeholder.__name__.split('.', 1)[1]]}")
+
+
+sys.meta_path.append(_MovedModules())
 
 if not TYPE_CHECKING:
 

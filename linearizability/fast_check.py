@@ -1,4 +1,4 @@
-"""Defines the interfaces of model-specific checks: fast checks, monitors and online checks.
+"""Defines the interfaces of model-specific checks: fast checks and monitors.
 
 Deciding linearizability is NP-complete in general, but some models have an exact near-linear check under assumptions
 about the history, such as unique values. ``Model.fast_check`` is called once per partition, before any search. It
@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from linearizability.history import Operation
 from linearizability.verdict import Verdict
@@ -41,8 +41,8 @@ class Contradiction:
 class FastResult:
     """The final verdict of the fast check ``method`` on one partition.
 
-    If valid, ``order`` is a witness in the form that ``search.witness.objection`` takes. The checker replays it, unless
-    ``is_replayed`` says that the fast check did so against a sequential model and the recorded instants.
+    If valid, ``order`` is a witness in the form that ``search.witness.replay_error`` takes. The checker replays it,
+    unless ``is_replayed`` says that the fast check did so against a sequential model and the recorded instants.
 
     If invalid, ``contradiction`` is the reason; None leaves that to ``explanation``, which can ignore everything after
     the return of ``offending``.
@@ -60,35 +60,35 @@ FastCheck: TypeAlias = Callable[[Sequence[Operation], Callable[[], None]], "Fast
 """A fast check: takes the operations and ``tick``."""
 
 
-class Observer(Protocol):
-    """Receives the calls and completions of a history in time order. Those of one instant are concurrent."""
-
-    def called(self, operation: Operation, /) -> None:
-        """Record a call. May raise ``HistoryError`` if the model does not know the operation."""
-
-    def ended(self, operation: Operation, /) -> None:
-        """Record a completion: ok, fail or unknown. An operation without a return may still take effect."""
-
-
-class Monitor(Observer, Protocol):
-    """Checks necessary conditions of linearizability for one partition, without a search.
+class Monitor(Protocol):
+    """Checks necessary conditions of linearizability event by event, without a search.
 
     Proving that no order exists can take very long with many clients or lost replies, but most real violations are
-    simple, such as a read of a value that was never written. A monitor finds those. It has no false positives and may
-    miss violations. ``check`` runs it when a search takes long; ``--follow`` runs it on every record.
+    simple, such as a read of a value that was never written. A monitor finds those. It has no false positives, and may
+    report a violation late or never. ``check`` runs it when a search takes long; ``--follow`` runs it on every record.
 
-    It gets projected operations, with calls before completions at the same instant. A call may arrive as pending or
-    with its final outcome. Of a failed operation, only the index may be used.
+    Events arrive in time order, and those of one instant are concurrent. A monitor from ``Model.new_monitor`` gets the
+    projected operations of one partition, calls first at equal instants. One from ``Model.online`` gets the whole
+    history as recorded.
     """
 
-    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
-        """Return a violation among the operations so far, if one is found. ``tick`` is as for a fast check."""
+    def called(self, operation: Operation, /) -> None:
+        """Record a call, as pending or with its final outcome. May raise ``HistoryError`` for an unknown operation."""
+
+    def ended(self, operation: Operation, /) -> None:
+        """Record a completion. An operation without a return may still take effect; of a failed one, use the index."""
+
+    if TYPE_CHECKING:  # a real property would keep subclasses from assigning the attribute
+
+        @property
+        def contradiction(self) -> Contradiction | Callable[[Callable[[], None]], Contradiction | None] | None:
+            """The violation found so far, or None: an attribute or, if it takes work, a method that takes ``tick``."""
 
 
-class Online(Observer, Protocol):
-    """A monitor of a whole history that replaces the search during ``--follow``. It gets operations as recorded.
+Online = Monitor  # the released name for the result of ``Model.online``
 
-    ``contradiction`` is None until a violation is found. It may be set late or never; the final check decides.
-    """
 
-    contradiction: Contradiction | None
+def poll(monitor: Monitor, tick: Callable[[], None]) -> Contradiction | None:
+    """Return the violation that a monitor finds in the events so far, if any."""
+    found = monitor.contradiction
+    return found(tick) if callable(found) else found

@@ -2,7 +2,7 @@
 
 All parts of a check share one ``Limits``. The search reports its work with ``tick`` (a call of the model) and ``claim``
 (a stored configuration), which raise ``Exhausted`` at a limit. To make the passes before the search interruptible too,
-a long history is passed around as a list that calls ``tick`` during iteration (``Limits.watched``).
+a long history is passed around as a list that calls ``tick`` during iteration (``Limits.interruptible``).
 
 Memory has two caps. The cap on configurations is deterministic, but their size depends on the model's states, so a
 second cap limits the growth of the process in bytes. Memory is sampled more often as the headroom shrinks: at the
@@ -38,7 +38,7 @@ STATM_BYTES = 256
 """Room for the seven numbers of /proc/self/statm."""
 
 
-OPERATIONS_AT_ONCE = 2_048
+ITEMS_PER_TICK = 2_048
 """List elements iterated between two ticks: a few milliseconds of work."""
 
 
@@ -70,9 +70,9 @@ def ticking(items: Sequence[Item], tick: Callable[[], None]) -> Iterator[Item]:
 
 
 def _chunks(items: Sequence[Item], tick: Callable[[], None]) -> Iterator[Sequence[Item]]:
-    for start in range(0, len(items), OPERATIONS_AT_ONCE):
+    for start in range(0, len(items), ITEMS_PER_TICK):
         tick()
-        yield items[start : start + OPERATIONS_AT_ONCE]
+        yield items[start : start + ITEMS_PER_TICK]
 
 
 class _TickingList(list[Item]):
@@ -88,8 +88,8 @@ class _TickingList(list[Item]):
         return ticking(self, self.tick)
 
 
-def watched_like(items: list[Item], given: Sequence[object]) -> list[Item]:
-    """Return ``items`` as a list that ticks during iteration if ``given`` does; see ``Limits.watched``."""
+def interruptible_like(items: list[Item], given: Sequence[object]) -> list[Item]:
+    """Return ``items`` as a list that ticks during iteration if ``given`` does; see ``Limits.interruptible``."""
     return _TickingList(items, given.tick) if isinstance(given, _TickingList) else items
 
 
@@ -127,7 +127,7 @@ class Limits:
         if self._until_reading <= 0:
             self._read_memory()
 
-    def tick_of_many(self) -> None:
+    def tick_after_batch(self) -> None:
         """Like ``tick``, but always sample the memory. Call it after work on thousands of operations."""
         self._until_reading = 0
         self.tick()
@@ -141,9 +141,9 @@ class Limits:
         if self.configurations > self.max_configurations:
             raise Exhausted(f"the cap of {self.max_configurations} configurations was reached")
 
-    def watched(self, items: Sequence[Item]) -> Sequence[Item]:
+    def interruptible(self, items: Sequence[Item]) -> Sequence[Item]:
         """Return ``items``; if there are many, as a list whose iteration raises ``Exhausted`` at a limit."""
-        return items if len(items) <= OPERATIONS_AT_ONCE else _TickingList(items, self.tick_of_many)
+        return items if len(items) <= ITEMS_PER_TICK else _TickingList(items, self.tick_after_batch)
 
     def within(self, max_configurations: int) -> Limits:
         """Return limits for a subtask, with the same deadline and memory cap and its own configuration cap."""
@@ -169,7 +169,7 @@ class Limits:
 
 
 @contextmanager
-def collector_paused() -> Iterator[None]:
+def gc_paused() -> Iterator[None]:
     """Pause the garbage collector, as a context manager or a decorator.
 
     Use it where a check creates many long-lived objects without cycles. Scanning them would take a third of the time.

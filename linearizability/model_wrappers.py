@@ -7,7 +7,7 @@ from copy import deepcopy
 from dataclasses import replace
 from typing import Any
 
-from linearizability.fast_check import FastCheck, FastResult, Monitor, Online
+from linearizability.fast_check import FastCheck, FastResult, Monitor
 from linearizability.history import Operation
 from linearizability.model import Model
 from linearizability.overrides import (
@@ -67,7 +67,7 @@ class ModelWrapper(Model[Any]):
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return fast_check_of(self.model)(operations, tick)
 
-    def online(self) -> Online | None:
+    def online(self) -> Monitor | None:
         return online_of(self.model)
 
     def new_monitor(self) -> Monitor | None:
@@ -137,6 +137,9 @@ class CopyingModel(ModelWrapper):
     def explanation_model(self) -> Model[Any] | None:
         variant = self.model.explanation_model()
         return None if variant is None else CopyingModel(variant)
+
+
+Wrapped, Copying = ModelWrapper, CopyingModel  # the released names
 
 
 def _hashable(state: Any) -> Hashable:

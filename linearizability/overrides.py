@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, TypeVar
 
-from linearizability.fast_check import FastCheck, Monitor, Online
+from linearizability.fast_check import FastCheck, Monitor
 from linearizability.history import Operation
 from linearizability.model import Model
 
@@ -70,7 +70,7 @@ def fast_whole_of(model: Model[Any]) -> FastCheck:
     return (lambda operations, tick: None) if is_invalidated(model, type(model).fast_whole) else model.fast_whole
 
 
-def online_of(model: Model[Any]) -> Online | None:
+def online_of(model: Model[Any]) -> Monitor | None:
     """Return ``model.online()``, or None if that is invalidated."""
     return None if is_invalidated(model, type(model).online) else model.online()
 

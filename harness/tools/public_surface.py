@@ -57,6 +57,18 @@ MODULES = (
 """The modules that the docs import from, and those that define the client's arguments and results. The list records
 each under its first released name."""
 
+MODEL_AUTHOR_NAMES = {
+    "fast": "Contradiction FastResult Monitor Online",
+    "log": "check_log",
+    "log.claims": "Append Claims Flaw Look Predicate Presence Range key_of keys_of",
+    "model": "one_by_one",
+    "monitors.last_writes": "Access LastWrites",
+    "monitors.totals": "Effect Totals",
+    "report": "contradiction_text write_report",
+    "wrapped": "Copying",
+}
+"""The public names in otherwise internal modules of ``linearizability``, by released module name."""
+
 PACKAGES = {"harness", "impl", "linearizability", "model_checks", "spec", "telegraft"}
 
 INTERNAL = {"encode_command", "decode_command", "encode_reply", "decode_reply", "pytest_runtest_call"}
@@ -81,11 +93,23 @@ def python() -> Iterator[tuple[str, list[str]]]:
                 continue
             # Only the model checker constructs its results, so they may gain required fields.
             is_result = inspect.isclass(value) and module_name.startswith("model_checks")
-            yield f"python {module_name}.{name}", [] if is_result else signature(value)
-            for member in dir(value) if inspect.isclass(value) else ():
-                if not member.startswith("_") and is_ours(value, member):
-                    called = getattr(value, member)
-                    yield f"python {module_name}.{name}.{member}", signature(called) if callable(called) else []
+            yield from with_members(f"{module_name}.{name}", value, [] if is_result else signature(value))
+    for module_name, names in MODEL_AUTHOR_NAMES.items():
+        for name in names.split():
+            value = getattr(import_module(f"linearizability.{module_name}"), name)
+            is_protocol = getattr(value, "_is_protocol", False)  # its signature differs between Python versions
+            yield from with_members(
+                f"linearizability.{module_name}.{name}", value, [] if is_protocol else signature(value)
+            )
+
+
+def with_members(name: str, value: Any, parameters: list[str]) -> Iterator[tuple[str, list[str]]]:
+    """Yield the entry of a function, or of a class and its public members."""
+    yield f"python {name}", parameters
+    for member in dir(value) if inspect.isclass(value) else ():
+        if not member.startswith("_") and is_ours(value, member):
+            called = getattr(value, member)
+            yield f"python {name}.{member}", signature(called) if callable(called) else []
 
 
 def is_ours(owner: type, member: str) -> bool:

@@ -35,7 +35,7 @@ from linearizability.fast_paths.value_lifetimes import (
     not_empty,
 )
 from linearizability.history import OK, Operation
-from linearizability.limits import collector_paused
+from linearizability.limits import gc_paused
 from linearizability.model import Model
 from linearizability.values import literal
 from linearizability.verdict import Verdict
@@ -90,7 +90,7 @@ def check(
     return FastResult(Verdict.INVALID, ranked.method, contradiction=replace(contradiction, offending=None))
 
 
-@collector_paused()
+@gc_paused()
 def decide(ranked: Ranked, grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
     """Return a linearization or a contradiction, or None if undecided."""
     ranks = [ranked.rank(lifetime.value) for lifetime in grouped.lifetimes]

@@ -53,7 +53,7 @@ from linearizability.fast_paths.value_lifetimes import (
     value_of,
 )
 from linearizability.history import OK, UNKNOWN, Operation, by_call
-from linearizability.limits import collector_paused
+from linearizability.limits import gc_paused
 from linearizability.model import Model
 from linearizability.values import literal, shorten
 from linearizability.verdict import Verdict
@@ -174,7 +174,7 @@ def conflicting_pair(lifetimes: Sequence[Lifetime]) -> tuple[Lifetime, Lifetime]
     return None
 
 
-@collector_paused()
+@gc_paused()
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
     """Return a linearization or a contradiction, or None if the assumptions do not hold or the check is undecided."""
     grouped = group_by_value(operations, VERBS, tick)

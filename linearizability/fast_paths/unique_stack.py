@@ -46,7 +46,7 @@ from linearizability.fast_paths.value_lifetimes import (
     not_empty,
 )
 from linearizability.history import OK, Operation
-from linearizability.limits import collector_paused
+from linearizability.limits import gc_paused
 from linearizability.model import Model
 from linearizability.verdict import Verdict
 
@@ -92,7 +92,7 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
     return FastResult(Verdict.INVALID, METHOD, contradiction=replace(contradiction, offending=None))
 
 
-@collector_paused()
+@gc_paused()
 def decide(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
     """Return a linearization or a contradiction, or None if undecided."""
     at_once = stack_order.in_order(grouped, tick)

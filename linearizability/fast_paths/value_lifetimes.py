@@ -22,7 +22,7 @@ from typing import NamedTuple
 from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction
 from linearizability.fast_paths.intervals import NEVER, Refused, end
 from linearizability.history import OK, UNKNOWN, Operation, by_call
-from linearizability.limits import collector_paused
+from linearizability.limits import gc_paused
 from linearizability.values import literal
 
 
@@ -84,7 +84,7 @@ class ValueHistory(NamedTuple):
     unanswered: list[Operation]
 
 
-@collector_paused()
+@gc_paused()
 def group_by_value(operations: Sequence[Operation], verbs: Verbs, tick: Callable[[], None]) -> ValueHistory | None:
     """Group operations by value. Return None if a value is put while it may be present, a certain take or peek has an
     unknown value, or a take of unknown outcome has a return."""

@@ -12,7 +12,7 @@ from typing import Any
 
 from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
 from linearizability.history import UNKNOWN, Operation, Outcome
-from linearizability.limits import Exhausted, collector_paused
+from linearizability.limits import Exhausted, gc_paused
 from linearizability.log.claims import NO_BOUND, key_of, keys_of
 from linearizability.log.contradictions import contradiction
 from linearizability.log.operations import claims_of, messages_read, window_of
@@ -28,7 +28,7 @@ class Unreplayable(Exception):
 
 def check_log(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict on one log's operations, given in call order, or None if this check does not apply."""
-    with collector_paused():
+    with gc_paused():
         return _check(operations, tick)
 
 

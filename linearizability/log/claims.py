@@ -8,8 +8,8 @@ unique. They are given as hashable keys (``key_of``) that are equal only if the 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple, cast
 
 from linearizability.history import Operation
 from linearizability.values import as_key
@@ -81,20 +81,42 @@ class Flaw(NamedTuple):
     words: str
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, init=False)
 class Claims:
     """All claims about one log. ``appends`` and ``observations`` are in call order.
 
     ``conditional`` has each append of unknown outcome that fits only one position, with that position. These appends
-    are also in ``appends``, without a position.
+    are also in ``appends``, without a position. ``looks`` is an alias of ``observations``.
     """
 
-    appends: list[Append] = field(default_factory=list)
-    observations: list[Observation] = field(default_factory=list)
-    predicates: list[Predicate] = field(default_factory=list)
-    presences: list[Presence] = field(default_factory=list)
-    flaws: list[Flaw] = field(default_factory=list)
-    conditional: list[tuple[Append, int]] = field(default_factory=list)
+    appends: list[Append]
+    observations: list[Observation]
+    predicates: list[Predicate]
+    presences: list[Presence]
+    flaws: list[Flaw]
+    conditional: list[tuple[Append, int]]
+
+    def __init__(
+        self,
+        appends: list[Append] | None = None,
+        observations: list[Observation] | None = None,
+        predicates: list[Predicate] | None = None,
+        presences: list[Presence] | None = None,
+        flaws: list[Flaw] | None = None,
+        conditional: list[tuple[Append, int]] | None = None,
+        *,
+        looks: list[Observation] | None = None,
+    ) -> None:
+        given = (appends, observations if looks is None else looks, predicates, presences, flaws, conditional)
+        self.appends, self.observations, self.predicates, self.presences, self.flaws, self.conditional = cast(
+            "list[Any]", [[] if claims is None else claims for claims in given]
+        )
+
+
+# The released names, which users' models may use.
+Look, NOT_TOLD = Observation, NO_POSITION
+Presence.look = Presence.observation  # type: ignore[attr-defined]
+Claims.looks = vars(Claims)["observations"]  # type: ignore[attr-defined]
 
 
 def key_of(message: Any) -> Hashable:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from importlib.metadata import EntryPoint, entry_points
 from typing import Any
@@ -51,19 +50,6 @@ BUILT_IN: dict[str, Callable[[], Model[Any]]] = {
     "logs": Logs,
     "sparse-log": SparseLog,
 }
-
-_MOVED = {
-    "cas_register": "register",
-    "collection": "queue",
-    "lease": "lock",
-    "map": "kv",
-    "mutex": "lock",
-    "ranked_queue": "queue",
-    "whole_kv": "kv",
-}
-"""Module names of earlier releases. They stay importable, because users subclass the built-in models."""
-
-sys.modules.update({f"{__name__}.{old}": sys.modules[f"{__name__}.{new}"] for old, new in _MOVED.items()})
 
 
 def names() -> list[str]:

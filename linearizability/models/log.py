@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from dataclasses import replace
 from typing import Any
 
-from linearizability.fast_check import FastResult, Online
+from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.log.check import check_log
 from linearizability.log.claims import NO_BOUND, Claims, key_of, keys_of
@@ -126,7 +126,7 @@ class Log(Model[Entries]):
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return check_log(operations, tick)
 
-    def online(self) -> Online | None:
+    def online(self) -> Monitor | None:
         return Following()
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
@@ -180,7 +180,7 @@ class Logs(Log):
             parts.setdefault(as_key(value[0]), []).append(projected)
         return parts
 
-    def online(self) -> Online | None:
+    def online(self) -> Monitor | None:
         return FollowingEach(self.partition)
 
     def describe_partition(self, label: Hashable) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from linearizability.fast_check import Contradiction
+from linearizability.fast_check import Contradiction, poll
 from linearizability.history import Operation
 from linearizability.limits import ticking
 from linearizability.model import Model
@@ -24,4 +24,4 @@ def run_monitor(model: Model[Any], operations: Sequence[Operation], tick: Callab
     events.sort(key=lambda event: event[:2])
     for _, is_end, op in ticking(events, tick):
         (monitor.ended if is_end else monitor.called)(op)
-    return monitor.contradiction(tick)
+    return poll(monitor, tick)

@@ -16,7 +16,7 @@ from typing import Any
 
 from linearizability.checker import name_of
 from linearizability.explanation import Violation, explain_by_state, partition_suffix
-from linearizability.fast_check import Contradiction, Monitor, Online
+from linearizability.fast_check import Contradiction, Monitor, poll
 from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import WHOLE, Model, initial_operations, object_label
@@ -53,22 +53,6 @@ class InitialOperations:
         return sorted((op for part in parts for op in part), key=lambda op: op.index)
 
 
-class _OnlineMonitor:
-    """Adapts the result of ``Model.online`` to the ``Monitor`` protocol."""
-
-    def __init__(self, online: Online) -> None:
-        self._online = online
-
-    def called(self, operation: Operation) -> None:
-        self._online.called(operation)
-
-    def ended(self, operation: Operation) -> None:
-        self._online.ended(operation)
-
-    def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
-        return self._online.contradiction
-
-
 class PartitionMonitors:
     """One monitor for each partition. If the model has an online check (``is_online``), that is the only monitor."""
 
@@ -78,7 +62,7 @@ class PartitionMonitors:
         self._model, self._initial = model, initial
         self._is_enabled = self.is_online or monitor_of(model) is not None
         self._is_unsplit = self.is_online or (model.is_monitored_as_recorded and has_built_in_partition(model))
-        self._monitors: dict[Hashable, Monitor] = {} if online is None else {WHOLE: _OnlineMonitor(online)}
+        self._monitors: dict[Hashable, Monitor] = {} if online is None else {WHOLE: online}
         self._labels: dict[int, Sequence[Hashable]] = {}  # of pending operations, by index
         self._changed: dict[Hashable, None] = {}
 
@@ -100,7 +84,7 @@ class PartitionMonitors:
         changed, self._changed = self._changed, {}
         for label in changed if self._is_enabled else ():
             try:
-                contradiction = self._monitors[label].contradiction(lambda: None)
+                contradiction = poll(self._monitors[label], lambda: None)
             except Exception:  # such as values that cannot be compared; the final check reports the error better
                 self._is_enabled = False
                 return None
@@ -223,7 +207,7 @@ class PartitionChecks:
 
     def _new_recheck(self, label: Hashable, settled: Sequence[Operation]) -> ValueRecheck | SuffixRecheck:
         """Build the recheck of a partition from all operations so far."""
-        operations = Limits(self._clock, math.inf, max_bytes=None).watched(settled)  # keeps the file being read
+        operations = Limits(self._clock, math.inf, max_bytes=None).interruptible(settled)  # keeps the file being read
         own = {op.index: projected[label] for op in operations if label in (projected := self._project(op))}
         recorded = [op for op in operations if op.index in own]
         # A window cannot tell whether an initial value is still present, so it could not drop any value.

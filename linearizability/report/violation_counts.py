@@ -53,7 +53,7 @@ def count_by_class(
     counts: Counter[str] = Counter()
     first, core = result.anomaly, {op.index for op in result.core}
     with suppress(Exhausted):
-        operations = Limits(monotonic, deadline_s).watched(validated(operations))
+        operations = Limits(monotonic, deadline_s).interruptible(validated(operations))
         if isinstance(model, CountsViolations):
             counts.update(model.count_violations(operations))
         for anomaly, op in violations(model, operations):

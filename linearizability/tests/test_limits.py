@@ -11,8 +11,8 @@ from linearizability import HistoryError, Model, ModelError, Operation, Verdict,
 from linearizability.history import Outcome
 from linearizability.limits import (
     CONFIGURATIONS_PER_CLOCK_READING,
+    ITEMS_PER_TICK,
     MAX_CONFIGURATIONS,
-    OPERATIONS_AT_ONCE,
     Exhausted,
     Limits,
     process_bytes,
@@ -150,7 +150,7 @@ def counters(last: int) -> list[Operation]:
 def test_whenever_the_deadline_comes_it_ends_the_check_and_nothing_else(
     model: Model[Any], history: list[Operation], verdict: Verdict, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("linearizability.limits.OPERATIONS_AT_ONCE", 2)  # the clock is read all the while
+    monkeypatch.setattr("linearizability.limits.ITEMS_PER_TICK", 2)  # the clock is read all the while
     clock = CountingClock()
     assert check(model, history, deadline_s=1e9, clock=clock).verdict is verdict
     seen = {
@@ -289,7 +289,7 @@ def test_the_memory_is_read_while_a_long_history_is_walked_through() -> None:
     limits = Limits(lambda: 0.0, max_bytes=10, memory=lambda: next(readings))
     walked: list[None] = []
     with pytest.raises(Exhausted, match="memory cap of 10 bytes"):
-        walked.extend(limits.watched([None] * (20 * OPERATIONS_AT_ONCE)))
+        walked.extend(limits.interruptible([None] * (20 * ITEMS_PER_TICK)))
     assert next(readings) == 12
 
 

@@ -47,7 +47,7 @@ from harness.chat.oracle.commands import (
 )
 from harness.chat.oracle.evidence import RETENTION, ObservedLog, content
 from harness.chat.oracle.history_records import Call
-from linearizability.limits import watched_like
+from linearizability.limits import interruptible_like
 from spec import chat as spec
 
 
@@ -370,7 +370,7 @@ def _role_violations(observed: ObservedLog) -> Iterator[Nogood]:
 
 
 def _entries(observed: ObservedLog) -> Iterator[spec.Message]:
-    for position, entry in watched_like(list(observed.known.items()), observed.claimed):
+    for position, entry in interruptible_like(list(observed.known.items()), observed.claimed):
         if position in observed.variants:
             yield from sorted(observed.variants[position])
         else:

@@ -57,7 +57,7 @@ from harness.chat.oracle.commands import (
 from harness.chat.oracle.history_records import DECODE_ERRORS, Call, Decoder, parse_id
 from linearizability import UNKNOWN, Operation, Outcome
 from linearizability.history import OK
-from linearizability.limits import ticking, watched_like
+from linearizability.limits import interruptible_like, ticking
 from spec import chat as spec
 
 RETENTION = spec.RETENTION_MS << spec.TIME_SHIFT
@@ -152,7 +152,7 @@ class Evidence:
         self.scopes: dict[Scope, list[Call]] = {}  # the decoded writes by transaction
         self._decode(_RawScan(self).run() if raw else None)
         calls = [call for call in self.decoded.values() if call.reply is not None or not call.is_query]
-        self.calls = watched_like(calls, operations)
+        self.calls = interruptible_like(calls, operations)
         self.unanswered = [call for call in calls if call.reply is None]
         self.repeated = {call for uses in self.scopes.values() if len(uses) > 1 for call in uses}
         self.claims: dict[Call, dict[int, Claim]] = {}  # by answered operation and log
@@ -416,14 +416,14 @@ class _RawScan:
 def collect_evidence(history: Sequence[Operation]) -> Evidence:
     """Return the evidence for the rules and the search: all operations decoded, and the search constraints derived."""
     operations = [_normalized(op) for op in history if op.outcome is not Outcome.FAIL]
-    evidence = Evidence(watched_like(operations, history), getattr(history, "tick", lambda: None), raw=False)
+    evidence = Evidence(interruptible_like(operations, history), getattr(history, "tick", lambda: None), raw=False)
     logs = evidence.logs
     named = logs.keys() | {log_of(call.command) for call in evidence.unanswered}
     evidence.logs = logs = _Logs({key: logs[key] for key in sorted(named)})
     evidence.users = {entry.message_id: position for position, entry in logs[DIRECTORY].known.items()}
     evidence.responses_expire = _responses_expire(evidence)
     for log in logs.values():
-        log.claimed = watched_like([], history)
+        log.claimed = interruptible_like([], history)
         log.responses_expire = evidence.responses_expire
         # More holes than operations cannot be filled, and one corrupt length must not exhaust the memory.
         holes = (position for position in range(1, log.length + 1) if position not in log.known)

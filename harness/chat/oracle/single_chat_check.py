@@ -26,7 +26,7 @@ from harness.chat.oracle.history_records import DECODE_ERRORS, parse_id
 from harness.chat.oracle.projection import contradiction_in
 from harness.chat.oracle.total_order import check_total_order
 from linearizability import UNKNOWN, Operation, Outcome
-from linearizability.limits import ticking, watched_like
+from linearizability.limits import interruptible_like, ticking
 from spec import chat as spec
 
 METHOD = "one chat at a time"
@@ -89,7 +89,7 @@ def first_contradiction(operations: Sequence[Operation], tick: Callable[[], None
         return None
     found: list[Contradiction] = []
     for chat in by_chat.chats:
-        part = watched_like(by_chat.part(chat), operations)
+        part = interruptible_like(by_chat.part(chat), operations)
         if check_total_order(part, tick) is None:
             evidence = collect_evidence(part)
             contradiction = contradiction_in(evidence, chat) if chat in evidence.logs else None

@@ -37,7 +37,7 @@ from harness.chat.oracle.incremental_spec import IncrementalSpec
 from linearizability import Operation, Verdict
 from linearizability.fast_check import FastResult
 from linearizability.history import OK
-from linearizability.limits import collector_paused, ticking
+from linearizability.limits import gc_paused, ticking
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation, Predicate, Range
 from linearizability.log.solver import Solution, order_of, solve
 from spec import chat as spec
@@ -52,7 +52,7 @@ def check_total_order(operations: Sequence[Operation], tick: Callable[[], None])
 
     The operations must be in call order. Raise ``HistoryError`` for a malformed one.
     """
-    with collector_paused():
+    with gc_paused():
         order = _replayed_order(operations, tick)  # everything else is freed before the garbage collector resumes
     return None if order is None else FastResult(Verdict.VALID, METHOD, _Ordered(operations, order), is_replayed=True)
 

@@ -11,7 +11,7 @@ import pytest
 from harness.chat.oracle import chat_model
 from harness.chat.oracle.projection import partitions
 from linearizability import UNKNOWN, Operation, Outcome, check
-from linearizability.limits import OPERATIONS_AT_ONCE, Limits
+from linearizability.limits import ITEMS_PER_TICK, Limits
 
 MANY = 20_000
 DEADLINE_S = 1.0
@@ -94,5 +94,5 @@ def test_the_clock_is_read_all_the_while_that_a_history_is_split() -> None:
     operations = founded() + [send(n, 4 * n, posted(n - 1, 100 + n)) for n in range(3, few)]
     limits = Limits(clock, deadline_s=1.0)
     readings = 0
-    partitions(limits.watched(operations))
-    assert readings > 20 * few // OPERATIONS_AT_ONCE
+    partitions(limits.interruptible(operations))
+    assert readings > 20 * few // ITEMS_PER_TICK
