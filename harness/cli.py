@@ -259,7 +259,7 @@ def new_system_command(
 @harness_app.command("replay")
 def replay_command(run_dir: RunDir, json: JsonOption = False, out: Out = RUNS, no_report: NoReport = False) -> None:
     """Repeat a recorded run with the same seed and fault schedule. Process timing may differ."""
-    from harness.run.folder import NotARunFolder, load_params, load_schedule
+    from harness.run.run_folder import NotARunFolder, load_params, load_schedule
 
     try:
         params = load_params(run_dir)
@@ -305,7 +305,7 @@ def kind_of(params: RunParams) -> type[Run[Any]]:
     from harness.systems import registry
 
     runs = registry.load(params.system_name).capabilities.runs
-    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.run:SystemRun"))
+    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.system_run:SystemRun"))
     return run
 
 

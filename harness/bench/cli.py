@@ -291,7 +291,7 @@ def core_command(
 ) -> None:
     """Benchmark the Raft core, the log, recovery, snapshots and failover."""
     from harness.bench import failover, raft_core, storage
-    from harness.cluster.node import NodeFailed
+    from harness.cluster.interface import NodeFailed
     from impl.node.state_machine import SnapshotAbandoned
     from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
     from impl.storage.errors import StorageError

@@ -17,8 +17,9 @@ from typing import Any
 import tomli_w
 import trio
 
+from harness.cluster.interface import NodeFailed
 from harness.cluster.links import Links
-from harness.cluster.node import NodeFailed, SupervisedCluster, SupervisedNode, node_environment
+from harness.cluster.node import SupervisedCluster, SupervisedNode, node_environment
 from harness.cluster.proxy import Address
 from impl.cli.init import format_node
 from impl.runtime.config import load_config

@@ -20,7 +20,7 @@ from typing import Self
 
 import msgspec
 
-from harness.cluster.disk_control import IN_ORDER, DiskState
+from harness.cluster.disk_control import HEALTHY_DISK, DiskState
 from impl.storage.disk import RealDisk, RealFile
 
 POLL_INTERVAL_S = 0.01
@@ -45,7 +45,7 @@ class Faults:
         self._sleep = sleep
         self._reload_at_s = float("-inf")
         self._seen: tuple[int, int] | None = None
-        self._state = IN_ORDER
+        self._state = HEALTHY_DISK
         self._lock = threading.Lock()
 
     def state(self) -> DiskState:
@@ -61,7 +61,7 @@ class Faults:
         try:
             found = os.stat(self._path)
         except FileNotFoundError:
-            self._seen, self._state = None, IN_ORDER
+            self._seen, self._state = None, HEALTHY_DISK
             return
         seen = (found.st_ino, found.st_mtime_ns)
         if seen != self._seen:

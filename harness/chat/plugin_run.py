@@ -24,7 +24,7 @@ from harness.randomness import substream
 from harness.recorder import Recorder, Value
 from harness.run.checker_process import Judgement
 from harness.run.keyed_workload import MIXES, KeyedWorkload
-from harness.run.node_status import Watch
+from harness.run.node_status import StatusObserver
 from harness.run.params import CustomParams, RunParams
 from harness.run.recorded_calls import Completion
 from harness.run.verdict import NOT_DETERMINISTIC, Findings
@@ -148,7 +148,7 @@ class CustomRun(ChatRun):
     def node_options(self) -> dict[str, Any]:
         return {**super().node_options, "state_machine": self.params.state_machine}
 
-    async def inject_faults(self, cluster: Cluster, observer: Watch) -> None:
+    async def inject_faults(self, cluster: Cluster, observer: StatusObserver) -> None:
         self.digests = Digests(cluster.node_ids)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._compare_nodes, cluster)
@@ -200,7 +200,7 @@ class CustomRun(ChatRun):
             self.liveness = await workload.wait_for_progress()
             self.enter("reading every key")
             if self.liveness:
-                await workload.read_what_is_left()
+                await workload.read_remaining_keys()
             else:
                 self.liveness = await workload.read_everything()
         self.enter("comparing the nodes")

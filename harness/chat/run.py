@@ -33,10 +33,10 @@ from harness.randomness import substream
 from harness.recorder import Recorder, Tally
 from harness.run.checker_process import Judgement
 from harness.run.display import Display
-from harness.run.folder import RunFolder
-from harness.run.node_status import NodeView, Watch
+from harness.run.node_status import NodeView, StatusObserver
 from harness.run.params import RunParams
 from harness.run.recorded_calls import Caller, SetUpFailed
+from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow
 from impl.cli.connection_hints import view_of_nodes, ways_in
@@ -70,7 +70,7 @@ MIN_DELIVERED = 50
 """Messages delivered to subscribers: enough for each to have received some and to have changed nodes."""
 
 
-class Observer(Watch):
+class Observer(StatusObserver):
     """Polls each node's status, bypassing the proxies. A status has the role and the term of the same instant."""
 
     def __init__(self, cluster: Cluster, recorder: Recorder, time_scale: float = 1.0) -> None:
@@ -91,7 +91,7 @@ class Observer(Watch):
             is_up = self._cluster.nodes[node].state == "up"
             status = await status_of(http, url) if is_up else None
             if status is None:
-                self.views[node].answers = False
+                self.views[node].responsive = False
             else:
                 self.note(node, status)
             await trio.sleep(POLL_INTERVAL_S * self._time_scale)
@@ -100,7 +100,7 @@ class Observer(Watch):
         """Record a node's status."""
         self.views[node] = NodeView(True, status.role, status.term, status.commit_index, status.applied_index)
         if status.role == "leader":
-            self.leads(node, status.term)
+            self.record_leader(node, status.term)
 
 
 def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[SanityRow]:
@@ -138,7 +138,7 @@ class ChatRun(Run[Cluster]):
             options=self.node_options,
             secured=params.secured,
             out_of_process_node=params.nodes if self._has_out_of_process_node else 0,
-            **self.instruments,
+            **self.cluster_options,
         )
 
     @property
@@ -199,13 +199,13 @@ class ChatRun(Run[Cluster]):
             yield ""
             return
         assert self.observer is not None
-        cluster.links.answer_clients(self.fault_feed.answer_to)
+        cluster.links.intercept_clients(self.fault_feed.answer_to)
         entrance = RedirectServer(cluster, self.observer)
         host, port = await entrance.open()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(entrance.serve)
             url = f"http://{host}:{port}"
-            self.view.nodes_page = view_of_nodes(url)
+            self.view.status_page = view_of_nodes(url)
             yield url
             self.fault_feed.note_unscheduled("all nodes are stopped, because the run is over", lasts=True)
             nursery.cancel_scope.cancel()
@@ -228,7 +228,7 @@ class ChatRun(Run[Cluster]):
     async def after_workload(self) -> None:
         """Hook for extra checks after all faults have healed and all chats have been read."""
 
-    async def judged(self) -> Judgement:
+    async def check(self) -> Judgement:
         self.subscribers.write(self.folder.path / "listeners.jsonl")
         if self.params.sessions:
             self.sessions.write(self.folder.path / "sessions.jsonl")
@@ -239,7 +239,7 @@ class ChatRun(Run[Cluster]):
             except TooManyAccounts as crowd:
                 return Judgement("unknown", str(crowd))
             self.recorder.tallies.setdefault("create_user", Tally()).pending += people
-        return await super().judged()
+        return await super().check()
 
     def findings(self, judgement: Judgement) -> Findings:
         found = super().findings(judgement)

@@ -23,7 +23,7 @@ class DiskState(msgspec.Struct, frozen=True):
         return DiskState(self.full or other.full, max(self.slow_ms, other.slow_ms), self.hung or other.hung)
 
 
-IN_ORDER = DiskState()
+HEALTHY_DISK = DiskState()
 
 
 class DiskControl:
@@ -36,7 +36,7 @@ class DiskControl:
     @property
     def state(self) -> DiskState:
         """The combination of all active faults."""
-        state = IN_ORDER
+        state = HEALTHY_DISK
         for held in self._held.values():
             state = state.combine(held)
         return state

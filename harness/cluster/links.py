@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 import trio
 
-from harness.cluster.proxy import BOTH, Address, AnswerTo, Direction, Link
+from harness.cluster.proxy import BOTH, Address, Direction, Interceptor, Link
 
 CLIENTS = 0
 """The source of a route that clients use; other sources are node ids."""
@@ -64,10 +64,10 @@ class Links:
             for route in self.addresses:
                 nursery.start_soon(self.routes[route].serve)
 
-    def answer_clients(self, answer_to: AnswerTo) -> None:
+    def intercept_clients(self, answer_to: Interceptor) -> None:
         """Answer some client requests in place of the nodes, on new connections."""
         for link in self.client.values():
-            link.answer_to = answer_to
+            link.interceptor = answer_to
 
     def cut(self, holder: Hashable, pairs: Iterable[tuple[int, int]]) -> None:
         """Block traffic from i to j, for each ordered pair (i, j), until ``holder`` heals."""

@@ -2,7 +2,7 @@
 
 A node is ``down``, ``up`` or ``paused``. If it exits by itself, or fails to shut down cleanly after SIGTERM, that is a
 *disorder*, and the verdict cannot be ``valid``. The crash watcher, a fault or the end of the run may notice it first,
-so the node keeps each disorder until ``take_disorders`` collects it.
+so the node keeps each disorder until ``take_failures`` collects it.
 
 A node may consist of several processes. All are killed together, but only the first, the server, is paused. Their
 output goes to one log file: unlike a pipe, a file never blocks the writer.
@@ -21,9 +21,10 @@ from typing import Generic, Literal, TypeAlias, TypeVar
 import trio
 
 from harness.cluster.disk_control import DiskControl
+from harness.cluster.interface import NodeFailed
 from harness.cluster.links import Links
 from harness.cluster.preload import NotPossible, SteppedClock, joined
-from harness.cluster.unsynced import Journal
+from harness.cluster.unsynced_writes import Journal
 from impl.runtime.supervisor import (
     POLL_S,
     REAP_TIMEOUT_S,
@@ -55,10 +56,6 @@ LOG_TAIL_LINES = 12
 NodeState: TypeAlias = Literal["down", "up", "paused"]
 
 
-class NodeFailed(RuntimeError):
-    """A node failed to start or exited unexpectedly. The message quotes the tail of its log."""
-
-
 class SupervisedNode:
     """The processes of one node, and the handles with which faults break its disk and its clock.
 
@@ -84,7 +81,7 @@ class SupervisedNode:
         self.processes: list[Process] = []  # of the last start
         self.starts = 0
         self.crashed = ""  # why it exited by itself since the last start, or failed to start
-        self.disorders: list[str] = []
+        self.failures: list[str] = []
         self.move_on_after: TimeLimit = trio.move_on_after
         self.disk = DiskControl(log_path.with_suffix(".disk"))
         self.clock: SteppedClock | None = None  # set if faults step the clock
@@ -165,7 +162,7 @@ class SupervisedNode:
                 try:
                     self.writes_lost += await trio.to_thread.run_sync(self.journal.undo)
                 except NotPossible as error:
-                    self.disorders.append(f"node {self.node_id} could not lose its unsynced writes: {error}")
+                    self.failures.append(f"node {self.node_id} could not lose its unsynced writes: {error}")
 
     async def _kill(self) -> None:
         self.note_crash()
@@ -235,7 +232,7 @@ class SupervisedNode:
     def _note(self, disorder: str) -> str:
         how = "" if self._returncode is None else f" ({exit_words(self._returncode)})"
         words = f"node {self.node_id} {disorder}{how}; its log ends:\n{self.log_tail()}"
-        self.disorders.append(words)
+        self.failures.append(words)
         return words
 
     def log_tail(self) -> str:
@@ -328,15 +325,15 @@ class SupervisedCluster(Generic[N]):
         while True:
             for node in self.nodes.values():
                 node.note_crash()
-            for disorder in self.take_disorders():
+            for disorder in self.take_failures():
                 note(disorder)
             await trio.sleep(CRASH_POLL_S)
 
-    def take_disorders(self) -> list[str]:
+    def take_failures(self) -> list[str]:
         """Return and clear the descriptions of crashes and unclean shutdowns."""
-        taken = [disorder for node in self.nodes.values() for disorder in node.disorders]
+        taken = [disorder for node in self.nodes.values() for disorder in node.failures]
         for node in self.nodes.values():
-            node.disorders.clear()
+            node.failures.clear()
         return taken
 
 

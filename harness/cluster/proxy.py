@@ -23,7 +23,7 @@ from typing import TypeAlias
 
 import trio
 
-AnswerTo: TypeAlias = Callable[[bytes], bytes | None]
+Interceptor: TypeAlias = Callable[[bytes], bytes | None]
 """Returns the response to an intercepted request, or None to forward the request."""
 
 
@@ -71,7 +71,7 @@ class PrefixedStream(trio.abc.HalfCloseableStream):
 class ForwardedRequests(trio.abc.ReceiveStream):
     """A client's request stream with the intercepted requests answered and filtered out."""
 
-    def __init__(self, client: trio.abc.HalfCloseableStream, answer_to: AnswerTo) -> None:
+    def __init__(self, client: trio.abc.HalfCloseableStream, answer_to: Interceptor) -> None:
         self._client = client
         self._answer_to = answer_to
 
@@ -165,7 +165,7 @@ class Link:
         self.name = name
         self.target = target
         self.delay_s = delay_s
-        self.answer_to: AnswerTo | None = None  # answers some requests in place of the target
+        self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
         self._connections: set[Connection] = set()
         self._listeners: list[trio.SocketListener] = []
@@ -181,7 +181,7 @@ class Link:
 
     async def serve(self) -> None:
         """Accept and forward connections until canceled."""
-        await trio.serve_listeners(self.carry, self._listeners)
+        await trio.serve_listeners(self.handle_connection, self._listeners)
 
     def close(self, holder: Hashable, directions: tuple[Direction, ...] = BOTH) -> None:
         """Close the valves of these directions on behalf of ``holder``."""
@@ -216,7 +216,7 @@ class Link:
             connections_held=self._waited,
         )
 
-    async def carry(self, near: trio.abc.HalfCloseableStream) -> None:
+    async def handle_connection(self, near: trio.abc.HalfCloseableStream) -> None:
         """Forward a connection until both directions end. Peer errors are not raised."""
         if len(self._connections) >= MAX_CONNECTIONS:
             self._refused += 1
@@ -240,8 +240,8 @@ class Link:
 
     async def _connect_and_pump(self, connection: Connection) -> None:
         sent: trio.abc.ReceiveStream = connection.near
-        if self.answer_to is not None:
-            sent = others = ForwardedRequests(connection.near, self.answer_to)
+        if self.interceptor is not None:
+            sent = others = ForwardedRequests(connection.near, self.interceptor)
             try:
                 await others.wait()
             except (trio.BrokenResourceError, trio.ClosedResourceError):

@@ -1,7 +1,7 @@
 /* LD_PRELOAD library that keeps an undo log of unsynced writes, so that a kill can simulate a power failure.
 
 It wraps libc's write and sync functions. Before each write it appends the old bytes to a journal, and after each sync
-it records which part of the journal is durable. harness/cluster/unsynced.py rolls back the rest.
+it records which part of the journal is durable. harness/cluster/unsynced_writes.py rolls back the rest.
 
 A write that is not seen here (by mmap, or within the C library's own buffered files) cannot be lost, so writable shared
 mappings are recorded and the harness gives no verdict. A sync that is not seen would lose synced bytes, so every function
@@ -26,7 +26,7 @@ nothing here can call itself. */
 
 enum { WRITTEN = 1, SYNCED = 2, ALL_SYNCED = 3, MAPPED = 4 };
 
-/* A record of the journal. "old" bytes follow a WRITTEN one. harness/cluster/unsynced.py has the same. */
+/* A record of the journal. "old" bytes follow a WRITTEN one. harness/cluster/unsynced_writes.py has the same. */
 struct record {
     uint64_t kind;
     uint64_t inode, born_ns; /* together they name a file: numbers of inodes are used again */

@@ -15,11 +15,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar, Literal, TypeAlias
+from typing import ClassVar, Literal, TypeAlias
 
 import msgspec
 
-from harness.cluster.node import SupervisedCluster
+from harness.cluster.interface import FaultableCluster
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
 
@@ -46,7 +46,7 @@ class FaultPlan(msgspec.Struct, frozen=True):
 class Target:
     """The cluster that faults hit. ``leader`` returns the node last seen to lead, or None."""
 
-    cluster: SupervisedCluster[Any]
+    cluster: FaultableCluster
     leader: Callable[[], int | None]
 
 

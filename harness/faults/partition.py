@@ -53,4 +53,4 @@ class Partition(LinkFamily):
 
 def others(hit: tuple[int, ...], target: Target) -> tuple[int, ...]:
     """Return the nodes on the other side of the partition."""
-    return tuple(node for node in target.cluster.node_ids if node not in hit)
+    return tuple(node for node in sorted(target.cluster.nodes) if node not in hit)

@@ -43,7 +43,7 @@ class Judgement(msgspec.Struct):
     fault_context: str = ""
 
 
-async def judge(
+async def check_in_subprocess(
     history: Path,
     deadline_s: float,
     move_on_after: TimeLimit = trio.move_on_after,
@@ -68,12 +68,12 @@ async def judge(
     started = trio.current_time()
     with move_on_after(deadline_s + GRACE_S):
         done = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
-        return read_judgement(done, trio.current_time() - started)
+        return parse_checker_output(done, trio.current_time() - started)
     seconds = trio.current_time() - started
     return Judgement("unknown", f"the checker did not end within {seconds:.0f} s and was stopped", check_s=seconds)
 
 
-def read_judgement(done: subprocess.CompletedProcess[bytes], seconds: float) -> Judgement:
+def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: float) -> Judgement:
     """Parse the checker's output. If it is unreadable, return ``unknown`` with the tail of stderr."""
     try:
         return msgspec.json.decode(done.stdout, type=Judgement)

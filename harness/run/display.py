@@ -18,7 +18,7 @@ from rich.text import Text
 from harness.cluster.node import SupervisedCluster
 from harness.faults.nemesis import Nemesis
 from harness.recorder import Recorder
-from harness.run.node_status import Watch
+from harness.run.node_status import StatusObserver
 from harness.run.params import RunParams
 
 REFRESH_S = 0.25
@@ -27,7 +27,7 @@ EVENTS_SHOWN = 8
 
 RATE_WINDOW_S = 1.0
 
-FAULT_COLOUR, HEALED_COLOUR, CRASH_COLOUR = "yellow", "green", "red"
+FAULT_COLOR, HEALED_COLOR, CRASH_COLOR = "yellow", "green", "red"
 """Terminal color names, so that the user's theme applies. Only the report has a color per family."""
 
 PLAIN_LINE_EVERY_S = 5.0
@@ -43,11 +43,11 @@ class View:
     phase: str = "starting"
     workload_began: float | None = None  # trio's clock
     cluster: SupervisedCluster[Any] | None = None
-    observer: Watch | None = None
+    observer: StatusObserver | None = None
     nemesis: Nemesis | None = None
     recorder: Recorder | None = None
     invitation: str = ""  # instructions for joining the chat, once it is open
-    nodes_page: str = ""  # text with the address of the node status page, once the nodes respond
+    status_page: str = ""  # text with the address of the node status page, once the nodes respond
     events: deque[tuple[float, str, str]] = field(default_factory=lambda: deque(maxlen=EVENTS_SHOWN))
     _counts: deque[tuple[float, int]] = field(default_factory=deque)
 
@@ -95,7 +95,7 @@ class View:
         assert self.cluster is not None
         state = self.cluster.nodes[node].state
         seen = None if self.observer is None else self.observer.views[node]
-        if seen is None or state != "up" or not seen.answers:
+        if seen is None or state != "up" or not seen.responsive:
             return ("no answer" if state == "up" else state, "", "", "")
         return ("up", seen.role, str(seen.term), str(seen.applied_index))
 
@@ -108,11 +108,11 @@ class Invitation:
 
     def print(self, console: Console, view: View) -> None:
         """Print the addresses when they become available, unwrapped so that they can be copied."""
-        if self._is_printed or not view.nodes_page:
+        if self._is_printed or not view.status_page:
             return
         self._is_printed = True
         lines = [f"You can chat at these nodes meanwhile. {view.invitation}"] if view.invitation else []
-        console.print("\n".join([*lines, view.nodes_page]), markup=False, highlight=False, soft_wrap=True)
+        console.print("\n".join([*lines, view.status_page]), markup=False, highlight=False, soft_wrap=True)
 
 
 class Display(Protocol):
@@ -131,7 +131,7 @@ class Display(Protocol):
     def close(self) -> None: ...
 
 
-class Quiet:
+class NullDisplay:
     """A display that prints nothing."""
 
     def phase(self, view: View) -> None: ...
@@ -226,5 +226,5 @@ class LiveDisplay:
                 if node in fault.nodes
             )
             style = "bold green" if role == "leader" else "" if state == "up" else "red"
-            table.add_row(str(node), state, role, term, applied, Text(hit, FAULT_COLOUR), style=style)
+            table.add_row(str(node), state, role, term, applied, Text(hit, FAULT_COLOR), style=style)
         return table

@@ -190,7 +190,7 @@ class KeyedWorkload:
         keys = {key for key, _ in unread}
         return f"{len(keys)} keys could not be read through every node at the end" if keys else ""
 
-    async def read_what_is_left(self) -> None:
+    async def read_remaining_keys(self) -> None:
         """Try the final reads on a stalled cluster, where they may still reveal lost writes. Nothing is retried, and a
         node is skipped after ``MAX_FAILED_READS`` consecutive failures."""
         lane = self._lanes[0]

@@ -84,7 +84,7 @@ class Machine:
         """Read the system's counters."""
         _, total = self._sums[-1]
         for process in self._processes():
-            share = share_of(process, self._proc)
+            share = cpu_times_of(process, self._proc)
             if share is not None:
                 total += share - self._last.get(process, Share())
                 self._last[process] = share
@@ -122,7 +122,7 @@ class Machine:
         return sum(ticks), ticks[7]
 
 
-def share_of(process: int | str, proc: Path = PROC) -> Share | None:
+def cpu_times_of(process: int | str, proc: Path = PROC) -> Share | None:
     """Return a process's cumulative times, or None if it has exited or the OS does not report them."""
     try:
         ran_ns, waited_ns, _ = (proc / str(process) / "schedstat").read_text().split()

@@ -15,16 +15,16 @@ from harness.recorder import Recorder
 
 @dataclass
 class NodeView:
-    """The last status that a node reported. ``answers`` is False while it is unresponsive."""
+    """The last status that a node reported. ``responsive`` is False while it is unresponsive."""
 
-    answers: bool = False
+    responsive: bool = False
     role: str = ""
     term: int = 0
     commit_index: int = 0
     applied_index: int = 0
 
 
-class Watch(ABC):
+class StatusObserver(ABC):
     """Base class of observers, which poll the nodes' status."""
 
     def __init__(self, nodes: Iterable[int], recorder: Recorder) -> None:
@@ -57,7 +57,7 @@ class Watch(ABC):
             if len(nodes) > 1
         ]
 
-    def leads(self, node: int, term: int) -> None:
+    def record_leader(self, node: int, term: int) -> None:
         """Record that ``node`` was observed as the leader of ``term``."""
         seen = self.leaders.setdefault(term, set())
         if node not in seen:

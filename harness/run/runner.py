@@ -14,8 +14,8 @@ If every node exits during the work, the faults stop and the nodes restart, sinc
 other phase that ends the run. After a failure, SIGINT or SIGTERM, the nodes are stopped and the verdict names the
 cause; a second signal kills them at once. A signal while the report is written loses only the report.
 
-Subclasses supply the workload and any further checks. ``harness.systems.run`` has the generic ones, and a system may
-bring its own (``Capabilities.runs``).
+Subclasses supply the workload and any further checks. ``harness.systems.system_run`` has the generic ones, and a system
+may bring its own (``Capabilities.runs``).
 """
 
 from __future__ import annotations
@@ -32,20 +32,21 @@ from typing import Any, Generic, Protocol, TypeVar
 import trio
 
 from harness.cluster import log_timestamps
-from harness.cluster.node import CRASH_POLL_S, NodeFailed, SupervisedCluster
+from harness.cluster.interface import NodeFailed
+from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
 from harness.cluster.preload import NotPossible
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.recorder import RESERVED_INDICES, Recorder
-from harness.run.checker_process import Judgement, judge
-from harness.run.display import CRASH_COLOUR, FAULT_COLOUR, HEALED_COLOUR, REFRESH_S, Display, View
-from harness.run.folder import RunFolder, create, replay_command
+from harness.run.checker_process import Judgement, check_in_subprocess
+from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
 from harness.run.machine_load import BUSY_FROM, Machine
-from harness.run.node_status import Watch
+from harness.run.node_status import StatusObserver
 from harness.run.params import RunParams
 from harness.run.recorded_calls import SetUpFailed
+from harness.run.run_folder import RunFolder, create, replay_command
 from harness.run.summary import headline
 from harness.run.verdict import Findings, verdict_record
 from impl.runtime.output import EXIT_INTERRUPTED, leaves
@@ -106,9 +107,9 @@ async def run(
             beside.start_soon(running.refresh_display)
             beside.start_soon(running.handle_signals)
             beside.start_soon(running.machine.watch)
-            await running.live()
+            await running.run_phases()
             recorder.end()
-            judgement = await running.judged()
+            judgement = await running.check()
             beside.cancel_scope.cancel()
     findings = running.findings(judgement)
     record = verdict_record(
@@ -153,7 +154,7 @@ class Run(ABC, Generic[C]):
         self.recorder = recorder
         self.display = display
         self.cluster: C | None = None
-        self.observer: Watch | None = None
+        self.observer: StatusObserver | None = None
         self.nemesis: Nemesis | None = None
         self.problems: list[str] = []
         self.crashes: list[str] = []
@@ -181,14 +182,14 @@ class Run(ABC, Generic[C]):
         """Create the cluster without starting its nodes."""
 
     @abstractmethod
-    def create_observer(self, cluster: C) -> Watch:
+    def create_observer(self, cluster: C) -> StatusObserver:
         """Create the cluster's observer without starting it."""
 
     @abstractmethod
     async def run_clients(self, cluster: C, params: RunParams) -> None:
         """Run all client phases on the started cluster. Times in ``params`` are scaled to the machine load."""
 
-    async def inject_faults(self, cluster: C, observer: Watch) -> None:
+    async def inject_faults(self, cluster: C, observer: StatusObserver) -> None:
         """Execute the fault schedule. The workload stops when this returns."""
         with self.machine.move_on_after(self.params.duration_s * (self.time_scale + MAX_WAITING)):
             target = Target(cluster, observer.leader)
@@ -203,7 +204,7 @@ class Run(ABC, Generic[C]):
         return {"unsynced_writes_lost": sum(node.writes_lost for node in self.cluster.nodes.values())}
 
     @property
-    def instruments(self) -> dict[str, Any]:
+    def cluster_options(self) -> dict[str, Any]:
         """The arguments of ``harness.systems.cluster.prepare`` that this run's faults and options call for."""
         return {
             "lose_unsynced": self.params.lose_unsynced,
@@ -213,7 +214,7 @@ class Run(ABC, Generic[C]):
 
     # --- phases ---
 
-    async def live(self) -> None:
+    async def run_phases(self) -> None:
         """Run all phases that need the cluster, then stop the nodes. Failures are recorded, not raised."""
         try:
             with trio.CancelScope() as self._scope:
@@ -226,7 +227,7 @@ class Run(ABC, Generic[C]):
         finally:
             if self.cluster is not None:
                 self.cluster.kill_now()  # in case an exception skipped the graceful shutdown
-                for disorder in self.cluster.take_disorders():  # those since the crash watcher stopped
+                for disorder in self.cluster.take_failures():  # those since the crash watcher stopped
                     self._note_crash(disorder)
 
     def _note_failure(self, error: BaseException) -> None:
@@ -239,12 +240,12 @@ class Run(ABC, Generic[C]):
         with self.folder.error.open("a") as file:
             file.writelines(traceback.format_exception(error))
 
-    async def judged(self) -> Judgement:
+    async def check(self) -> Judgement:
         """Check the history."""
         self.enter("checking the history")
         with trio.CancelScope() as self._scope:
             params = self.params
-            return await judge(
+            return await check_in_subprocess(
                 self.folder.history,
                 params.check_deadline_s,
                 self.machine.move_on_after,
@@ -392,13 +393,13 @@ class Run(ABC, Generic[C]):
 
     def _announce(self, plan: FaultPlan, description: str, started: bool) -> None:
         if started:
-            self._note(description, FAULT_COLOUR)
+            self._note(description, FAULT_COLOR)
         else:
-            self._note(f"healed: {description}", HEALED_COLOUR)
+            self._note(f"healed: {description}", HEALED_COLOR)
 
     def _note_crash(self, crash: str) -> None:
         self.crashes.append(crash)
-        self._note(crash.splitlines()[0].removesuffix("; its log ends:"), CRASH_COLOUR)
+        self._note(crash.splitlines()[0].removesuffix("; its log ends:"), CRASH_COLOR)
 
     def _note(self, text: str, colour: str) -> None:
         self.view.events.append((self.view.now_s, text, colour))

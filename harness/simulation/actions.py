@@ -444,7 +444,7 @@ class Actions(InvariantChecker):
         link = self.links[source, target]
         message = link[position] if keep else link.pop(position)
         self.journal.append(("deliver", source, target, position, keep, message))
-        self.hand_over(message)
+        self.receive(message)
         return message
 
     def deliver_all(self, source: NodeId, target: NodeId) -> None:
@@ -467,7 +467,7 @@ class Actions(InvariantChecker):
             raise Violation("scenario", f"a message from {source} to {target} is missing")
         return link.pop(positions[-1])
 
-    def hand_over(self, message: Message) -> None:
+    def receive(self, message: Message) -> None:
         """Deliver a message whether or not it is in flight. It is lost if the target is down."""
         member = self.members[message.target]
         if member.up:
@@ -476,7 +476,7 @@ class Actions(InvariantChecker):
     def repeat(self, message: Message) -> None:
         """Deliver a duplicate of an old message."""
         self.journal.append(("repeat", message))
-        self.hand_over(message)
+        self.receive(message)
 
     def cut(self, source: NodeId, target: NodeId) -> None:
         """Drop all future messages from ``source`` to ``target``. Messages in flight are only delayed."""

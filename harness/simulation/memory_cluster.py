@@ -6,8 +6,8 @@ virtual time.
 ``stop`` shuts a node down gracefully. ``crash`` simulates power loss: the disk keeps what was synced and a random part
 of the rest, and the database may lose the tail of its journal. Both cancel the node's requests.
 
-All randomness comes from the seed. Under ``virtually``, which also seeds trio's scheduler, a seed reproduces the same
-messages at the same times.
+All randomness comes from the seed. Under ``run_in_virtual_time``, which also seeds trio's scheduler, a seed reproduces
+the same messages at the same times.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ import trio._core._run as scheduler
 import trio.testing
 
 from harness.simulation.disk import SimulatedDisk
-from harness.simulation.memory_network import MAX_NODES, QUICK_LINKS, LinkConditions, MemoryNetwork
+from harness.simulation.memory_network import FAST_LINKS, MAX_NODES, LinkConditions, MemoryNetwork
 from impl.chat.commands import Command, Reply
 from impl.chat.node.node import ChatNode
 from impl.node.node import RUN_ID_BITS
@@ -47,7 +47,7 @@ truncate it anywhere."""
 T = TypeVar("T")
 
 
-class InPlace:
+class InlineRunner:
     """Runs blocking work in the calling task, halfway through a virtual delay that simulates disk latency."""
 
     def __init__(self, delay_s: float = 0.0) -> None:
@@ -69,7 +69,7 @@ class MemoryCluster(MemoryNetwork):
         folder: Path,
         count: int,
         seed: int,
-        conditions: LinkConditions = QUICK_LINKS,
+        conditions: LinkConditions = FAST_LINKS,
         **settings: Any,
     ) -> None:
         super().__init__(seed, conditions)
@@ -78,13 +78,13 @@ class MemoryCluster(MemoryNetwork):
         self.count = count
         self.random = Random(seed)
         self.disks = {node_id: SimulatedDisk(node_id) for node_id in range(1, MAX_NODES + 1)}
-        self.disk_speeds = {node_id: InPlace() for node_id in range(1, MAX_NODES + 1)}
-        self.joiners_dial = False
+        self.disk_speeds = {node_id: InlineRunner() for node_id in range(1, MAX_NODES + 1)}
+        self.joiners_know_peers = False
         """Whether joining nodes are configured with the initial members' addresses."""
         self.has_accounts = True
         """Whether the cluster appears bootstrapped by a release that has accounts."""
         self._directory_ids = Random(f"{seed} directories")
-        self.observe_stamp: Callable[[int], None] | None = None
+        self.observe_timestamp: Callable[[int], None] | None = None
         """Called with the node's id when it timestamps a write, before proposing it."""
         self.clocks_ahead_ms: dict[int, int] = {}
         """Clock offset by node; the default is 0."""
@@ -100,7 +100,7 @@ class MemoryCluster(MemoryNetwork):
             data_dir=Path(f"/node-{node_id}"),
             http="127.0.0.1:1",
             peer="127.0.0.1:2",
-            peers=dict.fromkeys(members, "127.0.0.1:2") if node_id <= self.count or self.joiners_dial else {},
+            peers=dict.fromkeys(members, "127.0.0.1:2") if node_id <= self.count or self.joiners_know_peers else {},
             advertise_url=f"http://node-{node_id}",
             peer_urls={member: f"http://node-{member}" for member in members},
             **{**SETTINGS, **self.settings},
@@ -135,8 +135,8 @@ class MemoryCluster(MemoryNetwork):
 
     async def start(self, node_id: int) -> ChatNode:
         def clock_ms() -> int:
-            if self.observe_stamp is not None:
-                self.observe_stamp(node_id)
+            if self.observe_timestamp is not None:
+                self.observe_timestamp(node_id)
             return 1_800_000_000_000 + int(trio.current_time() * 1000) + self.clocks_ahead_ms.get(node_id, 0)
 
         node = ChatNode(
@@ -294,7 +294,7 @@ async def ask(node: ChatNode, command: Command, timeout_s: float = 3.0) -> Reply
     return await node.execute(command, timeout_s=timeout_s)
 
 
-def virtually(scene: Callable[[trio.testing.MockClock], Awaitable[T]], seed: int = 0) -> T:
+def run_in_virtual_time(scene: Callable[[trio.testing.MockClock], Awaitable[T]], seed: int = 0) -> T:
     """Run ``scene`` in virtual time, with trio's scheduler seeded by ``seed``."""
     clock = trio.testing.MockClock(autojump_threshold=0)
     was_deterministic = scheduler._ALLOW_DETERMINISTIC_SCHEDULING

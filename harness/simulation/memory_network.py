@@ -44,7 +44,7 @@ class LinkConditions:
     """How long it takes the sender to notice that a frame was lost; None if it never does."""
 
 
-QUICK_LINKS = LinkConditions()
+FAST_LINKS = LinkConditions()
 
 
 class Link:
@@ -210,7 +210,7 @@ class MemoryNetwork:
 
     nursery: trio.Nursery
 
-    def __init__(self, seed: int, conditions: LinkConditions = QUICK_LINKS) -> None:
+    def __init__(self, seed: int, conditions: LinkConditions = FAST_LINKS) -> None:
         self.conditions = conditions
         self.nodes: dict[int, ChatNode] = {}
         """The running nodes."""
@@ -256,8 +256,8 @@ class MemoryNetwork:
                 link.hang_up()
 
     def isolate(self, node_id: int) -> None:
-        self.part({node_id})
+        self.partition({node_id})
 
-    def part(self, group: set[int]) -> None:
+    def partition(self, group: set[int]) -> None:
         """Partition ``group`` from all other nodes, in both directions."""
         self.cuts |= {ends for ends in self.links if (ends[0] in group) != (ends[1] in group)}

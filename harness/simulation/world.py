@@ -186,7 +186,7 @@ class World(Actions):
                 raise Violation("removed_do_not_disturb", f"{now} gave way to {after}: {self.describe()}")
         return leader
 
-    def demand_steady_leader(self, chance: random.Random, settle_ticks: int, steady_ticks: int) -> None:
+    def require_stable_leader(self, chance: random.Random, settle_ticks: int, steady_ticks: int) -> None:
         """Check that, under the current cuts, one leader remains after ``settle_ticks`` and commits all proposals.
 
         This holds whenever some majority is fully connected. It needs both pre-vote and check-quorum (the outage of

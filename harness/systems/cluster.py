@@ -8,13 +8,14 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster import unsynced
+from harness.cluster import unsynced_writes
+from harness.cluster.interface import NodeFailed
 from harness.cluster.links import Links, dedicated_routes
-from harness.cluster.node import HOST, NodeFailed, SupervisedCluster, SupervisedNode
+from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
 from harness.cluster.ports import free_ports
 from harness.cluster.preload import SteppedClock
 from harness.systems.adapter_calls import describe_error
-from harness.systems.proxies import SharedProxies
+from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
 
 
@@ -46,7 +47,7 @@ async def prepare(
     """
     home = (directory / "nodes").resolve()
     home.mkdir(parents=True, exist_ok=True)
-    for_writes = await trio.to_thread.run_sync(unsynced.compiled, home) if lose_unsynced else None
+    for_writes = await trio.to_thread.run_sync(unsynced_writes.compiled, home) if lose_unsynced else None
     for_clocks = await trio.to_thread.run_sync(SteppedClock.compile_library, home) if step_clocks else None
     ports = iter(free_ports(2 * nodes * len(system.ports)))
     sites: dict[int, Site] = {}
@@ -63,7 +64,7 @@ async def prepare(
     for number, site in sites.items():
         made[number] = node = system.supervised_node(site)
         node.commands = partial(_adapter_commands, number, node.commands)
-        node.journal = None if for_writes is None else unsynced.Journal(site.directory, for_writes)
+        node.journal = None if for_writes is None else unsynced_writes.Journal(site.directory, for_writes)
         node.clock = None if for_clocks is None else SteppedClock(home / f"{number}.clock", for_clocks)
     return SystemCluster(made, links, sites)
 

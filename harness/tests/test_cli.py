@@ -18,8 +18,8 @@ from harness.chat.demo import restart_after_verdict
 from harness.chat.run import ChatRun
 from harness.cli import register
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.run.folder import create
 from harness.run.params import FAMILY_NAMES, RunParams
+from harness.run.run_folder import create
 from model_checks.mutants.demo_bugs import DEMONSTRATED
 
 app = typer.Typer()

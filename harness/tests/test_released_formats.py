@@ -25,7 +25,7 @@ import pytest
 import trio
 from typer.testing import CliRunner
 
-from harness.run.folder import load_params
+from harness.run.run_folder import load_params
 from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.api.app import create_app
 from impl.api.tests.asgi import call

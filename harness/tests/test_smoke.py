@@ -22,7 +22,7 @@ import tomli_w
 import typer.main
 
 from harness.cluster.ports import free_ports
-from harness.systems.adapters import programs
+from harness.systems.adapters import executables
 from harness.tests.test_local_cluster import contiguous_ports
 from impl.cli.app import build
 
@@ -180,7 +180,7 @@ def test_load_benchmarks(shell):
     short = "--workload send --clients 2 --seconds 0.5 --warm-up 0"
     (shell.folder / "load.json").write_text(shell.run(f"bench load {short} --json"))
     assert "send" in shell.run("bench compare load.json load.json")
-    shell.run(f"bench peers {short} --rounds 1", exit_code=0 if programs.find("etcd") else 2)  # 2: how to get etcd
+    shell.run(f"bench peers {short} --rounds 1", exit_code=0 if executables.find("etcd") else 2)  # 2: how to get etcd
 
 
 @pytest.mark.smoke("bench core", "bench model", "bench check")

@@ -235,7 +235,7 @@ async def main(folder: Path | None) -> int:
         for node in cluster.nodes.values():
             node.command = node_command(node.config_path)
         faults = FaultFeed()
-        cluster.links.answer_clients(faults.answer_to)
+        cluster.links.intercept_clients(faults.answer_to)
 
         def kill(node_id: int) -> None:
             faults.note(1, FAULT, started=True)

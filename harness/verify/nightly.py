@@ -56,7 +56,7 @@ def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
         campaigns = checks.invariants(nodes, seed), checks.lockstep(nodes, seed)
         single += [replace(check, name=f"{check.name} {seed}") for check in campaigns]
     if not registry.load("etcd")().missing():
-        command = f"python -m harness.systems.verdicts etcd --rounds 1 --duration 20 --seed {seed}"
+        command = f"python -m harness.systems.expected_verdicts etcd --rounds 1 --duration 20 --seed {seed}"
         single.append(Check(f"etcd verdicts {seed}", f"{command} --out {shlex.quote(str(folder))}"))
     jobs: list[Job] = [checks.traced_run(f"traced-{seed}", seed, folder), *([check] for check in single)]
     return [[replace(check, timeout_s=SEED_TIMEOUT_S) for check in job] for job in jobs]

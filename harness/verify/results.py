@@ -13,7 +13,7 @@ from pathlib import Path
 
 import trio
 
-from harness.run.folder import make_unique
+from harness.run.run_folder import make_unique
 from harness.verify.runner import Check, run_check
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, answer
 from impl.runtime.shutdown import ended_in_order

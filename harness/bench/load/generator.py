@@ -25,7 +25,7 @@ from time import perf_counter
 from typing import Any, ClassVar, NamedTuple, TypeAlias
 
 from harness.bench.load.http1 import InvalidHttp, connect_tls, message_length, retry_after_s
-from harness.run.machine_load import share_of
+from harness.run.machine_load import cpu_times_of
 
 Address: TypeAlias = tuple[str, int]
 
@@ -444,7 +444,7 @@ class Generator:
 
 def run_queue_wait_s() -> float:
     """Return the seconds that this process has waited for a CPU; 0 if the OS does not report it."""
-    share = share_of("self")
+    share = cpu_times_of("self")
     return share.waited_s if share else 0.0
 
 

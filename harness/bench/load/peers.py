@@ -29,9 +29,10 @@ from harness.bench.load.runner import Progress, System, run_loads, telegraft_sys
 from harness.bench.load.workloads import PAGE, TEXT
 from harness.bench.measurement import BenchmarkError, InputError, python
 from harness.bench.results import Table, format_number
-from harness.cluster.node import HOST, NodeFailed, SupervisedNode
+from harness.cluster.interface import NodeFailed
+from harness.cluster.node import HOST, SupervisedNode
 from harness.cluster.ports import free_ports
-from harness.systems.adapters import programs
+from harness.systems.adapters import executables
 from harness.systems.adapters.etcd import Etcd
 from harness.systems.system import Site
 
@@ -79,7 +80,7 @@ def _wait_for_leader(nodes: Sequence[SupervisedNode], endpoints: Callable[[], En
 
 def find_etcd() -> str:
     """Return the path of etcd. Raise ``InputError`` with installation advice if it is missing."""
-    found = programs.find("etcd")
+    found = executables.find("etcd")
     if not found:
         raise InputError(ETCD_HINT)
     return found

@@ -33,7 +33,7 @@ from harness.bench.load.workloads import WORKLOADS, Listen, Original, SendDuring
 from harness.chat.oracle.history_records import REQUESTS, reply_record
 from harness.chat.workloads.client_calls import ServiceCaller, failed
 from harness.recorder import EndType, Recorder
-from harness.run.checker_process import Judgement, judge
+from harness.run.checker_process import Judgement, check_in_subprocess
 from harness.run.recorded_calls import Completion, RecordedCaller
 from impl.cli.options import token
 from impl.client.client import Client
@@ -168,7 +168,7 @@ def run_checked_load(urls: Sequence[str], history: Path, seconds: float = CHECKE
         record_exchanges(exchanges, recorder, clocks)
         trio.run(_read_everything, endpoints, recorder, workload)
         recorder.end()
-    return trio.run(judge, history, CHECK_DEADLINE_S)
+    return trio.run(check_in_subprocess, history, CHECK_DEADLINE_S)
 
 
 def record_exchanges(exchanges: Sequence[Exchange], recorder: Recorder, clocks: ReplayClock) -> None:

@@ -29,10 +29,10 @@ from harness.chat.day.upkeep import Maintenance, Operator
 from harness.chat.oracle.commands import QUERIES
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ServiceCaller
-from harness.cluster.node import NodeFailed
+from harness.cluster.interface import NodeFailed
 from harness.run.checker_process import Judgement
-from harness.run.display import HEALED_COLOUR
-from harness.run.node_status import Watch
+from harness.run.display import HEALED_COLOR
+from harness.run.node_status import StatusObserver
 from harness.run.recorded_calls import RecordedCaller
 from harness.run.verdict import Findings
 from impl.client.client import Client
@@ -82,7 +82,7 @@ class DayRun(ChatRun):
     async def prepare_cluster(self) -> Cluster:
         return prepare_day(self.folder.path, self.params.name, self.node_options)
 
-    async def inject_faults(self, cluster: Cluster, observer: Watch) -> None:
+    async def inject_faults(self, cluster: Cluster, observer: StatusObserver) -> None:
         assert isinstance(cluster, DayCluster)
         async with Client(cluster.client_urls()) as client, open_http(REQUEST_TIMEOUT_S) as http:
             caller = RecordedCaller(ServiceCaller(client, {}), self.recorder, FILLING_PROCESS * self.params.clients)
@@ -158,7 +158,7 @@ class DayRun(ChatRun):
         if why:
             self.problems.append(f"{phase.name}: {why}")
             return False
-        self._note(f"done in {duration_s:.1f} s: {phase.name}", HEALED_COLOUR)
+        self._note(f"done in {duration_s:.1f} s: {phase.name}", HEALED_COLOR)
         return True
 
 

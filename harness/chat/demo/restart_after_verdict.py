@@ -11,7 +11,7 @@ import tomli_w
 from harness.chat.cluster import Node
 from harness.chat.demo.guests import open_chat, until_all_have_left
 from harness.chat.direct_cluster import DirectCluster
-from harness.cluster.node import NodeFailed
+from harness.cluster.interface import NodeFailed
 from harness.cluster.ports import is_free
 from harness.cluster.proxy import Address
 from impl.cli.connection_hints import view_of_nodes, ways_in

@@ -1,7 +1,7 @@
 """Lets people watch a run in the web UI: a stable address for the cluster, and a live list of the faults.
 
 The web UI asks its node for ``faults.json``. During a run the proxies answer in place of the nodes
-(``Link.answer_to``). TLS runs do not display faults, because the proxies cannot decrypt traffic.
+(``Link.interceptor``). TLS runs do not display faults, because the proxies cannot decrypt traffic.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import trio
 
 from harness.chat.cluster import Cluster
 from harness.cluster.proxy import CHUNK_BYTES, Link, PrefixedStream
-from harness.run.node_status import Watch
+from harness.run.node_status import StatusObserver
 
 REQUEST: Final = b"GET /page/faults.json HTTP/1.1\r\n"
 """The web UI's request line. It cannot occur in a request body, because JSON escapes line breaks."""
@@ -81,16 +81,16 @@ class RedirectServer(Link):
 
     A browser is redirected to the node, and the web UI then finds the others itself. Other connections are proxied."""
 
-    def __init__(self, cluster: Cluster, observer: Watch) -> None:
+    def __init__(self, cluster: Cluster, observer: StatusObserver) -> None:
         super().__init__("people", ("", 0))
         self._cluster = cluster
         self._observer = observer
 
-    async def carry(self, near: trio.abc.HalfCloseableStream) -> None:
+    async def handle_connection(self, near: trio.abc.HalfCloseableStream) -> None:
         with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             first = bytes(await near.receive_some(CHUNK_BYTES))
             if not first.startswith(PAGE):
-                await super().carry(PrefixedStream(near, first))
+                await super().handle_connection(PrefixedStream(near, first))
                 return
             url = self._cluster.client_urls()[await self._reachable()]
             await near.send_all(REDIRECTED % url.encode("ascii"))
@@ -106,7 +106,7 @@ class RedirectServer(Link):
             found = [
                 node
                 for node, seen in self._observer.views.items()
-                if seen.answers
+                if seen.responsive
                 and self._cluster.nodes[node].state == "up"
                 and all(valve.is_open for valve in links[node].valves.values())
             ]

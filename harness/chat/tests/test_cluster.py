@@ -15,8 +15,9 @@ import trio.testing
 
 from harness.chat.cluster import Cluster, Node, is_ready_line, node_command
 from harness.chat.system import prepare
+from harness.cluster.interface import NodeFailed
 from harness.cluster.links import Links, dedicated_routes
-from harness.cluster.node import CRASH_POLL_S, NodeFailed, node_environment
+from harness.cluster.node import CRASH_POLL_S, node_environment
 from harness.cluster.ports import ephemeral_start, free_ports
 from impl.runtime.config import load_config
 
@@ -33,7 +34,7 @@ def node_that(tmp_path: Path) -> Iterator[Callable[[str], Node]]:
 
     def make(manner: str) -> Node:
         number = len(made) + 1
-        command = [sys.executable, "-P", "-m", "harness.cluster.tests.standin", manner]
+        command = [sys.executable, "-P", "-m", "harness.cluster.tests.fake_node", manner]
         node = Node(number, NOWHERE, NOWHERE, tmp_path / "x", tmp_path / f"{number}.log", tmp_path / "d", command)
         made.append(node)
         return node
@@ -64,7 +65,7 @@ async def test_start_kill_and_start_again(node_that: Callable[[str], Node]) -> N
     assert node.starts == 2
     assert await node.stop()
     assert not node.note_crash()
-    assert node.disorders == []
+    assert node.failures == []
 
 
 async def test_a_paused_node_can_be_killed_and_one_that_is_down_cannot_be_paused(
@@ -99,7 +100,7 @@ async def test_a_node_that_ignores_sigterm_is_killed(
     assert not await node.stop()
     assert node.process is not None
     assert node.process.returncode == -9
-    (disorder,) = node.disorders
+    (disorder,) = node.failures
     assert "node 1 did not end within 0.2 s of SIGTERM (signal SIGKILL)" in disorder
 
 
@@ -109,7 +110,7 @@ async def test_a_node_that_ends_with_an_error_after_sigterm_does_not_end_in_orde
     node = node_that("untidy")
     await node.start()
     assert not await node.stop()
-    (disorder,) = node.disorders
+    (disorder,) = node.failures
     assert "node 1 did not end in order after SIGTERM (exit code 3)" in disorder
 
 
@@ -150,9 +151,9 @@ async def test_a_crash_is_not_hidden_by_an_end_that_comes_right_after_it(
     await crash(node)
     await ENDS[end](whole)
     assert node.state == "down"
-    (disorder,) = whole.take_disorders()
+    (disorder,) = whole.take_failures()
     assert "node 1 ended by itself (exit code 1)" in disorder
-    assert whole.take_disorders() == []
+    assert whole.take_failures() == []
 
 
 async def test_a_crash_that_is_quicker_than_the_kill_is_seen(
@@ -168,7 +169,7 @@ async def test_a_crash_that_is_quicker_than_the_kill_is_seen(
 
     monkeypatch.setattr(node, "_signal", send)
     await node.kill()
-    (disorder,) = node.disorders
+    (disorder,) = node.failures
     assert "node 1 ended by itself (exit code 3)" in disorder
 
 

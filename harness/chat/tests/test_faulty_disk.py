@@ -10,7 +10,7 @@ import pytest
 
 from harness.chat import faulty_disk
 from harness.chat.faulty_disk import Faults, FaultyDisk
-from harness.cluster.disk_control import IN_ORDER, DiskControl, DiskState
+from harness.cluster.disk_control import HEALTHY_DISK, DiskControl, DiskState
 
 
 class Clock:
@@ -130,7 +130,7 @@ def test_what_one_fault_does_to_a_disk_stays_while_another_heals(control: DiskCo
     assert control.state == DiskState(slow_ms=40)
     control.release("b")
     control.release("a")
-    assert control.state == IN_ORDER
+    assert control.state == HEALTHY_DISK
 
 
 def test_the_control_file_is_looked_at_once_per_interval(

@@ -63,7 +63,7 @@ async def test_a_kill_hits_the_process_as_well_as_its_node(short, monkeypatch):
                 await client.create_user("ann")
             (again,) = node.state_machines()
             assert again not in killed
-            assert (node.state, node.disorders) == ("up", [])
+            assert (node.state, node.failures) == ("up", [])
         finally:
             await cluster.stop()
             nursery.cancel_scope.cancel()

@@ -18,8 +18,8 @@ from harness.chat.plugin_run import KeyValueWorkload
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder, Tally
 from harness.run.checker_process import Judgement, check_history
-from harness.run.folder import create, load_params
 from harness.run.params import CustomParams
+from harness.run.run_folder import create, load_params
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
 from harness.simulation.seed_search import seeds_from
 from impl.api.app import create_app

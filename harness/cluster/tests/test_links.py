@@ -10,7 +10,10 @@ F, B = Direction.FORWARD, Direction.BACKWARD
 
 def closed(links: Links) -> set[tuple[str, Direction]]:
     return {
-        (link.name, direction) for link in links.every for direction, valve in link.valves.items() if not valve.is_open
+        (link.name, direction)
+        for link in links.routes.values()
+        for direction, valve in link.valves.items()
+        if not valve.is_open
     }
 
 

@@ -12,9 +12,10 @@ import trio
 import trio.testing
 
 from harness.chat.cluster import Cluster, Node
-from harness.cluster.disk_control import IN_ORDER, DiskControl, DiskState
+from harness.cluster.disk_control import HEALTHY_DISK, DiskControl, DiskState
+from harness.cluster.interface import NodeFailed
 from harness.cluster.links import Links, dedicated_routes
-from harness.cluster.node import NodeFailed, NodeState
+from harness.cluster.node import NodeState
 from harness.faults.disk import SLOW_MS
 from harness.faults.family import FaultPlan, Target, draw_size, victims
 from harness.faults.nemesis import RECOVERED_OPERATIONS, Nemesis
@@ -85,12 +86,12 @@ def state(here: Target) -> tuple[list[str], set[str]]:
     """States of the nodes, and the closed valves as ``link/direction`` and broken disks as ``node N: what``."""
     shut = {
         f"{link.name}/{direction.value}"
-        for link in here.cluster.links.every
+        for link in here.cluster.links.routes.values()
         for direction, valve in link.valves.items()
         if not valve.is_open
     }
     for node in here.cluster.nodes.values():
-        if node.disk.state != IN_ORDER:
+        if node.disk.state != HEALTHY_DISK:
             shut.add(f"node {node.node_id}: {node.disk.state}")
     return [node.state for node in here.cluster.nodes.values()], shut
 

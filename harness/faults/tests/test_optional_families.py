@@ -72,7 +72,7 @@ async def test_slow_links_are_those_between_a_node_and_the_others(autojump_clock
     here = target()
 
     def slow():
-        return {link.name: link.delay_s for link in here.cluster.links.every if link.delay_s}
+        return {link.name: link.delay_s for link in here.cluster.links.routes.values() if link.delay_s}
 
     wanted = dict.fromkeys(("1->2", "2->1", "2->3", "3->2"), 0.2)
     assert await observed(plan("slow-link", "one"), here, slow) == [{}, wanted, {}]
@@ -85,7 +85,7 @@ async def test_shared_proxies_delay_nodes_and_not_clients(tmp_path):
         nursery.start_soon(links.serve)
         await trio.testing.wait_all_tasks_blocked()
         links.delay([1], 0.5)
-        slow = {link.name for link in links.every if link.delay_s}
+        slow = {link.name for link in links.routes.values() if link.delay_s}
         assert slow == {"1->2", "2->1", "1->3", "3->1"}
         nursery.cancel_scope.cancel()
 

@@ -10,8 +10,8 @@ from harness.cli import harness_app
 from harness.faults.family import NodeFamily, Track
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule
-from harness.run.folder import load_params
 from harness.run.params import RunParams
+from harness.run.run_folder import load_params
 from harness.run.runner import Run
 from harness.systems.tests.test_recovery import VALID
 
@@ -41,10 +41,10 @@ class Hiccup(NodeFamily):
 
 
 def test_a_new_family_is_accepted_scheduled_injected_and_reported(tmp_path, monkeypatch):
-    async def judge(*_):
+    async def check_in_subprocess(*_):
         return VALID
 
-    monkeypatch.setattr(sys.modules[Run.__module__], "judge", judge)
+    monkeypatch.setattr(sys.modules[Run.__module__], "check_in_subprocess", check_in_subprocess)
     (tmp_path / "adapter.py").write_text(ADAPTER)
     arguments = ["run", "--system", str(tmp_path / "adapter.py"), "--faults", "hiccup", "--duration", "2"]
     arguments += ["--nodes", "1", "--json", "--out", str(tmp_path)]

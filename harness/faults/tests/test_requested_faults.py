@@ -17,8 +17,8 @@ from harness.faults.tests.test_nemesis import plan, target
 from harness.faults.tests.test_optional_families import params as system_params
 from harness.recorder import Recorder
 from harness.run.display import Quiet
-from harness.run.folder import create, load_params
 from harness.run.params import FAMILY_NAMES, SYSTEM_FAULTS, RunParams
+from harness.run.run_folder import create, load_params
 from harness.run.tests.test_verdict import findings
 from harness.run.verdict import verdict_record
 from harness.systems.tests.test_systems import SMALL

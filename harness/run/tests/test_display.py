@@ -13,7 +13,7 @@ import trio.testing
 from rich.console import Console
 
 from harness.recorder import Recorder
-from harness.run.display import FAULT_COLOUR, LiveDisplay, PlainLines, View
+from harness.run.display import FAULT_COLOR, LiveDisplay, PlainLines, View
 from harness.run.params import RunParams
 from harness.run.summary import show
 
@@ -99,7 +99,7 @@ async def test_plain_lines_are_plain_and_progress_comes_every_few_seconds(
         lines.refresh(seen)
         await trio.sleep(0.25)
     lines.event(
-        seen, "kill -9 of node 2 (leader), [bold]which is a text without markup[/bold], however long", FAULT_COLOUR
+        seen, "kill -9 of node 2 (leader), [bold]which is a text without markup[/bold], however long", FAULT_COLOR
     )
     said = stream.getvalue()
     assert said.count("1 operations") == 3
@@ -112,7 +112,7 @@ async def test_a_live_picture_shows_the_run_at_every_stage(autojump_clock: trio.
     picture, seen = LiveDisplay(console), view()
     picture.phase(seen)
     seen.workload_began = trio.current_time()
-    seen.events.append((1.0, "SIGSTOP of node 1", FAULT_COLOUR))
+    seen.events.append((1.0, "SIGSTOP of node 1", FAULT_COLOR))
     picture.refresh(seen)
     picture.close()
     picture.close()
@@ -129,7 +129,7 @@ def test_the_addresses_for_people_are_printed_once_as_soon_as_there_are_any(kind
     display, seen = kind(console), view()
     display.phase(seen)
     assert "http" not in console.file.getvalue()
-    seen.nodes_page, seen.invitation = (
+    seen.status_page, seen.invitation = (
         "http://127.0.0.1:34567/#nodes",
         "Open this link\nhttp://127.0.0.1:34567/#81234567",
     )
@@ -137,7 +137,7 @@ def test_the_addresses_for_people_are_printed_once_as_soon_as_there_are_any(kind
         display.phase(seen)
     display.close()
     lines = console.file.getvalue().splitlines()
-    assert lines.count(seen.nodes_page) == lines.count("http://127.0.0.1:34567/#81234567") == 1
+    assert lines.count(seen.status_page) == lines.count("http://127.0.0.1:34567/#81234567") == 1
 
 
 async def test_times_on_the_console_are_those_of_the_history(autojump_clock: trio.testing.MockClock) -> None:
@@ -148,7 +148,7 @@ async def test_times_on_the_console_are_those_of_the_history(autojump_clock: tri
     seen.workload_began = trio.current_time()
     await trio.sleep(10)
     recorder.nemesis("kill", {})
-    PlainLines(Console(file=stream)).event(seen, "kill -9 of node 2", FAULT_COLOUR)
+    PlainLines(Console(file=stream)).event(seen, "kill -9 of node 2", FAULT_COLOR)
     assert json.loads(written.getvalue())["time"] / 1e9 == pytest.approx(12)
     assert stream.getvalue() == "  12.0 s  kill -9 of node 2\n"
     picture = LiveDisplay(Console(file=stream))

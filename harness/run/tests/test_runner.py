@@ -15,9 +15,9 @@ from harness.cluster.links import Links, dedicated_routes
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
 from harness.run.checker_process import Judgement
-from harness.run.display import Quiet
-from harness.run.folder import create
+from harness.run.display import NullDisplay
 from harness.run.params import RunParams
+from harness.run.run_folder import create
 from harness.run.runner import write_report
 from harness.run.verdict import doubts_about
 
@@ -30,7 +30,7 @@ async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch) ->
     schedule = draw_schedule(params)
 
     async def prepare(directory: Path, **options: Any) -> Cluster:
-        command = [sys.executable, "-P", "-m", "harness.cluster.tests.standin", manner]
+        command = [sys.executable, "-P", "-m", "harness.cluster.tests.fake_node", manner]
         ids = (1, 2)
         nodes = {
             i: Node(i, NOWHERE, NOWHERE, directory / "x", directory / f"{i}.log", directory / "d", command) for i in ids
@@ -44,8 +44,8 @@ async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch) ->
 
     monkeypatch.setattr("harness.chat.run.prepare", prepare)
     monkeypatch.setattr(ChatRun, "_with_nodes", nothing)
-    run = ChatRun(params, schedule, create(folder, params, schedule), Recorder(io.BytesIO(), lanes=1), Quiet())
-    await run.live()
+    run = ChatRun(params, schedule, create(folder, params, schedule), Recorder(io.BytesIO(), lanes=1), NullDisplay())
+    await run.run_phases()
     return run
 
 

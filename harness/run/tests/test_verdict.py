@@ -10,7 +10,7 @@ import pytest
 from harness.chat.run import chat_sanity_rows
 from harness.chat.workloads.chat import KINDS
 from harness.recorder import Tally
-from harness.run.checker_process import Judgement, read_judgement
+from harness.run.checker_process import Judgement, parse_checker_output
 from harness.run.params import RunParams
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows, verdict_record
 
@@ -138,6 +138,6 @@ def test_the_record_counts_pending_operations_as_unknown() -> None:
 @pytest.mark.parametrize("stdout", [b"", b"{", b'{"verdict": "splendid"}', b"[]"])
 def test_a_judge_that_says_nothing_readable_is_unknown(stdout: bytes) -> None:
     died = subprocess.CompletedProcess(["judge"], -9, stdout, b"out of memory")
-    judgement = read_judgement(died, 1.0)
+    judgement = parse_checker_output(died, 1.0)
     assert judgement.verdict == "unknown"
     assert "out of memory" in judgement.reason

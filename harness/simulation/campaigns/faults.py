@@ -402,4 +402,4 @@ class PartialConnectivity(Campaign):
                 world.restart(node)
         world.settle()
         timeout = 2 * world.election_ticks
-        world.demand_steady_leader(rng, SETTLE_ELECTION_TIMEOUTS * timeout, STEADY_ELECTION_TIMEOUTS * timeout)
+        world.require_stable_leader(rng, SETTLE_ELECTION_TIMEOUTS * timeout, STEADY_ELECTION_TIMEOUTS * timeout)

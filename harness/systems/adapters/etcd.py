@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 
 import httpx2
 
-from harness.systems.adapters import programs
+from harness.systems.adapters import executables
 from harness.systems.system import HOST, Site, System
 
 REQUEST_TIMEOUT_S = 2.0
@@ -46,7 +46,7 @@ class Etcd(System):
             "listen-client-urls": url(site.bind["client"]),
             "advertise-client-urls": url(site.advertise["client"]),
         }
-        return [[programs.find("etcd"), *(f"--{name}={value}" for name, value in options.items())]]
+        return [[executables.find("etcd"), *(f"--{name}={value}" for name, value in options.items())]]
 
     async def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         statuses = await self._statuses(sites)
@@ -105,10 +105,10 @@ class Etcd(System):
         return (await _post(connection, "txn", transaction)).get("succeeded", False)
 
     def missing(self) -> str:
-        return "" if programs.find("etcd") else HOW_TO_GET
+        return "" if executables.find("etcd") else HOW_TO_GET
 
     def version(self) -> str:
-        return programs.version(programs.find("etcd"), "--version")
+        return executables.version(executables.find("etcd"), "--version")
 
 
 async def _post(http: httpx2.AsyncClient, method: str, body: dict[str, Any]) -> Any:

@@ -14,7 +14,7 @@ from collections.abc import Coroutine, Mapping, Sequence
 from functools import cache
 from typing import Any, ClassVar
 
-from harness.systems.adapters import programs
+from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
 
 BUCKET = "tested"
@@ -59,7 +59,7 @@ cluster {{
 }}
 """
         )
-        return [[programs.find("nats-server", "/usr/sbin"), "--config", str(configuration)]]
+        return [[executables.find("nats-server", "/usr/sbin"), "--config", str(configuration)]]
 
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         """Return whether JetStream is up on every node and the bucket, if it exists, has all replicas current."""
@@ -145,7 +145,7 @@ cluster {{
         return None
 
     def missing(self) -> str:
-        if not programs.find("nats-server", "/usr/sbin"):
+        if not executables.find("nats-server", "/usr/sbin"):
             return "nats-server is not there: `apt install nats-server` (2.10 or newer; its service need not run)"
         try:
             import nats  # noqa: F401
@@ -154,7 +154,7 @@ cluster {{
         return ""
 
     def version(self) -> str:
-        return programs.version(programs.find("nats-server", "/usr/sbin"), "--version")
+        return executables.version(executables.find("nats-server", "/usr/sbin"), "--version")
 
 
 def _read(connection: Connection, key: str) -> tuple[str, int]:

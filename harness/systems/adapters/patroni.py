@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from harness.systems.adapters import postgresql, programs, reaper
+from harness.systems.adapters import executables, postgresql, subreaper
 from harness.systems.adapters.etcd import HOW_TO_GET, Etcd
 from harness.systems.adapters.postgresql import Connection, PostgreSQL
 from harness.systems.system import HOST, NotDone, Site
@@ -38,8 +38,8 @@ class Patroni(PostgreSQL):
         config.write_text(json.dumps(self._config(site), indent=2))
         # If the reaper is killed, Patroni receives SIGTERM and shuts down gracefully, with its server.
         as_user = postgresql.as_its_user(site.directory, "TERM") or ["setpriv", "--pdeathsig=TERM"]
-        patroni = [*as_user, programs.find("patroni"), str(config)]
-        return [[sys.executable, "-P", reaper.__file__, *patroni], *Etcd().commands(site)]
+        patroni = [*as_user, executables.find("patroni"), str(config)]
+        return [[sys.executable, "-P", subreaper.__file__, *patroni], *Etcd().commands(site)]
 
     def _config(self, site: Site) -> dict[str, Any]:
         def address(ports: Mapping[str, int], port: str) -> str:
@@ -104,9 +104,9 @@ class Patroni(PostgreSQL):
         return Connection(site, leading[0], reads_here=self.is_on("standby-reads"))
 
     def missing(self) -> str:
-        if not programs.find("patroni"):
+        if not executables.find("patroni"):
             return "Patroni is not there: `python -m pip install 'patroni[etcd3,psycopg3]'`"
-        if not programs.find("etcd"):
+        if not executables.find("etcd"):
             return HOW_TO_GET
         if not shutil.which("setpriv"):
             return "setpriv is not there: `apt install util-linux`"
@@ -114,7 +114,7 @@ class Patroni(PostgreSQL):
             return missing
         if not _version():
             return (
-                f"the user {postgresql.USER} cannot run {programs.find('patroni')}: install Patroni where that user "
+                f"the user {postgresql.USER} cannot run {executables.find('patroni')}: install Patroni where that user "
                 "can read it and its Python, or do not run the harness as root"
             )
         return ""
@@ -126,7 +126,7 @@ class Patroni(PostgreSQL):
 def _version() -> str:
     """Return Patroni's version, or "" if its user cannot run it. Uses a shell, because setpriv's direct child has more
     privileges."""
-    return programs.version(*postgresql.as_its_user(), "sh", "-c", '"$0" --version', programs.find("patroni"))
+    return executables.version(*postgresql.as_its_user(), "sh", "-c", '"$0" --version', executables.find("patroni"))
 
 
 def _get_json(port: int, path: str) -> Any:

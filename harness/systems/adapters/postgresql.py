@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
-from harness.systems.adapters import programs
+from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
 
 PRIMARY = 1
@@ -143,7 +143,7 @@ class PostgreSQL(System):
         return ""
 
     def version(self) -> str:
-        return programs.version(found("postgres"), "--version")
+        return executables.version(found("postgres"), "--version")
 
 
 class Connection:
@@ -197,4 +197,4 @@ def _connected(port: int, takes: str = "any") -> Any:
 def found(program: str) -> str:
     """Return the path of a PostgreSQL program, also searching Debian's per-version folders."""
     folders = sorted(map(str, Path("/usr/lib/postgresql").glob("*/bin")), reverse=True)
-    return programs.find(program, *folders)
+    return executables.find(program, *folders)

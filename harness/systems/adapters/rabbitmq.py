@@ -28,7 +28,7 @@ from typing import Any, ClassVar
 import httpx2
 import trio
 
-from harness.systems.adapters import programs
+from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
 
 PROGRAM = "/usr/lib/rabbitmq/bin/rabbitmq-server"
@@ -259,7 +259,7 @@ class RabbitMQ(System):
 
     def version(self) -> str:
         """Read the version from the installation path, since querying the server takes seconds."""
-        version = programs.VERSION.search(str(Path(found()).resolve()))
+        version = executables.VERSION.search(str(Path(found()).resolve()))
         return version[0] if version else ""
 
 
@@ -276,4 +276,4 @@ async def _get_json(http: httpx2.AsyncClient, site: Site, what: str) -> Any:
 
 def found() -> str:
     """The path of the server's program."""
-    return programs.find(PROGRAM)
+    return executables.find(PROGRAM)

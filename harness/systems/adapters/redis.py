@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from harness.systems.adapters import programs
+from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
 
 GROUP = "tested"
@@ -74,7 +74,7 @@ class Redis(System):
                 f"sentinel failover-timeout {GROUP} {FAILOVER_TIMEOUT_MS}",
             ]
             sentinel.write_text("\n".join(lines) + "\n")
-        path = programs.find(self.program)
+        path = executables.find(self.program)
         return [[path, str(server)], [path, str(sentinel), "--sentinel"]]
 
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
@@ -134,7 +134,7 @@ class Redis(System):
         return None
 
     def missing(self) -> str:
-        if not programs.find(self.program):
+        if not executables.find(self.program):
             return (
                 f"{self.program} is not there: `apt install {self.package}` (its service need not run){self.other_ways}"
             )
@@ -145,7 +145,7 @@ class Redis(System):
         return ""
 
     def version(self) -> str:
-        return programs.version(programs.find(self.program), "--version")
+        return executables.version(executables.find(self.program), "--version")
 
 
 class Valkey(Redis):

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
-from harness.systems.adapters import programs
+from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
 
 JARS = Path("/usr/share/java")
@@ -56,7 +56,7 @@ class ZooKeeper(System):
         configuration.write_text("\n".join(lines) + "\n")
         jars = ":".join(str(JARS / f"{name}.jar") for name in ("zookeeper", "slf4j-simple"))
         server = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-        return [[programs.find("java"), "-Xmx256m", "-cp", jars, server, str(configuration)]]
+        return [[executables.find("java"), "-Xmx256m", "-cp", jars, server, str(configuration)]]
 
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         modes = sorted(_status(site).get("Mode", "") for site in sites.values())
@@ -133,7 +133,7 @@ class ZooKeeper(System):
             return True
 
     def missing(self) -> str:
-        if not programs.find("java") or not (JARS / "zookeeper.jar").exists():
+        if not executables.find("java") or not (JARS / "zookeeper.jar").exists():
             return "ZooKeeper is not there: `apt install zookeeper default-jre-headless`"
         try:
             import kazoo  # noqa: F401
@@ -142,7 +142,7 @@ class ZooKeeper(System):
         return ""
 
     def version(self) -> str:
-        found = [programs.VERSION.search(path.name) for path in JARS.glob("zookeeper-[0-9]*.jar")]
+        found = [executables.VERSION.search(path.name) for path in JARS.glob("zookeeper-[0-9]*.jar")]
         return next((match[0] for match in found if match), "")
 
 

@@ -19,16 +19,16 @@ from harness.faults.tests.test_nemesis import target
 from harness.recorder import Recorder
 from harness.run.checker_process import Judgement, check_history
 from harness.run.display import Quiet
-from harness.run.folder import create
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.params import RunParams, SystemParams
+from harness.run.run_folder import create
 from harness.run.runner import Run
 from harness.run.verdict import decide
 from harness.systems import System
-from harness.systems.bypasses import Bypass
+from harness.systems.bypass_detection import Bypass
 from harness.systems.clients import SystemCaller
-from harness.systems.run import SystemRun
 from harness.systems.system import Site
+from harness.systems.system_run import SystemRun
 from harness.systems.tests.test_systems import SMALL
 
 VALID = Judgement("valid", "all is explained")
@@ -222,7 +222,7 @@ async def test_nodes_that_all_exit_are_restarted_once_and_then_the_run_ends(exit
     schedule, cluster = draw_schedule(params), target().cluster
     run = Exiting(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Quiet())
     run.exits, run._with_cluster = exits, lambda: run._with_nodes(cluster)
-    await run.live()
+    await run.run_phases()
     assert run.duration_s < 2
     assert run.reached_the_end == (exits == 1)
     if exits == 2:
@@ -274,10 +274,10 @@ class Crashing(Table):
     ],
 )
 def test_a_crash_of_the_adapter_is_unknown(function, crash, tmp_path, monkeypatch):
-    async def judge(*_):
+    async def check_in_subprocess(*_):
         return VALID
 
-    monkeypatch.setattr(sys.modules[Run.__module__], "judge", judge)
+    monkeypatch.setattr(sys.modules[Run.__module__], "check_in_subprocess", check_in_subprocess)
     adapter = tmp_path / "crashing.py"
     adapter.write_text(CRASHING.format(function, crash))
     arguments = ["run", "--system", str(adapter), "--nodes", "1", "--no-report", "--json", "--out", str(tmp_path)]

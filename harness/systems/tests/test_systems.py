@@ -26,9 +26,9 @@ from harness.recorder import Recorder
 from harness.report import write_report
 from harness.run.checker_process import Judgement, check_history
 from harness.run.display import Quiet
-from harness.run.folder import create, load_params
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.params import FAMILY_NAMES, RunParams
+from harness.run.run_folder import create, load_params
 from harness.run.summary import show
 from harness.run.verdict import verdict_record
 from harness.simulation.seed_search import seeds_from
@@ -36,10 +36,10 @@ from harness.systems import NotDone, System, sockets
 from harness.systems.adapter_calls import call_adapter
 from harness.systems.clients import SystemCaller
 from harness.systems.cluster import prepare
-from harness.systems.proxies import SharedProxies
 from harness.systems.registry import SystemUnknown, SystemUnusable, load, params_for
-from harness.systems.run import SystemRun
+from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import HOST, Site
+from harness.systems.system_run import SystemRun
 from harness.systems.violation_text import lost_writes
 from impl.chat.commands.replies import ChatCreated, Message, Messages
 from impl.client import errors
@@ -177,7 +177,7 @@ def test_a_new_adapter_has_everything_but_the_answers(tmp_path):
 
 
 def test_systems_are_listed_with_what_is_missing(monkeypatch):
-    monkeypatch.setattr("harness.systems.adapters.programs.find", lambda *names: "")
+    monkeypatch.setattr("harness.systems.adapters.executables.find", lambda *names: "")
     listed = CliRunner().invoke(harness_app, ["run", "--list-systems"]).output
     assert re.search(r"^etcd: etcd is not there: `apt install etcd-server`", listed, re.MULTILINE)
     assert "--option serializable" in listed
@@ -329,7 +329,7 @@ class Scripted(System):
 
     def __init__(self, answers, refuses=()):
         super().__init__()
-        self.answers, self.refuses, self.closed, self.connected = iter(answers), set(refuses), [], []
+        self.responsive, self.refuses, self.closed, self.connected = iter(answers), set(refuses), [], []
 
     def commands(self, site): ...
 
@@ -344,7 +344,7 @@ class Scripted(System):
         return site.node
 
     async def ask(self, connection, f, key, value):
-        answer = next(self.answers)
+        answer = next(self.responsive)
         if answer is None:
             await trio.sleep_forever()
         if isinstance(answer, Exception):

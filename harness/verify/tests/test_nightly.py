@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from harness.tests.test_documents import mistake_in
+from harness.tests.test_docs import mistake_in
 from harness.verify import nightly, results
 from harness.verify.nightly import Group
 from harness.verify.runner import Check

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 import impl
 from harness.cli import register
-from harness.tests.test_documents import mistake_in
+from harness.tests.test_docs import mistake_in
 from harness.verify import checks
 from harness.verify.runner import run_check
 

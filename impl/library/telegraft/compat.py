@@ -21,6 +21,7 @@ PACKAGES = ("harness", "impl", "model_checks", "spec")
 
 MOVED = {
     "harness.systems.adapters.chat": "harness.chat.system",
+    "harness.systems.verdicts": "harness.systems.expected_verdicts",
     "harness.tests.public_surface": "harness.tools.public_surface",
     "impl.chat.snapshot": "impl.chat.store.snapshots",
     "impl.client.sync": "impl.client.client",

@@ -38,7 +38,7 @@ from harness.chat.workloads.client_calls import command_of, failed
 from harness.recorder import Recorder
 from harness.run.params import RunParams
 from harness.run.recorded_calls import Completion
-from harness.simulation.memory_cluster import MemoryCluster, virtually
+from harness.simulation.memory_cluster import MemoryCluster, run_in_virtual_time
 from harness.simulation.memory_network import LinkConditions
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import AppendEntries, AppendEntriesResponse, RequestVote, RequestVoteResponse
@@ -132,7 +132,7 @@ class Campaign:
     def run(self, folder):
         """Raises ``Violation``, also for whatever ends a node."""
         try:
-            virtually(lambda clock: self._run(clock, folder), self.seed)
+            run_in_virtual_time(lambda clock: self._run(clock, folder), self.seed)
             self._judge(folder / "history.jsonl")
         except Exception as error:
             first = error
@@ -156,7 +156,7 @@ class Campaign:
                 workload = ChatWorkload(params, recorder, lambda _: self)
                 await workload.set_up()
                 self._is_calm = False
-                cluster.observe_stamp = self._pause_at_stamp
+                cluster.observe_timestamp = self._pause_at_stamp
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(workload.run)
                     await self._break_things(until_s=trio.current_time() + CHAOS_S)
@@ -244,7 +244,7 @@ class Campaign:
 
     async def _cut_group(self, victim):
         others = [node_id for node_id in self.ids if node_id != victim]
-        self._cluster.part({victim, *self.random.sample(others, self.count // 2 - 1)})
+        self._cluster.partition({victim, *self.random.sample(others, self.count // 2 - 1)})
 
     async def _cut_one_way(self, victim):
         outward = self.random.random() < 0.5
@@ -342,7 +342,7 @@ class Campaign:
     async def _mend(self):
         self._note("everything is mended")
         self._is_calm = True
-        self._cluster.observe_stamp = None
+        self._cluster.observe_timestamp = None
         await self._heal(0)
         await self._start(0)
         await trio.sleep(REST_S)

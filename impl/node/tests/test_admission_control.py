@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.simulation.memory_cluster import InPlace
+from harness.simulation.memory_cluster import InlineRunner
 from impl.chat.commands import Posted, Send
 from impl.chat.service import execute_each, execute_many, overload
 from impl.node import admission_control, driver, request_routing
@@ -91,7 +91,7 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
     monkeypatch.setattr(driver, limit, room)
     async with chatting(tmp_path) as chat:
         chat.leader.raft.applying._can_run_inline = lambda queries: False
-        chat.leader.raft.applying._run_blocking = InPlace(0.4)
+        chat.leader.raft.applying._run_blocking = InlineRunner(0.4)
         nodes = [chat.leader] if asked == "leader" else list(chat.cluster.nodes.values())
         refused_before = chat.leader.statistics().writes.refused
         outcomes, done, waited = await sent_at_once(chat, nodes, 20, 10, send)
@@ -106,7 +106,7 @@ async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, au
     monkeypatch.setattr(driver, "MAX_IN_LOG", 10)
     async with chatting(tmp_path) as chat:
         chat.leader.raft.applying._can_run_inline = lambda queries: False
-        chat.leader.raft.applying._run_blocking = InPlace(10.0)
+        chat.leader.raft.applying._run_blocking = InlineRunner(10.0)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sent_at_once, chat, [chat.leader], 2, 10, alone)
             await trio.sleep(admission_control.LONG_WAIT_S + 0.3)

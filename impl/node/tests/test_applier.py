@@ -11,7 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from harness.simulation.memory_cluster import InPlace
+from harness.simulation.memory_cluster import InlineRunner
 from impl.chat.commands import (
     Chats,
     CreateUser,
@@ -101,7 +101,7 @@ def places(request, tmp_path):
 class Task:
     """The task, its machine, and what it said."""
 
-    def __init__(self, run_blocking=InPlace(), places=in_memory):  # noqa: B008
+    def __init__(self, run_blocking=InlineRunner(), places=in_memory):  # noqa: B008
         self.posted: list[Event] = []
         self.replies: list[Reply | None] = []
         self.room = DiskRoom(self.posted.append)
@@ -180,7 +180,7 @@ async def test_a_query_that_finds_no_room_is_refused_and_its_batch_not_applied_a
         nursery.cancel_scope.cancel()
 
 
-class Worker(InPlace):
+class Worker(InlineRunner):
     """Says which functions ran in it."""
 
     def __init__(self):
@@ -331,7 +331,7 @@ async def test_a_client_that_leaves_takes_its_query_along_and_no_other(places, a
         nursery.cancel_scope.cancel()
 
 
-class AloneInTheWorker(InPlace):
+class AloneInTheWorker(InlineRunner):
     """Work takes a while here, and nobody else may touch the state machine meanwhile: SQLite would refuse it."""
 
     def __init__(self):

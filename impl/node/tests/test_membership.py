@@ -275,7 +275,7 @@ async def test_members_that_never_met_a_founder_know_which_directory_is_its_firs
     """Those who have met it have told them."""
     async with chatting(tmp_path) as chat:
         cluster, twice = chat.cluster, chat.followers[0]
-        cluster.joiners_dial = True
+        cluster.joiners_know_peers = True
         await cluster.stop(twice)
         for node_id in (4, 5):
             await cluster.join(node_id)
@@ -283,7 +283,7 @@ async def test_members_that_never_met_a_founder_know_which_directory_is_its_firs
         wipe(cluster, twice, joins=False)
         await cluster.start(twice)
         minority = {twice, 4, 5}
-        cluster.part(minority)
+        cluster.partition(minority)
         await trio.sleep(3.0)  # a leader on this side has stepped down
         with pytest.raises(trio.TooSlowError):
             await cluster.leader(among=minority, within_s=10)

@@ -185,7 +185,7 @@ async def test_a_forwarded_write_in_the_log_of_a_leader_that_steps_down_is_unkno
     """Both are cut off together, so there is nobody to ask next. Another leader's entries take its place."""
     async with chatting(tmp_path, 5) as chat:
         follower, *others = chat.followers
-        chat.cluster.part({chat.leader_id, follower})
+        chat.cluster.partition({chat.leader_id, follower})
 
         async def send(text):
             with pytest.raises(OutcomeUnknown):
@@ -205,7 +205,7 @@ async def test_a_forwarded_write_in_the_log_of_a_leader_that_steps_down_is_unkno
 async def test_a_write_that_was_called_not_done_after_a_pause_stays_so(tmp_path, autojump_clock):
     """The machine pauses between the arrival of a write and its proposal, until its time is up: it is withdrawn."""
     async with chatting(tmp_path) as chat:
-        chat.cluster.observe_stamp = lambda _: autojump_clock.jump(0.06)
+        chat.cluster.observe_timestamp = lambda _: autojump_clock.jump(0.06)
         not_done = set()
         for number in range(20):
             try:
@@ -215,7 +215,7 @@ async def test_a_write_that_was_called_not_done_after_a_pause_stays_so(tmp_path,
             except OutcomeUnknown:
                 pass
             await trio.sleep(0.05)
-        chat.cluster.observe_stamp = None
+        chat.cluster.observe_timestamp = None
         await chat.cluster.settled()
         assert not_done
         assert not_done.isdisjoint(await chat.texts(await chat.cluster.leader()))
@@ -225,12 +225,12 @@ async def test_a_write_whose_client_leaves_before_its_proposal_is_withdrawn(tmp_
     """It leaves while the write is stamped: the proposal is made in the same moment, or never."""
     async with chatting(tmp_path, 1) as chat:
         leaving = []
-        chat.cluster.observe_stamp = lambda _: leaving[-1].cancel()
+        chat.cluster.observe_timestamp = lambda _: leaving[-1].cancel()
         for number in range(20):
             leaving.append(trio.CancelScope())
             with leaving[-1]:
                 await chat.send(chat.leader, f"{number}")
-        chat.cluster.observe_stamp = None
+        chat.cluster.observe_timestamp = None
         await chat.cluster.settled()
         assert len(await chat.texts(chat.leader)) < 20
         assert chat.leader.statistics().writes.waiting == 0

@@ -192,7 +192,7 @@ async def test_a_group_that_was_restored_hears_nobody_of_the_one_before(tmp_path
 async def test_nodes_that_were_removed_while_they_were_cut_off_learn_it(tmp_path, autojump_clock):
     """Their streams outlast it, so nobody dials anew: the leader, a follower, and a learner, which asks nobody."""
     async with MemoryCluster(tmp_path, 5, seed=1).running() as cluster:
-        cluster.joiners_dial = True
+        cluster.joiners_know_peers = True
         leader = (await cluster.leader()).config.node_id
         await cluster.join(6, votes=False)
         await cluster.settled()

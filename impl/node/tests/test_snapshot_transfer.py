@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 
-from harness.simulation.memory_cluster import InPlace
+from harness.simulation.memory_cluster import InlineRunner
 from impl.node.snapshot_transfer import SENDING_S, STUCK_S, Transfers, TransfersStatistics
 from impl.raft import Settings
 from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
@@ -49,7 +49,11 @@ class Parts:
         self.store, self.sent, self.posted, self.missing = Store(), [], [], []
         driver = SimpleNamespace(post=self.posted.append, core=SimpleNamespace(settings=Settings(1, group=7)))
         self.transfers = Transfers(
-            self.store, driver, InPlace(), self.sent.append, lambda base, error: self.missing.append((base, str(error)))
+            self.store,
+            driver,
+            InlineRunner(),
+            self.sent.append,
+            lambda base, error: self.missing.append((base, str(error))),
         )
 
 

@@ -17,7 +17,7 @@ import trio
 import trio.testing
 from msgspec.structs import replace
 
-from harness.simulation.memory_cluster import InPlace, MemoryCluster
+from harness.simulation.memory_cluster import InlineRunner, MemoryCluster
 from impl.chat.store.snapshots import decode_header, read_blocks
 from impl.node import snapshot_transfer
 from impl.node.applier import MAX_APPLY_ENTRIES
@@ -326,7 +326,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
         written, received = trio.Event(), trio.Event()
         work = cluster.disk_speeds[away]
 
-        class PausesAfterWriting(InPlace):
+        class PausesAfterWriting(InlineRunner):
             async def __call__(self, function, /, *arguments):
                 result = await work(function, *arguments)
                 if function.__name__ == "_write" and not written.is_set():
@@ -422,7 +422,7 @@ async def test_a_fresh_backup_holds_all_that_was_acknowledged_and_stays_while_it
 
 
 async def test_backups_take_no_threads_from_the_log_and_the_state_machine(tmp_path, autojump_clock):
-    class FewThreads(InPlace):
+    class FewThreads(InlineRunner):
         """As many calls at a time as a node has threads. Reading a snapshot through takes long."""
 
         limiter = trio.CapacityLimiter(BLOCKING_THREADS)

@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from harness.simulation import memory_cluster
-from harness.simulation.memory_cluster import InPlace, MemoryCluster, ask
+from harness.simulation.memory_cluster import InlineRunner, MemoryCluster, ask
 from impl.chat import snowflake
 from impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
 from impl.chat.node.node import ChatNode
@@ -54,7 +54,9 @@ async def test_the_core_has_the_options_of_its_node(check_invariants, core, tmp_
 async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
     cluster = MemoryCluster(tmp_path, 1, seed=1)
     cluster.format(1)
-    node = ChatNode(cluster.config(1), cluster.disks[1], Random(1), int, database=":memory:", run_blocking=InPlace())
+    node = ChatNode(
+        cluster.config(1), cluster.disks[1], Random(1), int, database=":memory:", run_blocking=InlineRunner()
+    )
     closed_after_test(node.raft.applying)
     now = node.statistics()
     assert now.driver == DriverStatistics(proposals=0, reads=0, leader_changes=0, inbox=0)

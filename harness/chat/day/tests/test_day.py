@@ -20,10 +20,10 @@ from harness.chat.run import Observer
 from harness.faults.schedule import draw_schedule
 from harness.recorder import EndType, Recorder, Value
 from harness.run.checker_process import Judgement
-from harness.run.display import Quiet
-from harness.run.folder import create
+from harness.run.display import NullDisplay
 from harness.run.recorded_calls import Completion, RecordedCaller
-from harness.run.verdict import Word, decide
+from harness.run.run_folder import create
+from harness.run.verdict import VerdictName, decide
 from impl.chat import commands
 from impl.cli.tests.played import PlayedGroup
 from impl.client.connections import open_http
@@ -58,7 +58,9 @@ def test_only_writes_that_were_done_count(tmp_path: Path) -> None:
     assert successful_writes(tmp_path / "history.jsonl") == [2.0, 10.0]
 
 
-def judged_day(folder: Path, written_at_s: list[float], time_scale: float = 1.0) -> tuple[dict[str, Any], Word, str]:
+def judged_day(
+    folder: Path, written_at_s: list[float], time_scale: float = 1.0
+) -> tuple[dict[str, Any], VerdictName, str]:
     """What is told of a day of two phases, 0 to 30 s and 30 to 40 s, in which writes were answered at these times."""
     params = DayParams(seed=1)
     schedule = draw_schedule(params)
@@ -69,7 +71,7 @@ def judged_day(folder: Path, written_at_s: list[float], time_scale: float = 1.0)
         for _ in written_at_s:
             recorder.invoke(0, "send", {})
             recorder.complete(0, "ok", {"request": {}, "reply": {"type": "posted"}})
-    run = DayRun(params, schedule, run_folder, recorder, Quiet())
+    run = DayRun(params, schedule, run_folder, recorder, NullDisplay())
     run.time_scale = time_scale
     run.outcomes += [PhaseOutcome("grow", 0.0, 30.0, True), PhaseOutcome("shrink", 30.0, 10.0, True)]
     word, reason = decide(run.findings(Judgement("valid", "all is explained")), [])
@@ -106,10 +108,10 @@ async def test_a_day_says_which_phase_of_how_many_it_is_in_and_which_faults_it_m
     monkeypatch.setattr("harness.chat.day.run.PHASES", phases)
     monkeypatch.setattr(Maintenance, "whole", done)
     said: list[str] = []
-    monkeypatch.setattr(Quiet, "phase", lambda self, view: said.append(view.phase))
+    monkeypatch.setattr(NullDisplay, "phase", lambda self, view: said.append(view.phase))
     params = DayParams(seed=1)
     schedule = draw_schedule(params)
-    run = DayRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Quiet())
+    run = DayRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), NullDisplay())
     run.folder.history.touch()
     cluster = prepare_day(tmp_path, "day")
     await run.inject_faults(cluster, Observer(cluster, run.recorder))

@@ -50,7 +50,7 @@ async def test_the_harness_answers_in_place_of_a_node_that_is_cut_off_or_down():
         await links.open()
         told = FaultFeed(lambda: 1)
         told.note(7, "SIGSTOP of node 1", started=True)
-        links.answer_clients(told.answer_to)
+        links.intercept_clients(told.answer_to)
         host, port = links.client_address[1]
         async with trio.open_nursery() as nursery:
             nursery.start_soon(links.serve)

@@ -17,7 +17,7 @@ async def test_a_browser_is_sent_to_a_node_that_is_up_and_programs_are_carried_t
         links = Links(dedicated_routes({1: one, 2: two}, {1: one, 2: two}))
         urls = {1: "http://one", 2: "http://two"}
         cluster = SimpleNamespace(nodes=nodes, links=links, client_urls=lambda: urls)
-        watch = SimpleNamespace(views={1: NodeView(answers=True), 2: NodeView(answers=True)}, leader=lambda: 2)
+        watch = SimpleNamespace(views={1: NodeView(responsive=True), 2: NodeView(responsive=True)}, leader=lambda: 2)
         entrance = RedirectServer(cluster, watch)
         host, port = await entrance.open()
 
@@ -36,7 +36,7 @@ async def test_a_browser_is_sent_to_a_node_that_is_up_and_programs_are_carried_t
             links.client[1].close("fault")
             watch.leader = lambda: 1
             assert await found() == (307, "http://two/", b"two")
-            watch.views[2].answers = False
+            watch.views[2].responsive = False
             links.client[1].release("fault", reset=False)
             assert await found() == (307, "http://one/", b"one")
             nursery.cancel_scope.cancel()

@@ -126,7 +126,7 @@ async def test_secured_nodes_have_certificates_and_keep_them(tmp_path):
     urls, certificates = [], []
     for _ in range(2):  # a port was taken: all start again
         made = await prepare(tmp_path, nodes=2, name="demo", secured=True)
-        for link in made.links.every:
+        for link in made.links.routes.values():
             for listener in link._listeners:
                 await listener.aclose()
         config = load_config(made.nodes[2].config_path)

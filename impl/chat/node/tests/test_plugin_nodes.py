@@ -9,7 +9,7 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.memory_cluster import InPlace, MemoryCluster, ask, virtually
+from harness.simulation.memory_cluster import InlineRunner, MemoryCluster, ask, run_in_virtual_time
 from impl.chat.commands import CustomCommand, CustomQuery, CustomReply, ListCustomDigests
 from impl.chat.out_of_process.tests.in_thread import served
 from impl.chat.tests.custom import KV
@@ -58,7 +58,7 @@ def test_a_group_goes_on_when_processes_and_nodes_are_killed(tmp_path):
             assert len(set(cluster.digests().values())) == 1
             return [(await ask(node, ListCustomDigests())).items for node in cluster.nodes.values()]
 
-    one, two, three = virtually(scene)
+    one, two, three = run_in_virtual_time(scene)
     assert len(one) == 10
     assert one == two == three
 
@@ -110,7 +110,7 @@ def test_each_command_counts_once_whatever_is_killed_while_snapshots_are_taken(t
             assert len(set(cluster.digests().values())) == 1
             assert any(node.statistics().applying.restored for node in cluster.nodes.values())
 
-    virtually(scene)
+    run_in_virtual_time(scene)
     assert len(list((tmp_path / "deaths").iterdir())) == 13
 
 
@@ -126,7 +126,7 @@ def test_a_new_node_gets_the_rows_with_a_snapshot(tmp_path):
             await cluster.settled()
             assert len(set(cluster.digests().values())) == 1
 
-    virtually(scene)
+    run_in_virtual_time(scene)
 
 
 def test_nodes_without_a_state_machine_refuse_commands_before_they_are_in_the_log(tmp_path):
@@ -135,7 +135,7 @@ def test_nodes_without_a_state_machine_refuse_commands_before_they_are_in_the_lo
             with pytest.raises(NotDone, match="node 1 has no state machine"):
                 await ask(await cluster.leader(), command(1, "t"))
 
-    virtually(scene)
+    run_in_virtual_time(scene)
 
 
 def test_no_command_is_proposed_that_would_end_a_member_without_a_state_machine(tmp_path):
@@ -156,7 +156,7 @@ def test_no_command_is_proposed_that_would_end_a_member_without_a_state_machine(
             await trio.sleep(1)
             assert await ask(leader, command({"put": "a", "value": 1}, "t")) == CustomReply("true")
 
-    virtually(scene)
+    run_in_virtual_time(scene)
 
 
 def test_a_program_that_does_not_start_is_a_mistake_of_the_configuration(tmp_path):
@@ -165,7 +165,7 @@ def test_a_program_that_does_not_start_is_a_mistake_of_the_configuration(tmp_pat
             pass
 
     with pytest.raises(BaseExceptionGroup) as raised:
-        virtually(scene)
+        run_in_virtual_time(scene)
     (error,) = leaves(raised.value)
     assert isinstance(error, ConfigError)
     assert "cannot be run: No such file or directory" in str(error)
@@ -188,7 +188,7 @@ run(apply, None)
     make = Applying.__init__
 
     def with_thread(self, machine, restore, run_blocking, *others):
-        assert isinstance(run_blocking, InPlace)
+        assert isinstance(run_blocking, InlineRunner)
         make(self, machine, restore, thread, *others)
 
     monkeypatch.setattr(Applying, "__init__", with_thread)

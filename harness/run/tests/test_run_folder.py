@@ -11,8 +11,8 @@ import pytest
 
 from harness.chat.day.params import DayParams
 from harness.faults.schedule import draw_schedule
-from harness.run.folder import NotARunFolder, create, load_params, load_schedule
 from harness.run.params import RunParams
+from harness.run.run_folder import NotARunFolder, create, load_params, load_schedule
 
 NOON = datetime(2026, 8, 1, 12, tzinfo=UTC)
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from harness.tests.test_local_cluster import Cluster
-from harness.tests.test_second_founding import telegraft
+from harness.tests.test_second_bootstrap import telegraft
 
 PAUSE_S = 0.01
 """Between two writes of a client: there are always some under way, and time for the other processes."""

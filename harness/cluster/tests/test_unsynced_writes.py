@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from harness.cluster.unsynced import Journal, NotPossible, compiled
+from harness.cluster.unsynced_writes import Journal, NotPossible, compiled
 
 PROGRAM = """
 import os, sys, time

@@ -11,14 +11,14 @@ from harness.recorder import Recorder
 from harness.report import write_report
 from harness.run.checker_process import check_history
 from harness.run.display import Quiet
-from harness.run.folder import create
 from harness.run.params import RunParams
+from harness.run.run_folder import create
 from harness.run.summary import show
 from harness.run.verdict import verdict_record
-from harness.systems import registry, verdicts
+from harness.systems import expected_verdicts, registry
 from harness.systems.clients import SystemCaller
 from harness.systems.registry import params_for
-from harness.systems.run import SystemRun
+from harness.systems.system_run import SystemRun
 from harness.systems.tests.test_systems import SITES, Scripted
 from harness.systems.violation_text import lost_writes
 
@@ -135,12 +135,12 @@ def test_one_verdict_that_is_not_as_expected_shows_in_the_status(strong, weak, s
     def one_run(name, option, seed, duration_s, out):
         return ((VALID, BRIEF) if seed == 1 else (strong, weak))[bool(option)]
 
-    monkeypatch.setattr(verdicts, "one_run", one_run)
-    assert verdicts.main(["chat", "--rounds", "2"]) == status
+    monkeypatch.setattr(expected_verdicts, "one_run", one_run)
+    assert expected_verdicts.main(["chat", "--rounds", "2"]) == status
     assert f"| chat | stale-reads | invalid | invalid, {weak['verdict']} |" in capsys.readouterr().out
 
 
 def test_a_system_that_is_named_and_not_installed_shows_nothing(monkeypatch, capsys):
-    monkeypatch.setattr("harness.systems.adapters.programs.find", lambda *names: "")
-    assert verdicts.main(["etcd"]) == 3
+    monkeypatch.setattr("harness.systems.adapters.executables.find", lambda *names: "")
+    assert expected_verdicts.main(["etcd"]) == 3
     assert "etcd is not there" in capsys.readouterr().err

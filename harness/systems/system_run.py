@@ -18,7 +18,7 @@ import trio
 
 from harness.run.checker_process import Judgement
 from harness.run.keyed_workload import MIXES, KeyedWorkload
-from harness.run.node_status import Watch
+from harness.run.node_status import StatusObserver
 from harness.run.params import RunParams, SystemParams
 from harness.run.recorded_calls import SetUpFailed
 from harness.run.runner import Run
@@ -26,10 +26,10 @@ from harness.run.verdict import Findings
 from harness.systems import registry
 from harness.systems.adapter_calls import call_adapter, describe_error
 from harness.systems.adapter_check import FirstLook, failures, first_look, never_succeeded, set_up_keeps_data
-from harness.systems.bypasses import udp_socket
+from harness.systems.bypass_detection import udp_socket
 from harness.systems.clients import SystemCaller
 from harness.systems.cluster import SystemCluster, prepare
-from harness.systems.proxies import SharedProxies
+from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
 from harness.systems.violation_text import contradiction_lines, lost_writes
 from linearizability.explanation import DRAWN_MOST
@@ -48,7 +48,7 @@ LEADER_TIMEOUT_S = 1.0
 BYPASSES_SHOWN = 6
 
 
-class SystemWatch(Watch):
+class SystemObserver(StatusObserver):
     """Polls the adapter for the leader. Terms are synthetic: each leader change starts a new one."""
 
     def __init__(self, cluster: SystemCluster, system: System, run: SystemRun) -> None:
@@ -66,10 +66,10 @@ class SystemWatch(Watch):
                 found, error = await _query(self._system.leader, self._cluster)
             self.problem = _describe_call("leader", found, error)
             for node, view in self.views.items():
-                view.answers = self._cluster.nodes[node].state == "up"
+                view.responsive = self._cluster.nodes[node].state == "up"
                 view.role = "leader" if node == found else ""
             if found in self.views and found != self.leader():
-                self.leads(found, max(self.leaders, default=0) + 1)
+                self.record_leader(found, max(self.leaders, default=0) + 1)
             await trio.sleep(LEADER_POLL_S * self._time_scale)
 
 
@@ -108,10 +108,10 @@ class SystemRun(Run[SystemCluster]):
 
     async def prepare_cluster(self) -> SystemCluster:
         self._version = self.system.version()  # here, where an error in it still leads to a verdict
-        return await prepare(self.system, self.folder.path, self.params.nodes, **self.instruments)
+        return await prepare(self.system, self.folder.path, self.params.nodes, **self.cluster_options)
 
-    def create_observer(self, cluster: SystemCluster) -> Watch:
-        return SystemWatch(cluster, self.system, self)
+    def create_observer(self, cluster: SystemCluster) -> StatusObserver:
+        return SystemObserver(cluster, self.system, self)
 
     async def run_clients(self, cluster: SystemCluster, params: RunParams) -> None:
         self.enter("waiting until all nodes work together")
@@ -153,7 +153,7 @@ class SystemRun(Run[SystemCluster]):
         if not self.liveness:
             self.liveness = await workload.read_everything()
             return
-        await workload.read_what_is_left()
+        await workload.read_remaining_keys()
         all_up = all(node.state == "up" for node in cluster.nodes.values())
         if all_up and self.recorder.operations_succeeded == succeeded and type(self.system).set_up is not System.set_up:
             await self._read_after_set_up(workload, cluster)
@@ -170,7 +170,7 @@ class SystemRun(Run[SystemCluster]):
             return
         if await set_up_keeps_data(self.system, cluster.sites, self.machine.move_on_after):
             self._was_set_up_again = True
-            await workload.read_what_is_left()
+            await workload.read_remaining_keys()
         else:
             self.liveness += (
                 "; whether data was lost is not known: `set_up` may delete data, or did not restore service"
@@ -212,7 +212,7 @@ class SystemRun(Run[SystemCluster]):
             found.problems += failures(self.folder.history, in_vain)
         if self.params.is_first_look and not found.interrupted:
             watch = self.observer if self.params.has_leader and found.operations else None
-            leaderless = watch.problem if isinstance(watch, SystemWatch) and not watch.leaders else ""
+            leaderless = watch.problem if isinstance(watch, SystemObserver) and not watch.leaders else ""
             self.first_look = first_look(self.params, self.system, found, leaderless, self.folder.root)
         if judgement.verdict == "invalid":
             found.lost = lost_writes(self.folder.history) if MIXES[self.params.model].grows else ""

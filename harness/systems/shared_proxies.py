@@ -5,9 +5,9 @@ hands the connection to the link from that process's node, or from the clients. 
 a node that is down refuses connections. For systems that publish the address they listen on, each link between nodes
 also listens on the node's real port, at another loopback host (``Site.host_of``).
 
-Traffic that goes straight from node to node is a *bypass*, which no partition can cut. ``harness.systems.bypasses``
-looks for it twice a second. A short-lived connection is seen when it hangs at a paused node; and if all traffic
-bypasses the proxies, their counters show it.
+Traffic that goes straight from node to node is a *bypass*, which no partition can cut.
+``harness.systems.bypass_detection`` looks for it twice a second. A short-lived connection is seen when it hangs at a
+paused node; and if all traffic bypasses the proxies, their counters show it.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ import trio
 from harness.cluster.links import CLIENTS, Links
 from harness.cluster.proxy import close_with_reset
 from harness.systems import sockets
-from harness.systems.bypasses import Bypass, BypassDetector
+from harness.systems.bypass_detection import Bypass, BypassDetector
 from harness.systems.system import HOST, Site
 from impl.runtime.supervisor import family_of
 
@@ -102,7 +102,7 @@ class SharedProxies(Links):
             if source is None:
                 await close_with_reset(stream)
             else:
-                await self.routes[source, node, port].carry(stream)
+                await self.routes[source, node, port].handle_connection(stream)
 
         with scope:  # connections outlive the listener, until the node closes them or exits
             await trio.serve_listeners(take, listeners, handler_nursery=nursery)

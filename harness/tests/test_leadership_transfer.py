@@ -104,7 +104,7 @@ async def ended(folder: Path, *, planted: bool = False) -> Ended:
         node.move_on_after = lambda seconds: trio.move_on_after(PATIENCE_S)
     if planted:
         for node in cluster.nodes.values():
-            program = [sys.executable, "-P", "-m", "harness.tests.without_hand_over"]
+            program = [sys.executable, "-P", "-m", "harness.tests.node_without_transfer"]
             node.command = [*program, str(node.config_path.resolve())]
     try:
         with trio.fail_after(PATIENCE_S):

@@ -1,6 +1,6 @@
 """Test each installed system repeatedly, with and without each option, and print a table of the verdicts.
 
-    python -m harness.systems.verdicts --rounds 5 --duration 30 etcd zookeeper
+    python -m harness.systems.expected_verdicts --rounds 5 --duration 30 etcd zookeeper
 
 Rounds use consecutive seeds from ``--seed``, and runs are kept in ``--out``. Verdicts are compared with
 ``System.expected``. Exit codes: 0 all as expected; 1 an unexpected violation, or one without a short explanation; 3
@@ -35,7 +35,7 @@ AS_EXPECTED, WRONG, TOO_LITTLE = 0, 1, 3
 @crash_guard()
 def main(arguments: Sequence[str]) -> int:
     """Run all cases, print a Markdown table, and return the exit code. A usage error raises ``SystemExit(2)``."""
-    parser = argparse.ArgumentParser(prog="python -m harness.systems.verdicts", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m harness.systems.expected_verdicts", description=__doc__)
     parser.add_argument("systems", nargs="*", help="system names (default: all installed systems)")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--seed", type=int, default=1, help="seed of the first round")

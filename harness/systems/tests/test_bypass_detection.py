@@ -10,8 +10,8 @@ import pytest
 import trio
 
 from harness.cluster.ports import free_ports
-from harness.systems import bypasses, sockets
-from harness.systems.bypasses import BypassDetector
+from harness.systems import bypass_detection, sockets
+from harness.systems.bypass_detection import BypassDetector
 from harness.systems.system import HOST, Site
 
 NODE = """
@@ -137,7 +137,7 @@ def test_a_port_that_was_dialed_before_the_run_is_not_exempt(nodes):
 
 
 def test_name_lookups_are_no_bypass(nodes, monkeypatch):
-    monkeypatch.setattr(bypasses, "DNS_PORT", nodes.extra, raising=False)
+    monkeypatch.setattr(bypass_detection, "DNS_PORT", nodes.extra, raising=False)
     with socket.create_server((HOST, nodes.extra)), socket.socket(type=socket.SOCK_DGRAM) as resolver:
         resolver.bind((HOST, nodes.extra))
         for _ in range(2):  # as musl does it: a new unconnected socket for each lookup

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from harness.systems.adapters import reaper
+from harness.systems.adapters import subreaper
 from impl.runtime.supervisor import children_of
 
 LEAVES_ORPHAN = "sh -c 'sleep 1000 & echo $!'; echo left; read line"
@@ -14,7 +14,7 @@ LEAVES_ORPHAN = "sh -c 'sleep 1000 & echo $!'; echo left; read line"
 
 
 def test_an_orphan_is_a_child_of_the_reaper_and_ends_with_the_program():
-    command = [sys.executable, "-P", reaper.__file__, "sh", "-c", LEAVES_ORPHAN]
+    command = [sys.executable, "-P", subreaper.__file__, "sh", "-c", LEAVES_ORPHAN]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as running:
         orphan = int(running.stdout.readline())

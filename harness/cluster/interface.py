@@ -1,0 +1,21 @@
+"""Defines the interface between faults and a cluster, so that faults do not depend on how nodes are supervised."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Protocol
+
+from harness.cluster.links import Links
+
+
+class NodeFailed(RuntimeError):
+    """A node failed to start or exited unexpectedly. The message quotes the tail of its log."""
+
+
+class FaultableCluster(Protocol):
+    """The parts of ``harness.cluster.node.SupervisedCluster`` that faults use."""
+
+    nodes: dict[int, Any]
+    links: Links
+
+    async def start(self, node_ids: Iterable[int] | None = None) -> None: ...
