@@ -19,8 +19,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
-from harness.bench.measurement import BenchmarkError, InputError
-from harness.bench.results import Figure, Table, figure_table, summary
+from harness.bench.measurement import BenchmarkError, Figure, InputError, Table, figure_table, summary
 from impl.cli.options import JsonOption
 from impl.cli.plain_help import PlainGroup
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE
@@ -71,7 +70,7 @@ bench_app = typer.Typer(
 
 @bench_app.callback()
 def bench(context: typer.Context) -> None:
-    """At SIGTERM, too, each of these commands ends what it has started, and removes its files."""
+    """Stop child processes and remove temporary files when a benchmark ends, also on SIGTERM."""
     context.with_resource(ended_in_order())
 
 
@@ -150,7 +149,7 @@ def load_command(
     except BenchmarkError as error:
         raise typer.BadParameter(str(error), param_hint="--cluster") from None
     if check and cluster:
-        raise typer.BadParameter("a history must start with a new cluster; leave out --cluster", param_hint="--check")
+        raise typer.BadParameter("a history must start with a new cluster; omit --cluster", param_hint="--check")
     require_folder(out and out.parent, "--out")
     progress = ProgressLine(seconds)
     # A checked history is recorded without logins, and a cluster behind a trusted proxy requires them.
@@ -363,12 +362,14 @@ def check_command(
     require_folder(checkout, "--porcupine", porcupine.INSTALL_HINT)
     parts = set(CheckPart) if only is None else {only}
     if plot is not None and CheckPart.GROWTH not in parts:
-        raise typer.BadParameter(f"there is no growth to draw; leave out --only {only}", param_hint="--plot")
+        raise typer.BadParameter(
+            f"--only {only} does not measure growth, so there is nothing to plot", param_hint="--plot"
+        )
     if not program.is_file() if program is not None else only is CheckPart.POLYLIN:
         raise typer.BadParameter(f"executable not found.\n{polylin.INSTALL_HINT}", param_hint="--polylin")
     require_folder(plot and plot.parent, "--plot")
     rounds = 1 if quick else rounds
-    few = min(rounds, scaling.ROUNDS)
+    slow_rounds = min(rounds, scaling.ROUNDS)
     corpora: list[porcupine.Corpus] = []
     if CheckPart.RECORDED in parts:
         if checkout is None:
@@ -378,19 +379,19 @@ def check_command(
     with exit_on_error(HistoryError):
         rows = porcupine.measure(corpora, checkout, rounds=rounds, log=log) if corpora else []
         cases = scaling.QUICK if quick else scaling.CASES
-        growth = scaling.measure(cases, rounds=few, log=log) if CheckPart.GROWTH in parts else []
+        growth = scaling.measure(cases, rounds=slow_rounds, log=log) if CheckPart.GROWTH in parts else []
         figures = [*porcupine.figures(rows), *scaling.figures(growth)]
         if CheckPart.REASONS in parts:
             figures += violation_latency.explanation_figures(quick=quick, rounds=rounds, log=log)
             with suppress(InputError):
                 corpora = corpora or porcupine.read_corpora(porcupine.find_corpora(checkout), quick=quick)
-            figures += violation_latency.recorded_explanation_figures(corpora, rounds=few, log=log)
+            figures += violation_latency.recorded_explanation_figures(corpora, rounds=slow_rounds, log=log)
         if CheckPart.FOLLOW in parts:
-            figures += violation_latency.follow_figures(quick=quick, rounds=few, log=log)
+            figures += violation_latency.follow_figures(quick=quick, rounds=slow_rounds, log=log)
         if CheckPart.READING in parts:
-            figures += parsing.figures(quick=quick, rounds=few, log=log)
+            figures += parsing.figures(quick=quick, rounds=slow_rounds, log=log)
         if CheckPart.POLYLIN in parts and program is not None:
-            figures += polylin.figures(program, quick=quick, rounds=few, log=log)
+            figures += polylin.figures(program, quick=quick, rounds=slow_rounds, log=log)
         if plot is not None:
             plot.write_text(scaling.plot(growth), encoding="utf-8")
     more = {"rows": [row.to_json() for row in rows], "growth": [row.to_json() for row in growth]}

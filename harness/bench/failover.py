@@ -12,18 +12,14 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from itertools import count
 from pathlib import Path
 from random import Random
 
 import httpx2
 import trio
 
-from harness.bench.measurement import (
-    BenchmarkError,
-    Log,
-)
-from harness.bench.results import Figure
+from harness.bench.measurement import BenchmarkError, Figure, Log
 from harness.chat.cluster import Cluster
 from harness.chat.direct_cluster import prepare_direct
 from impl.chat.commands import Send
@@ -58,25 +54,19 @@ PAUSE_S = (0.3, 0.6)
 """Range of the pause between trials: longer than an election timeout, so that the new term is stable."""
 
 
-@dataclass
-class Failovers:
-    """The time without a leader of each trial, in milliseconds."""
-
-    by_status_ms: list[float] = field(default_factory=list)
-    by_client_ms: list[float] = field(default_factory=list)
-
-
 def election_timeout_ms() -> int:
     """Return the longest election timeout of the default configuration."""
     defaults = {name: field.default for name, field in NodeConfig.model_fields.items()}
     return (2 * int(defaults["election_ticks"]) - 1) * int(defaults["tick_ms"])
 
 
-async def failovers(directory: Path, trials: int, *, log: Log, seed: int = 1) -> Failovers:
-    """Start a cluster and kill its leader ``trials`` times. Raises ``BenchmarkError`` or ``NodeFailed``."""
+async def measure_failovers(directory: Path, trials: int, log: Log) -> list[tuple[float, float]]:
+    """Start a cluster and kill its leader ``trials`` times. Raises ``BenchmarkError`` or ``NodeFailed``.
+
+    Return the outage of each trial in milliseconds, by status and by client."""
     cluster = prepare_direct(directory, nodes=NODES, name="bench")
-    rng = Random(seed)
-    found = Failovers()
+    rng = Random(1)
+    outages = []
     try:
         await cluster.start()
         async with (
@@ -85,33 +75,30 @@ async def failovers(directory: Path, trials: int, *, log: Log, seed: int = 1) ->
             trio.open_nursery() as nursery,
         ):
             watch = LeaderWatch(cluster, http)
-            user = await client.create_user("bench")
-            writer = _Writer(client.as_user(user.user_id), user.user_id)
-            await writer.set_up()
-            nursery.start_soon(writer.run)
+            user_id = (await client.create_user("bench")).user_id
+            chat_id = (await client.as_user(user_id).create_chat("bench")).chat_id
+            writer = _Writer()
+            nursery.start_soon(writer.run, client, user_id, chat_id)
             for trial in range(1, trials + 1):
                 leader, term = await watch.wait_until_healthy()
                 await trio.sleep(rng.uniform(*PAUSE_S))
                 killed_at = trio.current_time()
                 await cluster.nodes[leader].kill()
-                writer.wait_from(killed_at)
+                writer.leader_killed(killed_at)
                 with trio.move_on_after(TIMEOUT_S) as scope:
                     leader_at = await watch.leader_after(term)
                     replied_at = await writer.reply()
                 if scope.cancelled_caught:
                     raise BenchmarkError(f"no new leader within {TIMEOUT_S:g} s after kill -9 of node {leader}")
-                found.by_status_ms.append((leader_at - killed_at) * 1000)
-                found.by_client_ms.append((replied_at - killed_at) * 1000)
-                log(
-                    f"trial {trial}: a new leader after {found.by_status_ms[-1]:.0f} ms, "
-                    f"a write succeeded after {found.by_client_ms[-1]:.0f} ms"
-                )
+                by_status_ms, by_client_ms = (leader_at - killed_at) * 1000, (replied_at - killed_at) * 1000
+                outages.append((by_status_ms, by_client_ms))
+                log(f"trial {trial}: new leader after {by_status_ms:.0f} ms, first write after {by_client_ms:.0f} ms")
                 await cluster.start([leader])
             nursery.cancel_scope.cancel()
     finally:
         await cluster.stop()
         cluster.kill_now()
-    return found
+    return outages
 
 
 class LeaderWatch:
@@ -123,19 +110,19 @@ class LeaderWatch:
         self._timeout_s = timeout_s
 
     async def _status(self, node: int) -> NodeStatus | None:
-        return await status_of(self._http, "http://{}:{}".format(*self._cluster.nodes[node].http))
+        return await status_of(self._http, self._cluster.direct_url(node))
 
     async def wait_until_healthy(self, without: Collection[int] = ()) -> tuple[int, int]:
         """Wait until all nodes except ``without`` have caught up with one leader. Return its id and term."""
         with trio.move_on_after(self._timeout_s):
             while True:
-                seen = [await self._status(node) for node in self._cluster.node_ids if node not in without]
-                known = [status for status in seen if status is not None]
-                leaders = [status for status in known if status.role == "leader"]
-                if len(known) == len(seen) and len(leaders) == 1:
+                statuses = [await self._status(node) for node in self._cluster.node_ids if node not in without]
+                responding = [status for status in statuses if status is not None]
+                leaders = [status for status in responding if status.role == "leader"]
+                if len(responding) == len(statuses) and len(leaders) == 1:
                     (leader,) = leaders
-                    if all(status.term == leader.term for status in known) and all(
-                        status.applied_index >= leader.commit_index - LAG_ENTRIES for status in known
+                    if all(status.term == leader.term for status in responding) and all(
+                        status.applied_index >= leader.commit_index - LAG_ENTRIES for status in responding
                     ):
                         return leader.node_id, leader.term
                 await trio.sleep(POLL_S)
@@ -162,38 +149,34 @@ class LeaderWatch:
 class _Writer:
     """Writes messages continuously, and notes the first response after a given time."""
 
-    def __init__(self, client: Client, user_id: int) -> None:
-        self._client = client
-        self._user_id = user_id
-        self._chat_id = 0
-        self._from: float | None = None
+    def __init__(self) -> None:
+        self._killed_at: float | None = None
         self._replied = trio.Event()
         self._replied_at = 0.0
 
-    async def set_up(self) -> None:
-        self._chat_id = (await self._client.create_chat("bench")).chat_id
-
-    def wait_from(self, instant: float) -> None:
-        self._from, self._replied = instant, trio.Event()
+    def leader_killed(self, instant: float) -> None:
+        self._killed_at, self._replied = instant, trio.Event()
 
     async def reply(self) -> float:
-        """Wait for the first response since ``wait_from``, and return its trio time."""
+        """Wait for the first response since ``leader_killed``, and return its trio time."""
         await self._replied.wait()
         return self._replied_at
 
-    async def run(self) -> None:
-        number = 0
-        while True:
-            number += 1
+    async def run(self, client: Client, user_id: int, chat_id: int) -> None:
+        for number in count(1):
             began = trio.current_time()
-            command = Send(self._user_id, self._chat_id, f"t{number}", f"message {number}")
+            command = Send(user_id, chat_id, f"t{number}", f"message {number}")
             try:
-                answer = await self._client.call(command)
+                answer = await client.call(command)
             except (NotDone, OutcomeUnknown):
                 continue
             now = trio.current_time()
-            if self._from is not None and now > self._from and (began > self._from or answer.attempts > 1):
-                self._from, self._replied_at = None, now
+            if (
+                self._killed_at is not None
+                and now > self._killed_at
+                and (began > self._killed_at or answer.attempts > 1)
+            ):
+                self._killed_at, self._replied_at = None, now
                 self._replied.set()
             await trio.sleep(WRITE_PAUSE_S)
 
@@ -201,10 +184,10 @@ class _Writer:
 def figures(directory: Path, trials: int, *, log: Log) -> Iterator[Figure]:
     """Measure the median and worst failover times. Raises ``BenchmarkError`` or ``NodeFailed``."""
     timeout_ms = election_timeout_ms()
-    found = trio.run(lambda: failovers(directory, trials, log=log))
+    by_status_ms, by_client_ms = zip(*trio.run(measure_failovers, directory, trials, log), strict=True)
     for where, values, how in (
-        ("on /v1/status", found.by_status_ms, "until a survivor reports that it leads"),
-        ("for a client", found.by_client_ms, "until a write succeeds again"),
+        ("on /v1/status", by_status_ms, "until a survivor reports that it leads"),
+        ("for a client", by_client_ms, "until a write succeeds again"),
     ):
         yield Figure(f"failover {where}, median", statistics.median(values), "ms", detail=f"{how}; {trials} trials")
         detail = f"target: {TARGET_TIMEOUTS} election timeouts of {timeout_ms} ms"

@@ -1,9 +1,9 @@
 """Benchmarks the Raft core alone: three cores in one process, without disk, network or clock.
 
-``Pump`` is the smallest driver that obeys ``impl.raft.events``: one FIFO message queue, and a disk on which every write
-is durable at once. The measured time is therefore the core's, plus a few lines of loop. An entry counts as committed
-when the leader hands it out to be applied. Ticks are delivered between batches at the real rate, so heartbeats are part
-of the cost. Every run uses new cores.
+``InMemoryCluster`` is the smallest driver that obeys ``impl.raft.events``: one FIFO message queue, and a disk on which
+every write is durable at once. The measured time is therefore the core's, plus a few lines of loop. An entry counts as
+committed when the leader hands it out to be applied. Ticks are delivered between batches at the real rate, so
+heartbeats are part of the cost. Every run uses new cores.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from harness.bench.measurement import BenchmarkError, Log, medians
-from harness.bench.results import Figure
+from harness.bench.measurement import BenchmarkError, Figure, Log, medians
 from impl.node.tracing import Trace
 from impl.raft import Core, Settings
 from impl.raft.events import Effects, Event, Persisted, Propose, Receive, Tick
@@ -54,7 +53,7 @@ TARGET_GROWTH = 1.1
 """Maximum cost per entry with the long log, relative to the short one."""
 
 
-class Pump:
+class InMemoryCluster:
     """Drives three cores with instant message delivery and instant durability."""
 
     def __init__(self, log: Sequence[Entry] = (), core_class: type[Core] = Core) -> None:
@@ -84,12 +83,12 @@ class Pump:
         raise BenchmarkError(f"three cores elected no leader within {MAX_ELECTION_TICKS} ticks")
 
     def propose(self, proposals: tuple[tuple[int, bytes], ...]) -> None:
-        """Propose one batch at the leader, and pump until no core has anything to send."""
+        """Propose one batch at the leader, and deliver messages until no core has anything to send."""
         self._execute(self.leader, self.leader.step(Propose(proposals)))
         self._run()
 
     def tick(self) -> None:
-        """One tick for each core."""
+        """Tick each core once, and deliver the resulting messages."""
         for core in self._cores.values():
             self._execute(core, core.step(Tick(entropy=1)))
         self._run()
@@ -112,21 +111,21 @@ class Pump:
             effects = core.step(Persisted(effects.persist.sequence))
 
 
-def seconds_per_entry(pump: Pump, batch: int, batches: int = RUN_BATCHES) -> float:
+def seconds_per_entry(cluster: InMemoryCluster, batch: int, batches: int = RUN_BATCHES) -> float:
     """Commit ``batches`` of ``batch`` entries and return the seconds per entry. Raises ``BenchmarkError``."""
     proposals = tuple((token, PAYLOAD) for token in range(1, batch + 1))
-    before = pump.committed
+    before = cluster.committed
     gc.collect()
     began = time.perf_counter()
     next_tick = began + TICK_S
     for _ in range(batches):
-        pump.propose(proposals)
+        cluster.propose(proposals)
         now = time.perf_counter()
         if now >= next_tick:
-            pump.tick()
+            cluster.tick()
             next_tick = now + TICK_S
     seconds = time.perf_counter() - began
-    committed = pump.committed - before
+    committed = cluster.committed - before
     if committed != batches * batch:
         raise BenchmarkError(f"{committed} of {batches * batch} entries were committed")
     return seconds / committed
@@ -134,14 +133,14 @@ def seconds_per_entry(pump: Pump, batch: int, batches: int = RUN_BATCHES) -> flo
 
 def cost_by_batch(sizes: Iterable[int], runs: int) -> dict[int, float]:
     """Return the median seconds per entry for each batch size."""
-    return medians(sizes, lambda size: seconds_per_entry(Pump(), size), runs)
+    return medians(sizes, lambda size: seconds_per_entry(InMemoryCluster(), size), runs)
 
 
 def cost_by_log_length(lengths: Sequence[int], runs: int) -> dict[int, float]:
     """Return the median seconds per entry for each initial log length."""
     entries = [Entry(index, 1, PAYLOAD) for index in range(1, max(lengths) + 1)]
     logs = {length: entries[:length] for length in lengths}
-    return medians(lengths, lambda length: seconds_per_entry(Pump(logs[length]), BATCH), runs)
+    return medians(lengths, lambda length: seconds_per_entry(InMemoryCluster(logs[length]), BATCH), runs)
 
 
 class CountedCore(Core):
@@ -177,10 +176,10 @@ def tracing_cost(directory: Path, batch: int, runs: int) -> tuple[float, float, 
     record_bytes: list[float] = []
 
     def seconds_per_step(is_traced: bool) -> float:
-        pump = Pump(core_class=traced_core_class(directory) if is_traced else CountedCore)
+        cluster = InMemoryCluster(core_class=traced_core_class(directory) if is_traced else CountedCore)
         before, began = CountedCore.steps, time.perf_counter()
         for first in range(0, RUN_BATCHES * batch, batch):
-            pump.propose(tuple((token, PAYLOAD + b"%d" % token) for token in range(first, first + batch)))
+            cluster.propose(tuple((token, PAYLOAD + b"%d" % token) for token in range(first, first + batch)))
         seconds = time.perf_counter() - began
         if files := list(directory.glob("node-*.jsonl")):
             lines = [line for file in files for line in file.read_bytes().splitlines(keepends=True)]
@@ -201,12 +200,12 @@ def figures(directory: Path, *, quick: bool, log: Log) -> Iterator[Figure]:
     detail = f"three cores without I/O, batches of {BATCH}, median of {runs} runs"
     yield Figure("committed entries", 1 / cost[BATCH], "entries/s", "at least", TARGET_ENTRIES_PER_S, detail)
     for smaller, larger in pairwise(BATCHES):
-        name = f"cost of an entry, batch {larger} to batch {smaller}"
+        name = f"time per entry, batch of {larger} / batch of {smaller}"
         detail = f"{cost[larger] * 1e6:.2f} and {cost[smaller] * 1e6:.2f} microseconds"
         yield Figure(name, cost[larger] / cost[smaller], "", "below", 1.0, detail)
     log("three cores in one process, by log length")
     short, long = cost_by_log_length((SHORT_LOG, LONG_LOG), runs).values()
-    name = f"cost of an entry, log of {LONG_LOG:,} to log of {SHORT_LOG:,}"
+    name = f"time per entry, log of {LONG_LOG:,} / log of {SHORT_LOG:,}"
     detail = f"{long * 1e6:.2f} and {short * 1e6:.2f} microseconds, batches of {BATCH}"
     yield Figure(name, long / short, "", "at most", TARGET_GROWTH, detail)
     log("three cores in one process, with and without tracing")

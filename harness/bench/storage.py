@@ -12,6 +12,7 @@ database. All files are in the page cache, so these figures measure the work, no
 
 from __future__ import annotations
 
+import itertools
 import os
 import statistics
 import sys
@@ -26,15 +27,7 @@ from typing import Final
 
 import msgspec
 
-from harness.bench.measurement import (
-    Log,
-    medians,
-    peak_rss_bytes,
-    python,
-    run,
-    timed,
-)
-from harness.bench.results import Figure
+from harness.bench.measurement import Figure, Log, medians, python, run, timed
 from impl.chat.commands import CreateChat, CreateUser, Send, Write, encode_command
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
@@ -87,13 +80,13 @@ def append_ratio(directory: Path, *, appends: int = APPENDS) -> dict[str, float]
     sync = RealFile(bare).sync  # the same system call as the log's; macOS has no fdatasync
     append_s: list[float] = []
     bare_s: list[float] = []
-    made = list(batches(APPEND_PAYLOAD, appends))  # built in advance, so as not to slow the timed calls
+    prepared_batches = list(batches(APPEND_PAYLOAD, appends))  # built in advance, so as not to slow the timed calls
     try:
         zeros = bytes(1024 * 1024)
         for offset in range(0, size_bytes * (appends + 1), len(zeros)):
             os.pwrite(bare, zeros, offset)
         os.fsync(bare)
-        for number, batch in enumerate(made):
+        for number, batch in enumerate(prepared_batches):
             began = time.perf_counter()
             wal.append(None, batch)
             wal.sync()
@@ -105,8 +98,8 @@ def append_ratio(directory: Path, *, appends: int = APPENDS) -> dict[str, float]
     finally:
         os.close(bare)
         wal.close()
-    mine, theirs = statistics.median(append_s), statistics.median(bare_s)
-    return {"ratio": mine / theirs, "append_s": mine, "bare_s": theirs, "bytes": size_bytes}
+    logged, plain = statistics.median(append_s), statistics.median(bare_s)
+    return {"ratio": logged / plain, "append_s": logged, "bare_s": plain, "bytes": size_bytes}
 
 
 def recovery_ratio(directory: Path, size_bytes: int, *, rounds: int = RECOVERY_ROUNDS) -> dict[str, float]:
@@ -115,33 +108,33 @@ def recovery_ratio(directory: Path, size_bytes: int, *, rounds: int = RECOVERY_R
     Returns ``ratio``, the medians ``open_s``, ``read_s`` and ``keep_s``, ``bytes``, ``entries``, and ``cached_ratio``,
     the ratio with a warm page cache.
     """
-    home = directory / "recovery"
-    wal, _ = Wal.open(RealDisk(), home, IDENTITY, format_new=True)
+    log_dir = directory / "recovery"
+    wal, _ = Wal.open(RealDisk(), log_dir, IDENTITY, format_new=True)
     wal.append(HardState(1, 0), ())
     for batch in batches(RECOVERY_PAYLOAD, max(size_bytes // (BATCH * len(RECOVERY_PAYLOAD)), 1)):
         wal.append(None, batch)
         if wal.statistics().last_index % (BATCH * 64) == 0:
             wal.sync()
     wal.close()
-    cold, entries = _recover_in_new_processes(home, rounds, cold=True)
-    cached, _ = _recover_in_new_processes(home, rounds, cold=False)
+    cold, entries = _recover_in_new_processes(log_dir, rounds, cold=True)
+    cached, _ = _recover_in_new_processes(log_dir, rounds, cold=False)
     return {
         "ratio": cold["open"] / cold["read"],
         **{f"{mode}_s": seconds for mode, seconds in cold.items()},
         "cached_ratio": cached["open"] / cached["read"],
-        "bytes": sum(path.stat().st_size for path in segments(home)),
+        "bytes": sum(path.stat().st_size for path in segments(log_dir)),
         "entries": entries,
     }
 
 
-def _recover_in_new_processes(home: Path, rounds: int, *, cold: bool) -> tuple[dict[str, float], int]:
+def _recover_in_new_processes(log_dir: Path, rounds: int, *, cold: bool) -> tuple[dict[str, float], int]:
     """Return the median seconds of each mode of ``_recover``, and the number of entries in the log."""
     entries = []
 
     def measure(mode: str) -> float:
         if cold:
-            _drop_from_page_cache(segments(home))
-        seconds, count = run("log recovery", python("-m", __name__, str(home), mode)).stdout.split()
+            _drop_from_page_cache(segments(log_dir))
+        seconds, count = run("log recovery", python("-m", __name__, str(log_dir), mode)).stdout.split()
         entries.append(int(count))
         return float(seconds)
 
@@ -153,8 +146,8 @@ def _recover(directory: Path, mode: str) -> None:
     began = time.perf_counter()
     kept = []
     if mode == "open":
-        _, found = Wal.open(RealDisk(), directory, IDENTITY)
-        entries = len(found.entries)
+        _, result = Wal.open(RealDisk(), directory, IDENTITY)
+        entries = len(result.entries)
     else:
         for path in segments(directory):
             content = path.read_bytes()
@@ -183,20 +176,20 @@ def _drop_from_page_cache(files: list[Path]) -> None:
 def log_figures(directory: Path, *, quick: bool, log: Log) -> Iterator[Figure]:
     """Measure appends and recovery in ``directory``. Raises ``StorageError``."""
     log("appending to a log and to a plain file")
-    found = append_ratio(directory, appends=QUICK_APPENDS if quick else APPENDS)
+    result = append_ratio(directory, appends=QUICK_APPENDS if quick else APPENDS)
     detail = (
-        f"{found['append_s'] * 1e6:.0f} and {found['bare_s'] * 1e6:.0f} microseconds for {found['bytes']:.0f} bytes"
+        f"{result['append_s'] * 1e6:.0f} and {result['bare_s'] * 1e6:.0f} microseconds for {result['bytes']:.0f} bytes"
     )
-    name = f"log append of {BATCH} entries to a bare write and fdatasync"
-    yield Figure(name, found["ratio"], "", target=TARGET_APPEND_RATIO, detail=detail)
+    name = f"log append of {BATCH} entries / plain write and fdatasync"
+    yield Figure(name, result["ratio"], "", target=TARGET_APPEND_RATIO, detail=detail)
     log("opening a log, and reading and checksumming its files")
-    found = recovery_ratio(directory, QUICK_RECOVERY_BYTES if quick else RECOVERY_BYTES)
+    result = recovery_ratio(directory, QUICK_RECOVERY_BYTES if quick else RECOVERY_BYTES)
     detail = (
-        f"{found['open_s']:.2f} and {found['read_s']:.2f} s for {found['bytes'] / 1e6:.0f} MB, "
-        f"{found['entries']:,.0f} entries; reading into memory takes {found['keep_s']:.2f} s"
+        f"{result['open_s']:.2f} and {result['read_s']:.2f} s for {result['bytes'] / 1e6:.0f} MB, "
+        f"{result['entries']:,.0f} entries; reading into memory takes {result['keep_s']:.2f} s"
     )
-    name = "opening a log to reading its files and their checksums"
-    yield Figure(name, found["ratio"], "", target=TARGET_RECOVERY_RATIO, detail=detail)
+    name = "log recovery / reading and checksumming its files"
+    yield Figure(name, result["ratio"], "", target=TARGET_RECOVERY_RATIO, detail=detail)
 
 
 # --- snapshots ------------------------------------------------------------------------------------------------------
@@ -209,7 +202,7 @@ TEXT: Final = "m" * 200
 BYTES_PER_MESSAGE: Final = 340
 """Logical state per message: its text, its ids and its stored response."""
 
-FILLING_BATCH: Final = 4096
+PRELOAD_BATCH: Final = 4096
 APPLY_BATCH: Final = 16
 """Entries per timed batch, as on a busy node."""
 
@@ -225,14 +218,10 @@ class SnapshotTimes(msgspec.Struct, frozen=True):
     """The results of the snapshot benchmark. ``apply_*`` are times for one batch of ``APPLY_BATCH`` entries."""
 
     state_bytes: int  # of the snapshot
-    database_bytes: int
     entries: int
-    open_s: float  # how long starting a snapshot blocks the worker
     export_s: float  # without concurrent writes
     export_busy_s: float  # while batches are applied
     import_s: float  # until the new database is verified and durable
-    install_s: float  # how long installing it blocks the worker
-    peak_bytes: int  # growth of peak RSS, including SQLite's caches
     apply_quiet_s: float  # median
     apply_busy_s: float  # median, while a snapshot is exported
     apply_quiet_p99_s: float
@@ -266,17 +255,14 @@ def _measure(directory: Path, machine: ChatStateMachine, other: ChatStateMachine
     entries = _entries()
     count = max(state_bytes // BYTES_PER_MESSAGE, 10 * APPLY_BATCH)
     while machine.applied_index < count:
-        machine.apply([next(entries) for _ in range(FILLING_BATCH)])
+        machine.apply([next(entries) for _ in range(PRELOAD_BATCH)])
 
     quiet = [_time_batch(machine, entries) for _ in range(QUIET_BATCHES)]
-    before = peak_rss_bytes()
     with (directory / "alone.snapshot").open("wb") as file:
         export_s, _ = timed(lambda: machine.export_snapshot(file.write))
 
     busy: list[float] = []
-    started = time.perf_counter()
     snapshot = machine.open_snapshot()
-    open_s = time.perf_counter() - started
     target = directory / "busy.snapshot"
 
     def export() -> float:
@@ -296,20 +282,13 @@ def _measure(directory: Path, machine: ChatStateMachine, other: ChatStateMachine
     with target.open("rb") as source:
         chunks = iter(partial(source.read, CHUNK_BYTES), b"")
         import_s, prepared = timed(lambda: prepare_state(directory / "other.db", chunks, other.origin))
-    started = time.perf_counter()
     other.install(prepared)
-    install_s = time.perf_counter() - started
-    database_bytes = machine.statistics().database_bytes
     return SnapshotTimes(
         state_bytes=target.stat().st_size,
-        database_bytes=database_bytes,
         entries=snapshot.applied_index,
-        open_s=open_s,
         export_s=export_s,
         export_busy_s=export_busy_s,
         import_s=import_s,
-        install_s=install_s,
-        peak_bytes=peak_rss_bytes() - before,
         apply_quiet_s=statistics.median(quiet),
         apply_busy_s=statistics.median(busy),
         apply_quiet_p99_s=_p99(quiet),
@@ -332,9 +311,7 @@ def _entries() -> Iterator[Entry]:
     first: tuple[Write, ...] = (CreateUser("t", "ann", user), CreateChat(user, "t", "chat", chat))
     for index, command in enumerate(first, start=1):
         yield Entry(index, 1, encode_command(command))
-    index = len(first)
-    while True:
-        index += 1
+    for index in itertools.count(len(first) + 1):
         stamp = (3 + index // 100) << TIME_SHIFT | index % 100
         yield Entry(index, 1, encode_command(Send(user, chat, f"txn-{index:012}", TEXT, stamp)))
 
@@ -347,18 +324,18 @@ def snapshot_figures(directory: Path, *, quick: bool, log: Log) -> Iterator[Figu
     """Measure snapshot export and import in ``directory``, and how an export delays writes."""
     log("filling a chat state, then exporting and importing a snapshot")
     with tempfile.TemporaryDirectory(dir=directory) as folder:
-        found = measure_snapshot(Path(folder), state_bytes=QUICK_STATE_BYTES if quick else STATE_BYTES)
-    detail = f"{found.state_bytes / 1e6:.0f} MB, {found.entries:,} entries, without concurrent writes"
-    yield Figure("snapshot export", found.export_mb_per_s, "MB/s", detail=detail)
-    yield Figure("snapshot import", found.import_mb_per_s, "MB/s", detail="into a new database, verified and durable")
+        result = measure_snapshot(Path(folder), state_bytes=QUICK_STATE_BYTES if quick else STATE_BYTES)
+    detail = f"{result.state_bytes / 1e6:.0f} MB, {result.entries:,} entries, without concurrent writes"
+    yield Figure("snapshot export", result.export_mb_per_s, "MB/s", detail=detail)
+    yield Figure("snapshot import", result.import_mb_per_s, "MB/s", detail="into a new database, verified and durable")
     name = f"applying a batch of {APPLY_BATCH} entries"
-    detail = f"median; p99 {found.apply_quiet_p99_s * 1e3:.2f} ms"
-    yield Figure(f"{name}, no snapshot", found.apply_quiet_s * 1e3, "ms", detail=detail)
+    detail = f"median; p99 {result.apply_quiet_p99_s * 1e3:.2f} ms"
+    yield Figure(f"{name}, no snapshot", result.apply_quiet_s * 1e3, "ms", detail=detail)
     detail = (
-        f"median; p99 {found.apply_busy_p99_s * 1e3:.2f} ms, max {found.apply_busy_max_s * 1e3:.0f} ms; "
-        f"the export took {found.export_busy_s:.1f} s"
+        f"median; p99 {result.apply_busy_p99_s * 1e3:.2f} ms, max {result.apply_busy_max_s * 1e3:.0f} ms; "
+        f"the export took {result.export_busy_s:.1f} s"
     )
-    yield Figure(f"{name}, while a snapshot is exported", found.apply_busy_s * 1e3, "ms", detail=detail)
+    yield Figure(f"{name}, while a snapshot is exported", result.apply_busy_s * 1e3, "ms", detail=detail)
 
 
 if __name__ == "__main__":

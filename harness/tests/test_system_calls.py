@@ -45,13 +45,13 @@ def test_a_request_takes_few_system_calls(tmp_path):
         addresses, process_id = system.endpoints().addresses, cluster.nodes[1].process.pid
         assert fetch_counters(addresses[0]).commits, "the node has imported all that it needs"
         for name, (most_reads, most_writes) in MOST.items():
-            before, answered = at_rest(process_id), 0
-            while answered < REQUESTS:
+            before, responses = at_rest(process_id), 0
+            while responses < REQUESTS:
                 stats = Generator(addresses, system.workloads[name], CLIENTS).run(1.0)
                 assert not stats.errors
-                answered += stats.answered
+                responses += stats.responses
             after = at_rest(process_id)
-            assert 1 <= (after.reads - before.reads) / answered <= most_reads, name
-            assert 1 <= (after.writes - before.writes) / answered <= most_writes, name
+            assert 1 <= (after.reads - before.reads) / responses <= most_reads, name
+            assert 1 <= (after.writes - before.writes) / responses <= most_writes, name
     finally:
         cluster.kill_now()

@@ -12,13 +12,7 @@ from typing import Any
 
 from harness.bench.histories.objects import SUBJECTS
 from harness.bench.histories.simulation import Shape, history, json_lines
-from harness.bench.measurement import (
-    BenchmarkError,
-    Log,
-    medians,
-    timed,
-)
-from harness.bench.results import Figure
+from harness.bench.measurement import BenchmarkError, Figure, Log, medians, timed
 from linearizability import Operation, formats
 
 SHAPE = Shape(50_000, clients=20, unknown=0.01)
@@ -38,7 +32,7 @@ def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
     with tempfile.TemporaryDirectory(prefix="telegraft-reading-") as folder:
         as_json, as_edn = Path(folder) / "history.jsonl", Path(folder) / "history.edn"
         for model in MODELS:
-            log(f"reading a history: {model}")
+            log(f"parsing a history: {model}")
             lines = json_lines(_history(model, shape))
             as_json.write_text("".join(lines), encoding="utf-8")
             as_edn.write_text("".join(_edn_record(json.loads(line)) for line in lines), encoding="utf-8")
@@ -46,7 +40,7 @@ def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
                 raise BenchmarkError(f"{model}: the EDN and JSON files parse to different histories")
             json_s, edn_s = medians((as_json, as_edn), _parse_s, rounds).values()
             detail = f"{shape.operations:,} operations: {edn_s:.2f} s and {json_s:.2f} s"
-            yield Figure(f"{model}, reading EDN / JSON lines", edn_s / json_s, "", target=TARGET_RATIO, detail=detail)
+            yield Figure(f"{model}, parsing EDN / JSON Lines", edn_s / json_s, "", target=TARGET_RATIO, detail=detail)
 
 
 def _history(model: str, shape: Shape) -> list[Operation]:

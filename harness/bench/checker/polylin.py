@@ -14,18 +14,11 @@ from pathlib import Path
 from harness.bench.checker.scaling import COLLECTION_CLIENTS, TIMEOUT_S
 from harness.bench.histories.objects import COLLECTIONS
 from harness.bench.histories.simulation import Shape, history
-from harness.bench.measurement import (
-    BenchmarkError,
-    Log,
-    medians,
-    run,
-    timed,
-)
-from harness.bench.results import Figure
+from harness.bench.measurement import BenchmarkError, Figure, Log, medians, run, timed
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
 
-INSTALL_HINT = """To compare with PolyLin, give its program:
+INSTALL_HINT = """To compare with PolyLin, build it and pass the executable:
   git clone https://github.com/solarrabbit99/PolyLin
   cmake -S PolyLin -B PolyLin/build && cmake --build PolyLin/build
   telegraft bench check --only polylin --polylin PolyLin/build/polylin"""

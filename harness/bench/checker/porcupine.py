@@ -22,8 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from harness.bench.measurement import BenchmarkError, InputError, Log, interleave, run, timed
-from harness.bench.results import Figure
+from harness.bench.measurement import BenchmarkError, Figure, InputError, Log, interleave, run, timed
 from linearizability import Operation, Verdict, check, formats
 from linearizability.models import find
 
@@ -46,7 +45,7 @@ or set {CORPORA} to a folder that contains porcupine/jepsen and porcupine/kv.
 The scaling benchmark needs no recorded histories: --only growth"""
 
 
-INSTALL_HINT = """To compare with Porcupine, give a checkout of it:
+INSTALL_HINT = """To compare with Porcupine, pass a checkout:
   git clone https://github.com/anishathalye/porcupine
   telegraft bench check --porcupine porcupine
 Go must be on the PATH (Debian: apt install golang)."""
@@ -68,7 +67,7 @@ import (
 	"time"
 )
 
-// Each task is a line with a model, a tab and a path. Each answer is a line with the verdict and the nanoseconds.
+// Each task is a line with a model, a tab and a path. Each result is a line with the verdict and the nanoseconds.
 func TestTelegraftTiming(t *testing.T) {
 	tasks, err := os.ReadFile(os.Getenv("TELEGRAFT_TASKS"))
 	if err != nil {
@@ -106,7 +105,7 @@ func TestTelegraftTiming(t *testing.T) {
 """
 
 
-class Timed(NamedTuple):
+class TimedVerdict(NamedTuple):
     valid: bool
     seconds: float
 
@@ -133,7 +132,7 @@ class Porcupine:
         command = [go, "test", "-c", "-vet=off", "-o", str(self._program), "."]
         run("go", command, cwd=source, env={"GOFLAGS": "-mod=mod", "GOPROXY": "off"}, timeout_s=BUILD_TIMEOUT_S)
 
-    def check(self, tasks: Sequence[Task]) -> list[Timed]:
+    def check(self, tasks: Sequence[Task]) -> list[TimedVerdict]:
         """Check each history once, and return the verdicts and times."""
         task_file, answer_file = self._folder / "tasks", self._folder / "answers"
         task_file.write_text("".join(f"{task.model}\t{task.path.resolve()}\n" for task in tasks), encoding="utf-8")
@@ -143,8 +142,8 @@ class Porcupine:
         run("Porcupine", command, cwd=self._folder, env=env, timeout_s=RUN_TIMEOUT_S)
         answers = [json.loads(line) for line in answer_file.read_text(encoding="utf-8").splitlines()]
         if len(answers) != len(tasks):
-            raise BenchmarkError(f"Porcupine answered {len(answers)} of {len(tasks)} tasks")
-        return [Timed(bool(answer["valid"]), answer["ns"] / 1e9) for answer in answers]
+            raise BenchmarkError(f"Porcupine returned {len(answers)} results for {len(tasks)} tasks")
+        return [TimedVerdict(bool(answer["valid"]), answer["ns"] / 1e9) for answer in answers]
 
 
 class Corpus(NamedTuple):
@@ -196,11 +195,11 @@ def read_corpora(folder: Path, *, quick: bool) -> list[Corpus]:
     logs = [path for path in sorted((folder / "jepsen").glob("*.log")) if re.fullmatch(r"etcd_\d+", path.stem)]
     logs = [path for path in logs if path.stat().st_size]
     stores = sorted((folder / "kv").glob("c*.txt"))
-    wanted = [("cas-register", path) for path in (logs[:10] if quick else logs)]
-    wanted += [("kv", path) for path in stores]
-    wanted += [("kv-whole", path) for path in stores if path.stem.startswith("c01" if quick else "c10")]
+    files = [("cas-register", path) for path in (logs[:10] if quick else logs)]
+    files += [("kv", path) for path in stores]
+    files += [("kv-whole", path) for path in stores if path.stem.startswith("c01" if quick else "c10")]
     found: list[Corpus] = []
-    for model, path in wanted:
+    for model, path in files:
         verdict = known.get(f"{path.parent.name}/{path.name}")
         name = f"{path.parent.name}/{path.stem}" + (", not split" if model == "kv-whole" else "")
         operations = formats.read(path).operations
@@ -210,11 +209,11 @@ def read_corpora(folder: Path, *, quick: bool) -> list[Corpus]:
     return found
 
 
-def measure(chosen: Sequence[Corpus], checkout: Path | None, *, rounds: int, log: Log) -> list[Row]:
+def measure(corpora: Sequence[Corpus], checkout: Path | None, *, rounds: int, log: Log) -> list[Row]:
     """Return one row of median times per history. Raises ``BenchmarkError``."""
-    checkers = {"our checker": lambda: [_check(corpus) for corpus in chosen]}
+    checkers = {"our checker": lambda: [_check(corpus) for corpus in corpora]}
 
-    def check_all(checker: str) -> list[Timed]:
+    def check_all(checker: str) -> list[TimedVerdict]:
         log(f"recorded histories: {checker}")
         return checkers[checker]()
 
@@ -224,15 +223,15 @@ def measure(chosen: Sequence[Corpus], checkout: Path | None, *, rounds: int, log
         with tempfile.TemporaryDirectory(prefix="telegraft-porcupine-") as folder:
             if checkout is not None:
                 log("building Porcupine")
-                checkers["Porcupine"] = partial(Porcupine(checkout, Path(folder)).check, [one.task for one in chosen])
+                checkers["Porcupine"] = partial(Porcupine(checkout, Path(folder)).check, [one.task for one in corpora])
             samples = interleave(checkers, check_all, rounds)
     finally:
         gc.unfreeze()
     ours, theirs = samples["our checker"], samples.get("Porcupine", [])
     for pair in zip(ours, theirs, strict=False):
-        require_same_verdicts(chosen, *pair)
+        require_same_verdicts(corpora, *pair)
     rows = []
-    for number, corpus in enumerate(chosen):
+    for number, corpus in enumerate(corpora):
         ours_ms = statistics.median(each[number].seconds for each in ours) * 1000
         theirs_ms = statistics.median(each[number].seconds for each in theirs) * 1000 if theirs else None
         verdict = Verdict.VALID if ours[0][number].valid else Verdict.INVALID
@@ -240,18 +239,20 @@ def measure(chosen: Sequence[Corpus], checkout: Path | None, *, rounds: int, log
     return rows
 
 
-def _check(corpus: Corpus) -> Timed:
+def _check(corpus: Corpus) -> TimedVerdict:
     seconds, result = timed(partial(check, find(corpus.task.model), corpus.operations, explain=False))
     if result.verdict is Verdict.UNKNOWN or corpus.known not in (None, result.verdict):
         raise BenchmarkError(f"{corpus.name}: {result.verdict} ({result.reason}); expected {corpus.known}")
-    return Timed(result.verdict is Verdict.VALID, seconds)
+    return TimedVerdict(result.verdict is Verdict.VALID, seconds)
 
 
-def require_same_verdicts(chosen: Sequence[Corpus], ours: Sequence[Timed], theirs: Sequence[Timed]) -> None:
+def require_same_verdicts(
+    corpora: Sequence[Corpus], ours: Sequence[TimedVerdict], theirs: Sequence[TimedVerdict]
+) -> None:
     """Raise ``BenchmarkError`` if our verdicts differ from Porcupine's."""
-    for corpus, mine, other in zip(chosen, ours, theirs, strict=True):
-        if mine.valid != other.valid:
-            raise BenchmarkError(f"{corpus.name}: valid for us: {mine.valid}; for Porcupine: {other.valid}")
+    for corpus, our, their in zip(corpora, ours, theirs, strict=True):
+        if our.valid != their.valid:
+            raise BenchmarkError(f"{corpus.name}: the verdicts differ: valid={our.valid}, Porcupine {their.valid}")
 
 
 def figures(rows: Sequence[Row]) -> Iterator[Figure]:

@@ -17,16 +17,7 @@ from typing import Any, NamedTuple
 from harness.bench.histories.chat import chat_history
 from harness.bench.histories.objects import COLLECTIONS, log_history
 from harness.bench.histories.simulation import Shape, history
-from harness.bench.measurement import (
-    BenchmarkError,
-    Log,
-    interleave,
-    peak_rss_bytes,
-    python,
-    run,
-    timed,
-)
-from harness.bench.results import Figure
+from harness.bench.measurement import BenchmarkError, Figure, Log, interleave, peak_rss_bytes, python, run, timed
 from linearizability import Operation, Verdict, check
 from linearizability.limits import process_bytes
 from linearizability.models import find
@@ -42,9 +33,9 @@ UNKNOWN = 0.05
 TIMEOUT_S = 1200.0
 
 TARGET_S = 10.0
-TARGET_BYTES = 1 << 30
+TARGET_GIB = 1.0
 TARGET_GROWTH = 1.5
-"""Targets for 10^6 chat operations: seconds, bytes, and cost per operation relative to 10^4."""
+"""Targets for 10^6 chat operations: seconds, RSS growth, and cost per operation relative to 10^4."""
 COLLECTION_CLIENTS = 20
 COLLECTION_UNKNOWN = 0.01
 COLLECTION_TARGETS_S = {"stack": 6.0}
@@ -118,16 +109,16 @@ def figures(rows: Sequence[Row]) -> Iterator[Figure]:
         if short is None or long is None:
             continue
         growth = long.us_per_operation / short.us_per_operation
-        yield Figure(f"{model}, cost of an operation, 10^6 to 10^4", growth, "", target=TARGET_GROWTH)
+        yield Figure(f"{model}, time per operation, 10^6 / 10^4", growth, "", target=TARGET_GROWTH)
         if model == "chat":
             gib = long.grown_bytes / 2**30
-            yield Figure("chat, 10^6, RSS growth", gib, "GiB", target=TARGET_BYTES / 2**30)
+            yield Figure("chat, 10^6, RSS growth", gib, "GiB", target=TARGET_GIB)
 
     for model in COLLECTIONS:
         short, long = by_case.get(collection_case(model, 1_000)), by_case.get(collection_case(model, 100_000))
         if short is not None and long is not None:
             growth = long.us_per_operation / short.us_per_operation
-            yield Figure(f"{model}, cost of an operation, 10^5 to 10^3", growth, "", target=COLLECTION_TARGET_GROWTH)
+            yield Figure(f"{model}, time per operation, 10^5 / 10^3", growth, "", target=COLLECTION_TARGET_GROWTH)
 
 
 def measure(cases: Sequence[Case], *, rounds: int, log: Log) -> list[Row]:
@@ -178,7 +169,7 @@ def plot(rows: Sequence[Row]) -> str:
         if len(series) > 1:
             lines.append(Line(name, sorted((row.case.operations, row.us_per_operation) for row in series)))
     if not lines:
-        raise ValueError("nothing to draw: no kind of history was measured at two lengths")
+        raise ValueError("nothing to plot: no kind of history was measured at two lengths")
     lengths, costs = zip(*(point for line in lines for point in line.points), strict=True)
     x_axis, y_axis = log_axis(lengths, "operations"), log_axis(costs, "µs per operation", (1, 2, 5))
     return svg_file("Microseconds per operation of a check, by the number of operations", lines, x_axis, y_axis)

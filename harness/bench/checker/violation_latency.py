@@ -22,15 +22,7 @@ from typing import TextIO
 from harness.bench.checker.porcupine import Corpus
 from harness.bench.histories.simulation import Shape, json_lines
 from harness.bench.histories.violations import LOG_MODELS, MODELS, QUICK_MODELS, with_violation
-from harness.bench.measurement import (
-    BenchmarkError,
-    Log,
-    launch,
-    medians,
-    python,
-    timed,
-)
-from harness.bench.results import Figure
+from harness.bench.measurement import BenchmarkError, Figure, Log, launch, medians, python, timed
 from linearizability import Operation, Verdict, check
 from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find
@@ -107,7 +99,7 @@ def follow_figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
     for model in QUICK_MODELS if quick else (*MODELS, *LOG_MODELS):
         log(f"following a history: {model}")
         times = [_follow_delay_s(model, replace(shape, seed=shape.seed + n)) for n in range(rounds)]
-        name, detail = f"{model}, from a violation to the end", f"the longest of {rounds}: {max(times):.2f} s"
+        name, detail = f"{model}, time from violation to exit", f"maximum of {rounds} runs: {max(times):.2f} s"
         yield Figure(name, statistics.median(times), "s", target=TARGET_FOLLOW_S, detail=detail)
 
 

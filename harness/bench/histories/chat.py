@@ -26,7 +26,7 @@ FROM_START_LIMIT = 50
 FINAL_READ_LIMIT = 200
 CLIENTS_PER_CHAT = 2
 MIN_CHATS = HOME_CHATS + 3
-"""Enough that a client can leave a chat that is not one of its home chats."""
+"""Enough that most clients have a chat to leave. A chat's creator counts it as a home chat too."""
 
 MIX: tuple[tuple[str, int], ...] = (
     ("send", 48),
@@ -37,7 +37,7 @@ MIX: tuple[tuple[str, int], ...] = (
     ("list_chats", 4),
     ("join", 5),
     ("leave", 4),
-    ("trespass", 2),
+    ("send_anywhere", 2),
 )
 """Weights in percent."""
 
@@ -110,15 +110,17 @@ class _Chat(Subject):
 
     def next_request(self, client: int, rng: random.Random) -> Request:
         kind, chat = next(self.kinds), rng.choice(self.homes[client])
-        if kind in ("join", "leave", "trespass"):
+        if kind in ("join", "leave", "send_anywhere"):
             chat = rng.choice(self.chats)
+            if kind == "leave" and len(self.homes[client]) == len(self.chats):
+                kind = "join"  # a client that has only home chats cannot leave any
             while kind == "leave" and chat in self.homes[client]:
                 chat = rng.choice(self.chats)
         request: dict[str, Any] = {"actor": self.users[client]}
         if kind == "list_chats":
             return kind, request
         request["chat"] = chat
-        if kind in ("send", "trespass"):
+        if kind in ("send", "send_anywhere"):
             return "send", {**request, "txn_id": self._new_txn_id(), "text": f"text {self.txn_count}"}
         if kind in WRITES:
             return kind, {**request, "txn_id": self._new_txn_id()}

@@ -39,22 +39,22 @@ LOG_READ_LIMIT = 200
 class Collection(Subject):
     """A queue, stack or priority queue of unique values. ``pick`` returns the index of the value to remove."""
 
-    def __init__(self, puts: str, takes: str, pick: Callable[[Random, int], int], is_sorted: bool) -> None:
-        self.puts, self.takes, self.pick, self.is_sorted = puts, takes, pick, is_sorted
+    def __init__(self, insert_name: str, remove_name: str, pick: Callable[[Random, int], int], is_sorted: bool) -> None:
+        self.insert_name, self.remove_name, self.pick, self.is_sorted = insert_name, remove_name, pick, is_sorted
         self.items: Any = [] if is_sorted else deque()
         self.calls = 0
         self.rng = Random(0)
 
     def next_request(self, client: int, rng: Random) -> Request:
         self.calls += 1
-        fills = self.calls // PHASE_LENGTH % 2 == 0
-        if rng.random() < (FILL_PROBABILITY if fills else 1 - FILL_PROBABILITY):
-            return self.puts, self.calls if not self.is_sorted else rng.randrange(1 << 40)
-        return self.takes, None
+        is_filling = self.calls // PHASE_LENGTH % 2 == 0
+        if rng.random() < (FILL_PROBABILITY if is_filling else 1 - FILL_PROBABILITY):
+            return self.insert_name, self.calls if not self.is_sorted else rng.randrange(1 << 40)
+        return self.remove_name, None
 
     def apply(self, client: int, request: Request) -> Any:
         f, value = request
-        if f == self.takes:
+        if f == self.remove_name:
             if not self.items:
                 return None
             index = self.pick(self.rng, len(self.items))
@@ -104,29 +104,10 @@ class ElementSet(Subject):
             self.uncertain_adds[client] = request[1]
 
 
-class UniqueValueRegister(Subject):
-    """A register in which every write has a new value."""
-
-    def __init__(self) -> None:
-        self.value: int | None = None
-        self.written = 0
-
-    def next_request(self, client: int, rng: Random) -> Request:
-        self.written += 1
-        return ("write", self.written) if rng.random() < 0.5 else ("read", None)
-
-    def apply(self, client: int, request: Request) -> Any:
-        if request[0] == "read":
-            return self.value
-        self.value = request[1]
-        return None
-
-
 class Mutex(Subject):
     """A mutex. Clients retry until they acquire it, then release it."""
 
-    def __init__(self) -> None:
-        self.holder: int | None = None
+    holder: int | None = None
 
     def next_request(self, client: int, rng: Random) -> Request:
         return ("release" if self.holder == client else "acquire"), None
@@ -164,6 +145,16 @@ class Register(Subject):
             self.value = value[1]
             return True
         return self.value if f == "read" else None
+
+
+class UniqueValueRegister(Register):
+    """A register in which every write has a new value."""
+
+    written = 0
+
+    def next_request(self, client: int, rng: Random) -> Request:
+        self.written += 1
+        return ("write", self.written) if rng.random() < 0.5 else ("read", None)
 
 
 class TextStore(Subject):
@@ -219,8 +210,7 @@ class Map(Subject):
 class Counter(Subject):
     """A counter that can be incremented and decremented."""
 
-    def __init__(self) -> None:
-        self.sum = 0
+    sum = 0
 
     def next_request(self, client: int, rng: Random) -> Request:
         return ("read", None) if rng.random() < 0.4 else ("add", rng.choice((1, 1, 2, -1)))
@@ -312,8 +302,7 @@ class FencedLock(Subject):
 class UniqueIds(Subject):
     """A generator of unique numbers."""
 
-    def __init__(self) -> None:
-        self.issued = 0
+    issued = 0
 
     def next_request(self, client: int, rng: Random) -> Request:
         return "generate", None
@@ -327,7 +316,7 @@ class BoundedQueue(Collection):
     """A queue that rejects values when it is full."""
 
     def apply(self, client: int, request: Request) -> Any:
-        if request[0] == self.puts and len(self.items) == QUEUE_CAPACITY:
+        if request[0] == self.insert_name and len(self.items) == QUEUE_CAPACITY:
             return False
         return super().apply(client, request)
 

@@ -21,12 +21,11 @@ import trio
 
 from harness.bench.load.generator import Address
 from harness.bench.measurement import BenchmarkError
-from harness.chat.workloads.client_calls import ServiceCaller
+from harness.chat.workloads.client_calls import REFUSED, ServiceCaller
 from harness.recorder import Value
 from harness.run.recorded_calls import Caller
 from impl.chat.secrets import new_secret
 from impl.client.client import Client
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 
 CONCURRENCY = 16
 """Setup calls in flight at a time."""
@@ -35,8 +34,6 @@ CALL_TIMEOUT_S = 30.0
 
 ACCOUNTS = 10
 """Shared accounts. A node allows a burst of 50 logins per address, and a few thousand messages per second per user."""
-
-CALL_ERRORS = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
 
 T = TypeVar("T")
 
@@ -57,7 +54,7 @@ class Setup:
 
     def __init__(
         self,
-        lanes: Sequence[Caller],
+        callers: Sequence[Caller],
         run: str,
         client: Client | None = None,
         accounts: Mapping[int, str] | None = None,
@@ -65,11 +62,11 @@ class Setup:
     ) -> None:
         """``client`` logs users in, and ``registrar`` (by default ``client``) registers them. ``accounts`` maps user
         ids to tokens if the cluster requires login."""
-        self._free = list(lanes)
+        self._idle_callers = list(callers)
         self._client = client
         self._registrar = registrar or client
         self._run = run
-        self._made = 0
+        self._counter = 0
         self.tokens = dict(accounts or {})
         """The token of each user that has a session."""
         self._accounts = cycle(self.tokens.copy()) if accounts else None
@@ -78,26 +75,26 @@ class Setup:
         """Return the id of a new user, or of the next shared account."""
         if self._accounts is not None:
             return next(self._accounts)
-        return int((await self._call("create_user", username=f"load-{self._run}{self._made}"))["user_id"])
+        return int((await self._call("create_user", username=f"load-{self._run}{self._counter}"))["user_id"])
 
-    async def user_in_session(self) -> int:
+    async def logged_in_user(self) -> int:
         """Return the id of a new user who is logged in, or of the next shared account."""
         if self._accounts is not None:
             return next(self._accounts)
         assert self._client is not None
         assert self._registrar is not None
-        self._made += 1
-        user, token = await _account(self._client, self._registrar, f"load-{self._run}{self._made}")
+        self._counter += 1
+        user, token = await _register_and_log_in(self._client, self._registrar, f"load-{self._run}{self._counter}")
         self.tokens[user] = token
         return user
 
     async def account(self) -> Account:
         """Register a user without logging in."""
         assert self._registrar is not None
-        self._made += 1
-        made = Account(f"load-{self._run}{self._made}", new_secret())
-        await _register(self._registrar, made)
-        return made
+        self._counter += 1
+        account = Account(f"load-{self._run}{self._counter}", new_secret())
+        await _register(self._registrar, account)
+        return account
 
     async def chat(self, user: int) -> int:
         """Create a chat with ``user`` as a member, and return its id."""
@@ -110,17 +107,17 @@ class Setup:
         await self._call("send", actor=str(user), chat=str(chat), text=text)
 
     async def _call(self, f: str, **request: str) -> Value:
-        self._made += 1
-        lane = self._free.pop()
+        self._counter += 1
+        lane = self._idle_callers.pop()
         token = self.tokens.get(int(request.get("actor", 0)))
         caller = lane if token is None or self._client is None else ServiceCaller(self._client.in_session(token), {})
         done = await caller.call(
-            f, request | {"txn_id": f"{self._run}s{self._made}"}, node=None, timeout_s=CALL_TIMEOUT_S
+            f, request | {"txn_id": f"{self._run}s{self._counter}"}, node=None, timeout_s=CALL_TIMEOUT_S
         )
-        self._free.append(lane)
+        self._idle_callers.append(lane)
         if done.outcome != "ok" or done.reply_type == "rejected":
-            why = done.value.get("detail") or done.reply.get("reason")
-            raise BenchmarkError(f"cannot create the users and chats for the load: {f}: {why}")
+            reason = done.value.get("detail") or done.reply.get("reason")
+            raise BenchmarkError(f"cannot create the users and chats for the load: {f}: {reason}")
         return done.reply
 
 
@@ -131,16 +128,16 @@ async def create_accounts(client: Client, run: str, token: str = "") -> dict[int
     """
     registrar = client.in_session(token) if token else client
     names = [f"load-{run}a{number}" for number in range(ACCOUNTS)]
-    return dict(await run_concurrently([partial(_account, client, registrar, name) for name in names]))
+    return dict(await run_concurrently([partial(_register_and_log_in, client, registrar, name) for name in names]))
 
 
-async def _account(client: Client, registrar: Client, name: str) -> tuple[int, str]:
+async def _register_and_log_in(client: Client, registrar: Client, name: str) -> tuple[int, str]:
     """Register a user and log in. Returns the id and the token."""
-    made = Account(name, new_secret())
-    user_id = await _register(registrar, made)
+    account = Account(name, new_secret())
+    user_id = await _register(registrar, account)
     try:
-        return user_id, (await client.log_in(*made, label="load")).token
-    except CALL_ERRORS as error:
+        return user_id, (await client.log_in(*account, label="load")).token
+    except REFUSED as error:
         raise BenchmarkError(f"cannot log in for the load: {error}") from error
 
 
@@ -148,22 +145,22 @@ async def _register(registrar: Client, new: Account) -> int:
     """Register a user and return the user id."""
     try:
         return (await registrar.create_user(new.username, password=new.password)).user_id
-    except CALL_ERRORS as error:
+    except REFUSED as error:
         raise BenchmarkError(f"cannot register a user for the load: {error}") from error
 
 
 async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
     """Run ``CONCURRENCY`` calls at a time and return the results in order. Raises the first ``BenchmarkError``."""
-    made: dict[int, T] = {}
+    results: dict[int, T] = {}
     failed: list[BenchmarkError] = []
-    left = iter(enumerate(calls))
+    pending = iter(enumerate(calls))
 
     async def work() -> None:
-        for number, call in left:
+        for number, call in pending:
             if failed:
                 return
             try:
-                made[number] = await call()
+                results[number] = await call()
             except BenchmarkError as error:
                 failed.append(error)
 
@@ -172,7 +169,7 @@ async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[
             nursery.start_soon(work)
     if failed:
         raise failed[0]
-    return [made[number] for number in range(len(calls))]
+    return [results[number] for number in range(len(calls))]
 
 
 @contextmanager
@@ -183,19 +180,19 @@ def background_logins(address: Address, account: Account, tls: ssl.SSLContext | 
     names a different client in ``X-Forwarded-For``, which a temporary cluster trusts. Otherwise ``Retry-After`` is
     obeyed.
     """
-    taken_s: list[float] = []
-    is_over = threading.Event()
-    thread = threading.Thread(target=_log_in, args=(address, account, tls, taken_s, is_over), daemon=True)
+    durations_s: list[float] = []
+    stop = threading.Event()
+    thread = threading.Thread(target=_log_in, args=(address, account, tls, durations_s, stop), daemon=True)
     thread.start()
     try:
-        yield taken_s
+        yield durations_s
     finally:
-        is_over.set()
+        stop.set()
         thread.join(LOGIN_TIMEOUT_S)
 
 
 def _log_in(
-    address: Address, account: Account, tls: ssl.SSLContext | None, taken_s: list[float], is_over: threading.Event
+    address: Address, account: Account, tls: ssl.SSLContext | None, durations_s: list[float], stop: threading.Event
 ) -> None:
     body = json.dumps(account._asdict() | {"label": "load"})
     connection = (
@@ -204,7 +201,7 @@ def _log_in(
         else http.client.HTTPSConnection(*address, timeout=LOGIN_TIMEOUT_S, context=tls)
     )
     for number in count():
-        if is_over.is_set():
+        if stop.is_set():
             break
         client = f"10.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"
         began_s = perf_counter()
@@ -216,10 +213,10 @@ def _log_in(
             response.read()
         except (OSError, http.client.HTTPException):
             connection.close()
-            is_over.wait(PAUSE_S)
+            stop.wait(PAUSE_S)
             continue
         if response.status == 201:
-            taken_s.append(perf_counter() - began_s)
+            durations_s.append(perf_counter() - began_s)
         else:
-            is_over.wait(float(response.getheader("Retry-After") or PAUSE_S))
+            stop.wait(float(response.getheader("Retry-After") or PAUSE_S))
     connection.close()

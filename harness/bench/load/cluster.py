@@ -22,7 +22,7 @@ from harness.cluster.interface import NodeFailed
 from impl.cli.dev_cluster import node_command
 from impl.client.connections import open_http, status_of, tls_fault, tls_of_clients
 
-ANSWER_TIMEOUT_S = 5.0
+RESPONSE_TIMEOUT_S = 5.0
 
 
 class Endpoints(NamedTuple):
@@ -92,14 +92,14 @@ async def discover(urls: Sequence[str]) -> Endpoints:
     if len(schemes) > 1:
         raise BenchmarkError("the node URLs mix http and https; use one scheme for all")
     tls = tls_context() if schemes == {True} else None
-    async with open_http(ANSWER_TIMEOUT_S) as http:
-        with trio.move_on_after(ANSWER_TIMEOUT_S * 2):
+    async with open_http(RESPONSE_TIMEOUT_S) as http:
+        with trio.move_on_after(RESPONSE_TIMEOUT_S * 2):
             while True:
                 found = {url.rstrip("/"): await status_of(http, url.rstrip("/")) for url in urls}
-                silent = [url for url, status in found.items() if status is None]
-                if silent:
-                    why = await _tls_problem(http, silent[0]) or "is it running? Check the address"
-                    raise BenchmarkError(f"{silent[0]} does not respond as a Telegraft node: {why}")
+                unresponsive = [url for url, status in found.items() if status is None]
+                if unresponsive:
+                    reason = await _tls_problem(http, unresponsive[0]) or "is it running? Check the address"
+                    raise BenchmarkError(f"{unresponsive[0]} does not respond as a Telegraft node: {reason}")
                 known = {status.node_id: url for url, status in found.items() if status is not None}
                 any_status = next(status for status in found.values() if status is not None)
                 if len(known) == 1:
@@ -136,7 +136,9 @@ def fetch(address: Address, method: str, path: str, body: bytes | None = None, *
     url = f"{'https' if use_tls else 'http'}://{host_header(address)}{path}"
     trusted = tls_of_clients() if use_tls else False
     try:
-        response = httpx2.request(method, url, content=body, timeout=ANSWER_TIMEOUT_S, trust_env=False, verify=trusted)
+        response = httpx2.request(
+            method, url, content=body, timeout=RESPONSE_TIMEOUT_S, trust_env=False, verify=trusted
+        )
     except httpx2.RequestError as error:
         raise BenchmarkError(f"{host_header(address)} does not respond: {error}") from error
     if response.status_code != 200:
@@ -161,13 +163,13 @@ def tmpfs_warning(directory: Path | None, mounts: Path = MOUNTS) -> str:
     """Return a warning if ``directory`` (by default the temporary folder) is known to be in memory, otherwise ""."""
     folder = (directory or Path(tempfile.gettempdir())).resolve()
     try:
-        kinds = {
+        file_systems = {
             Path(fields[1]): fields[2] for line in mounts.read_text().splitlines() if len(fields := line.split()) > 2
         }
     except OSError:
         return ""
-    mounted = next((place for place in (folder, *folder.parents) if place in kinds), folder)
-    if kinds.get(mounted) not in ("tmpfs", "ramfs"):
+    mounted = next((path for path in (folder, *folder.parents) if path in file_systems), folder)
+    if file_systems.get(mounted) not in ("tmpfs", "ramfs"):
         return ""
     return f"{folder} is in memory, where fsync costs nothing; use --directory to choose a folder on a disk"
 

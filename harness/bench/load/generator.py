@@ -74,7 +74,7 @@ def bucket_of(us: int) -> int:
     return us if shift <= 0 else shift * BUCKETS_PER_DOUBLING + (us >> shift)
 
 
-def middle_of(bucket: int) -> float:
+def bucket_midpoint(bucket: int) -> float:
     """Return the midpoint of a bucket, in microseconds."""
     if bucket < 2 * BUCKETS_PER_DOUBLING:
         return float(bucket)
@@ -98,12 +98,12 @@ class Histogram:
 
     def percentile(self, share: float) -> float:
         """Return the latency in microseconds at the quantile ``share``, from 0 to 1; 0 if there are no samples."""
-        wanted = max(1, round(share * self.count))
+        rank = max(1, round(share * self.count))
         seen = 0
         for bucket, count in enumerate(self._buckets):
             seen += count
-            if seen >= wanted:
-                return min(middle_of(bucket), float(self.longest_us))
+            if seen >= rank:
+                return min(bucket_midpoint(bucket), float(self.longest_us))
         return 0.0
 
 
@@ -148,7 +148,7 @@ class Stats:
     times: Histogram = field(default_factory=Histogram)
     errors: Counter[str] = field(default_factory=Counter)
     late: int = 0  # requests that were due but could not start
-    answered: int = 0  # all responses, including warm-up and drain
+    responses: int = 0  # all responses, including warm-up and drain
     over_time: list[tuple[float, int]] = field(default_factory=list)  # (seconds, responses so far)
     busy: float = 0.0  # fraction of time in which the generator was not waiting
     lag_us: float = 0.0  # mean time that a response waited to be read
@@ -170,32 +170,28 @@ class Stats:
         return ""
 
 
+@dataclass(slots=True, eq=False)
 class _Connection:
     """One client's connection to one node."""
 
-    __slots__ = ("client", "node", "socket", "events", "received", "unsent")
-
-    def __init__(self, client: _Client, node: int, opened: socket.socket) -> None:
-        self.client = client
-        self.node = node
-        self.socket = opened
-        self.events = WRITE  # the events to wait for; at first, that it is connected
-        self.received = b""
-        self.unsent = b""
+    client: _Client
+    node: int
+    socket: socket.socket
+    events: int = WRITE  # the events to wait for; at first, that it is connected
+    received: bytes = b""
+    unsent: bytes = b""
 
 
+@dataclass(slots=True, eq=False)
 class _Client:
-    """One client. ``in_use`` is the connection on which it waits for an answer."""
+    """One simulated client and its request in flight."""
 
-    __slots__ = ("number", "connections", "in_use", "began_s", "command", "sent")
-
-    def __init__(self, number: int) -> None:
-        self.number = number
-        self.connections: dict[int, _Connection] = {}
-        self.in_use: _Connection | None = None
-        self.began_s = 0.0
-        self.command: Any = None
-        self.sent = False
+    number: int
+    connections: dict[int, _Connection] = field(default_factory=dict)
+    in_use: _Connection | None = None  # the connection on which it waits for a response
+    began_s: float = 0.0
+    command: Any = None
+    sent: bool = False
 
 
 class Generator:
@@ -219,14 +215,14 @@ class Generator:
         self._clients = [_Client(number) for number in range(clients)]
         self._interval_s = 1 / rate if rate else 0.0
         self._timeout_s = timeout_s
-        self._exchanged = on_exchange
+        self._on_exchange = on_exchange
         self._selector = selectors.DefaultSelector()
-        self._free: deque[_Client] = deque()  # open loop: idle clients
+        self._idle: deque[_Client] = deque()  # open loop: idle clients
         self._backing_off: list[tuple[float, _Client]] = []  # with the time to resume
         self._due_s = 0.0  # open loop: when the next request is due
-        self._measuring = self._ending = False
+        self._measuring = self._draining = False
         self._busy_s = self._lag_s = 0.0
-        self._read = 0
+        self._reads = 0
         self.stats = Stats()
 
     def run(
@@ -239,7 +235,7 @@ class Generator:
                 self._next(client, began_s)
             self._loop_until(began_s + warm_up_s, on_tick)
             self._busy_s = self._lag_s = 0.0
-            self._read = 0
+            self._reads = 0
             waited_s = run_queue_wait_s()
             self._measuring, self._measured_from_s = True, perf_counter()
             self._loop_until(self._measured_from_s + seconds, on_tick)
@@ -261,8 +257,8 @@ class Generator:
         stats.seconds = now_s - self._measured_from_s
         stats.waited = waited_s / stats.seconds
         stats.busy = self._busy_s / stats.seconds
-        stats.lag_us = self._lag_s / max(self._read, 1) * 1e6
-        self._measuring, self._ending = False, True
+        stats.lag_us = self._lag_s / max(self._reads, 1) * 1e6
+        self._measuring, self._draining = False, True
 
     # --- the loop ------------------------------------------------------------------------------------------------
 
@@ -278,14 +274,14 @@ class Generator:
                 if self._measuring:
                     stats.over_time.append((woke_s - self._measured_from_s, stats.times.count))
                     on_tick(stats)
-                if self._ending and not any(client.in_use for client in self._clients):
+                if self._draining and not any(client.in_use for client in self._clients):
                     return
-            if self._interval_s and not self._ending:
+            if self._interval_s and not self._draining:
                 self._start_due(woke_s)
             now_s = perf_counter()
             self._busy_s += now_s - woke_s
             until_s = min(tick_s, end_s)
-            if self._interval_s and self._free and not self._ending:
+            if self._interval_s and self._idle and not self._draining:
                 until_s = min(until_s, self._due_s)
             events = select(max(0.0, until_s - now_s))
             woke_s = perf_counter()
@@ -307,7 +303,7 @@ class Generator:
             data = b""
         now_s = perf_counter()
         self._lag_s += now_s - woke_s
-        self._read += 1
+        self._reads += 1
         if client.in_use is not connection:  # the node closed an idle connection
             self._close(connection)
             return
@@ -336,26 +332,26 @@ class Generator:
 
     def _record_response(self, client: _Client, data: bytes, now_s: float, is_success: bool) -> None:
         stats = self.stats
-        stats.answered += 1
+        stats.responses += 1
         if self._measuring:
             if is_success:
                 stats.times.record(int((now_s - client.began_s) * 1e6))
             else:
                 status = int(data[9:12])
                 stats.errors[ERRORS.get(status) or f"refused ({status})"] += 1
-        if self._exchanged is not None:
-            self._exchanged(Exchange(client.number, client.command, client.began_s, now_s, data))
+        if self._on_exchange is not None:
+            self._on_exchange(Exchange(client.number, client.command, client.began_s, now_s, data))
 
     # --- requests ------------------------------------------------------------------------------------------------
 
     def _next(self, client: _Client, now_s: float) -> None:
         """Start an idle client's next request, if one is due."""
-        if self._ending:
+        if self._draining:
             return
         if not self._interval_s:
             self._start(client, now_s)
         else:
-            self._free.append(client)
+            self._idle.append(client)
             self._start_due(now_s)
 
     def _start_due(self, now_s: float) -> None:
@@ -363,21 +359,19 @@ class Generator:
         if (too_late := int((now_s - LATE_S - self._due_s) / self._interval_s)) > 0:
             self._due_s += too_late * self._interval_s
             self.stats.late += too_late if self._measuring else 0
-        while self._free and self._due_s <= now_s:
+        while self._idle and self._due_s <= now_s:
             due_s = self._due_s
             self._due_s += self._interval_s
-            self._start(self._free.popleft(), due_s)
+            self._start(self._idle.popleft(), due_s)
 
     def _start(self, client: _Client, began_s: float) -> None:
         node, data, client.command = self._workload.next_request(client.number)
         client.began_s = began_s
         client.sent = False
-        connection = client.connections.get(node)
-        if connection is None:
-            connection = self._open(client, node)
-            client.in_use, connection.unsent = connection, data  # sent once connected
-        else:
-            client.in_use, connection.unsent = connection, data
+        existing = client.connections.get(node)
+        client.in_use = connection = existing or self._open(client, node)
+        connection.unsent = data
+        if existing:  # a new connection sends once it is connected
             self._write(connection)
 
     def _write(self, connection: _Connection) -> None:
@@ -402,16 +396,16 @@ class Generator:
     def _open(self, client: _Client, node: int) -> _Connection:
         family, address = self._addresses[node]
         if self._tls is None:
-            opened = socket.socket(family, socket.SOCK_STREAM)
+            sock = socket.socket(family, socket.SOCK_STREAM)
         else:
-            opened = connect_tls(self._tls, self._hosts[node], family, address)
-        opened.setblocking(False)
-        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connection = client.connections[node] = _Connection(client, node, opened)
+            sock = connect_tls(self._tls, self._hosts[node], family, address)
+        sock.setblocking(False)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection = client.connections[node] = _Connection(client, node, sock)
         if self._tls is None:
             with contextlib.suppress(OSError):  # in progress; a failure shows on the first send
-                opened.connect(address)
-        self._selector.register(opened, connection.events, connection)
+                sock.connect(address)
+        self._selector.register(sock, connection.events, connection)
         return connection
 
     def _close(self, connection: _Connection) -> None:
@@ -419,15 +413,15 @@ class Generator:
         connection.socket.close()
         del connection.client.connections[connection.node]
 
-    def _abandon(self, client: _Client, now_s: float, why: str) -> None:
+    def _abandon(self, client: _Client, now_s: float, error_kind: str) -> None:
         """Give up on the client's request, close its connection and count the error."""
         assert client.in_use is not None
         self._close(client.in_use)
         client.in_use = None
         if self._measuring:
-            self.stats.errors[why] += 1
-        if self._exchanged is not None:
-            self._exchanged(Exchange(client.number, client.command, client.began_s, now_s, b"", client.sent))
+            self.stats.errors[error_kind] += 1
+        if self._on_exchange is not None:
+            self._on_exchange(Exchange(client.number, client.command, client.began_s, now_s, b"", client.sent))
         self._backing_off.append((now_s, client))
 
     def _tick(self, now_s: float) -> None:

@@ -31,11 +31,11 @@ def message_length(response: bytes) -> int:
     head = response.find(b"\r\n\r\n")
     if head < 0:
         return 0
-    if found := _LENGTH.search(response, 0, head):
-        end = head + 4 + int(found[1])
+    if match := _LENGTH.search(response, 0, head):
+        end = head + 4 + int(match[1])
         return end if len(response) >= end else 0
     if _CHUNKED.search(response, 0, head) is None:
-        raise InvalidHttp(f"an answer does not say how long it is: {response[:80]!r}")
+        raise InvalidHttp(f"the response has no Content-Length: {response[:80]!r}")
     return _end_of_chunks(response, head + 4)
 
 
@@ -50,8 +50,8 @@ def _end_of_chunks(response: bytes, at: int) -> int:
 
 def retry_after_s(response: bytes) -> int:
     """Return the seconds in the ``Retry-After`` header; 0 if there is none."""
-    found = _RETRY_AFTER.search(response, 0, response.find(b"\r\n\r\n"))
-    return int(found[1]) if found else 0
+    match = _RETRY_AFTER.search(response, 0, response.find(b"\r\n\r\n"))
+    return int(match[1]) if match else 0
 
 
 def message_body(response: bytes) -> bytes:
@@ -92,18 +92,18 @@ class NonBlockingTlsSocket(ssl.SSLSocket):
 
 def tls_context() -> ssl.SSLContext:
     """Return the generator's TLS context. Raises ``CertificateUnusable``."""
-    made = tls_of_clients()
-    made.sslsocket_class = NonBlockingTlsSocket
-    return made
+    context = tls_of_clients()
+    context.sslsocket_class = NonBlockingTlsSocket
+    return context
 
 
 def connect_tls(tls: ssl.SSLContext, host: str, family: socket.AddressFamily, address: Any) -> socket.socket:
     """Connect and complete the handshake, blocking. On failure, return a socket whose first write fails."""
-    opened = socket.socket(family, socket.SOCK_STREAM)
+    sock = socket.socket(family, socket.SOCK_STREAM)
     try:
-        opened.settimeout(HANDSHAKE_S)
-        opened.connect(address)
-        return tls.wrap_socket(opened, server_hostname=host)
+        sock.settimeout(HANDSHAKE_S)
+        sock.connect(address)
+        return tls.wrap_socket(sock, server_hostname=host)
     except OSError:
-        opened.close()
+        sock.close()
         return socket.socket(family, socket.SOCK_STREAM)

@@ -27,8 +27,7 @@ from harness.bench.load.http1 import encode_http, message_body
 from harness.bench.load.results import Load, LoadRun, Row, summarize_loads
 from harness.bench.load.runner import Progress, System, run_loads, telegraft_system
 from harness.bench.load.workloads import PAGE, TEXT
-from harness.bench.measurement import BenchmarkError, InputError, python
-from harness.bench.results import Table, format_number
+from harness.bench.measurement import BenchmarkError, InputError, Table, format_number, python
 from harness.cluster.interface import NodeFailed
 from harness.cluster.node import HOST, SupervisedNode
 from harness.cluster.ports import free_ports
@@ -115,16 +114,16 @@ class _Status(msgspec.Struct):
 def etcd_endpoints(addresses: Sequence[Address]) -> Endpoints:
     """Return the nodes and their current leader. Raise ``BenchmarkError`` if a node is down or none leads."""
     try:
-        answers = [fetch(address, "POST", "/v3/maintenance/status", b"{}") for address in addresses]
-        states = [msgspec.json.decode(response, type=_Status) for response in answers]
+        responses = [fetch(address, "POST", "/v3/maintenance/status", b"{}") for address in addresses]
+        states = [msgspec.json.decode(response, type=_Status) for response in responses]
         leader = [state.header.member_id for state in states].index(states[0].leader)
     except (msgspec.MsgspecError, ValueError) as error:
         raise BenchmarkError(f"etcd is not ready: {error}") from error
     return Endpoints(tuple(range(1, len(addresses) + 1)), tuple(addresses), leader)
 
 
-class _EtcdWorkload(Workload):
-    """Requests to the JSON gateway, in which keys and values are in base64."""
+class EtcdPut(Workload):
+    """Puts one value per request at the leader, through the JSON gateway, in which keys and values are in base64."""
 
     def __init__(self, endpoints: Endpoints) -> None:
         self.leader = endpoints.leader
@@ -140,6 +139,9 @@ class _EtcdWorkload(Workload):
         key = b64encode(f"{self._run}/{self._puts:012}".encode())
         return RawRequest(node, self._put[node].replace(_KEY.encode(), key))
 
+    def next_request(self, client: int) -> RawRequest:
+        return self.put(self.leader)
+
 
 _KEY = "k" * len(b64encode(b"12345678/123456789012"))
 """Placeholder for the key in a request template. All keys have this length."""
@@ -150,21 +152,14 @@ def _request(host: str, operation: str, body: str) -> bytes:
     return encode_http("POST", f"/v3/kv/{operation}", headers, body.encode())
 
 
-class EtcdPut(_EtcdWorkload):
-    """One value in each request, at the leader."""
-
-    def next_request(self, client: int) -> RawRequest:
-        return self.put(self.leader)
-
-
-class EtcdPutAnywhere(_EtcdWorkload):
-    """One value in each request, with the clients spread over all nodes."""
+class EtcdPutAnywhere(EtcdPut):
+    """Puts one value per request, with the clients spread over all nodes."""
 
     def next_request(self, client: int) -> RawRequest:
         return self.put(client % len(self._hosts))
 
 
-class EtcdRange(_EtcdWorkload):
+class EtcdRange(EtcdPut):
     """Linearizable reads of as many values as a page of messages has, at the leader."""
 
     def __init__(self, endpoints: Endpoints) -> None:
@@ -173,12 +168,7 @@ class EtcdRange(_EtcdWorkload):
         body = f'{{"key":"{first}","range_end":"{end}","limit":"{PAGE}"}}'
         self._range = [_request(host, "range", body) for host in self._hosts]
         for _ in range(PAGE):
-            fetch(
-                endpoints.addresses[endpoints.leader],
-                "POST",
-                "/v3/kv/put",
-                message_body(self.put(endpoints.leader).data),
-            )
+            fetch(endpoints.addresses[self.leader], "POST", "/v3/kv/put", message_body(self.put(self.leader).data))
 
     def next_request(self, client: int) -> RawRequest:
         return RawRequest(self.leader, self._range[self.leader])
@@ -222,7 +212,7 @@ def pysyncobj_endpoints(addresses: Sequence[Address]) -> Endpoints:
 
 
 class PySyncObjPut(Workload):
-    """One value in each request, at the leader."""
+    """Puts one value per request at the leader."""
 
     def __init__(self, endpoints: Endpoints) -> None:
         self.leader = endpoints.leader
@@ -269,8 +259,8 @@ def run_on_all_systems(
         ours = telegraft_system(stack.enter_context(temporary_cluster(NODES, folder)), loads)
         endpoints = stack.enter_context(running_etcd(program, folder))
         names = {load.workload for load in loads}
-        made = {name: ETCD_WORKLOADS[name](endpoints) for name in names}
-        systems = [ours, System("etcd", lambda: etcd_endpoints(endpoints.addresses), made)]
+        workloads = {name: ETCD_WORKLOADS[name](endpoints) for name in names}
+        systems = [ours, System("etcd", lambda: etcd_endpoints(endpoints.addresses), workloads)]
         if has_pysyncobj() and "send" in names:
             third = stack.enter_context(running_pysyncobj(folder))
             systems.append(

@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 
 from harness.bench.load.results import Load, LoadRun, Report, Row
-from harness.bench.results import TEXT_COLUMNS, Table, format_number
+from harness.bench.measurement import TEXT_COLUMNS, Table, format_number
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped, plural
 from linearizability.report.html_document import Column, document, note, section, stylesheet
@@ -18,18 +18,8 @@ PERCENTILES = ((0.0, "0"), (0.5, "50%"), (0.9, "90%"), (0.99, "99%"), (0.999, "9
 
 def results_table(report: Report) -> Table:
     """Return the medians of each load, with the verdict, warnings and derived costs as notes."""
-    headings = (
-        "workload",
-        "clients",
-        "per second",
-        "p50 ms",
-        "p90",
-        "p99",
-        "p99.9",
-        "leader µs",
-        "follower µs",
-        "errors",
-    )
+    latencies, cpu_times = ("p50 ms", "p90", "p99", "p99.9"), ("leader µs", "follower µs")
+    headings = ("workload", "clients", "per second", *latencies, *cpu_times, "errors")
     rows = []
     for row in report.rows:
         times = map(

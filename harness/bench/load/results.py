@@ -29,6 +29,9 @@ SAVED_INTERVAL_S = 0.5
 """The minimum interval between saved throughput samples."""
 
 
+MEDIAN_FIELDS = ("per_s", "p50_ms", "p90_ms", "p99_ms", "p999_ms")
+
+
 class Load(msgspec.Struct, frozen=True):
     """One load: ``clients`` in a closed loop, or ``rate`` requests/s by at most ``clients``."""
 
@@ -123,22 +126,24 @@ def summarize_run(
         generator_lag_us=round(stats.lag_us, 1),
         generator_waited=round(stats.waited, 3),
         doubt=stats.warning,
-        nodes=[_use(*node, stats.answered, elapsed_s) for node in nodes],
+        nodes=[_node_usage(*node, stats.responses, elapsed_s) for node in nodes],
         times_ms=[(share, _ms(times.percentile(share))) for share in SAVED_QUANTILES],
         over_time=_throughput(stats.over_time, per_request),
         log_ins_ms=[round(taken_s * 1000, 1) for taken_s in logins_s],
     )
 
 
-def _use(node_id: int, leads: bool, before: Counters, after: Counters, answered: int, elapsed_s: float) -> NodeUsage:
+def _node_usage(
+    node_id: int, leads: bool, before: Counters, after: Counters, responses: int, elapsed_s: float
+) -> NodeUsage:
     cpu_s, syncs, commits = (
-        None if (then := getattr(before, name)) is None or (now := getattr(after, name)) is None else now - then
+        None if (first := getattr(before, name)) is None or (last := getattr(after, name)) is None else last - first
         for name in ("cpu_s", "syncs", "commits")
     )
     return NodeUsage(
         node_id,
         leads,
-        cpu_us=round(cpu_s / answered * 1e6, 1) if cpu_s is not None and answered else None,
+        cpu_us=round(cpu_s / responses * 1e6, 1) if cpu_s is not None and responses else None,
         cpu_share=None if cpu_s is None else round(cpu_s / elapsed_s, 3),
         memory_mb=None if after.memory_bytes is None else round(after.memory_bytes / 1e6, 1),
         syncs_per_commit=round(syncs / commits, 3) if syncs is not None and commits else None,
@@ -146,13 +151,13 @@ def _use(node_id: int, leads: bool, before: Counters, after: Counters, answered:
 
 
 def _throughput(over_time: Sequence[tuple[float, int]], per_request: int) -> list[tuple[float, float]]:
-    kept = [(0.0, 0)]
+    samples = [(0.0, 0)]
     for at_s, count in over_time:
-        if at_s >= kept[-1][0] + SAVED_INTERVAL_S:
-            kept.append((at_s, count))
+        if at_s >= samples[-1][0] + SAVED_INTERVAL_S:
+            samples.append((at_s, count))
     return [
         (round(now_s, 2), round((count - before) / (now_s - then_s) * per_request, 1))
-        for (then_s, before), (now_s, count) in pairwise(kept)
+        for (then_s, before), (now_s, count) in pairwise(samples)
     ]
 
 
@@ -162,10 +167,7 @@ def _ms(us: float) -> float:
 
 def summarize_loads(runs: Sequence[LoadRun]) -> list[Row]:
     """Return one row of medians per load, in order of first appearance."""
-    by_step: dict[Load, list[LoadRun]] = {}
-    for run in runs:
-        by_step.setdefault(run.step, []).append(run)
-    return [_row(load, of_step) for load, of_step in by_step.items()]
+    return [_row(load, [run for run in runs if run.step == load]) for load in dict.fromkeys(run.step for run in runs)]
 
 
 def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
@@ -182,11 +184,7 @@ def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
         clients=load.clients,
         rate=load.rate,
         runs=len(runs),
-        per_s=median(run.per_s for run in runs),
-        p50_ms=median(run.p50_ms for run in runs),
-        p90_ms=median(run.p90_ms for run in runs),
-        p99_ms=median(run.p99_ms for run in runs),
-        p999_ms=median(run.p999_ms for run in runs),
+        **{name: median(getattr(run, name) for run in runs) for name in MEDIAN_FIELDS},
         errors=dict(errors),
         late=sum(run.late for run in runs),
         leader_cpu_us=median(leaders) if leaders else None,
@@ -209,7 +207,7 @@ class Report(msgspec.Struct, frozen=True):
 
 def make_report(cluster: Sequence[str], runs: Sequence[LoadRun], check: Judgement | None = None) -> Report:
     """Return a report of these runs, with the current time."""
-    return Report(FORMAT, datetime.now(UTC), list(cluster), summarize_loads(runs), list(runs), check)
+    return Report(FORMAT, datetime.last(UTC), list(cluster), summarize_loads(runs), list(runs), check)
 
 
 def read_report(file: Path) -> Report:

@@ -29,7 +29,7 @@ from harness.bench.load.generator import Exchange, Generator, Stats, Workload
 from harness.bench.load.http1 import message_body
 from harness.bench.load.results import Load, LoadRun, summarize_run
 from harness.bench.load.subscribers import FanOutGenerator
-from harness.bench.load.workloads import WORKLOADS, Listen, Original, SendDuringLogins, new_run_id
+from harness.bench.load.workloads import WORKLOADS, FanOut, RandomReadsAndSends, SendDuringLogins, new_run_id
 from harness.chat.oracle.history_records import REQUESTS, reply_record
 from harness.chat.workloads.client_calls import ServiceCaller, failed
 from harness.recorder import EndType, Recorder
@@ -66,7 +66,7 @@ def telegraft_system(urls: Sequence[str], loads: Sequence[Load]) -> System:
 
 
 async def _prepare_workloads(endpoints: Endpoints, loads: Sequence[Load]) -> Mapping[str, Workload]:
-    made: dict[str, Workload] = {}
+    workloads: dict[str, Workload] = {}
     async with Client(endpoints.urls, timeout_s=CALL_TIMEOUT_S, attempt_timeout_s=CALL_TIMEOUT_S) as client:
         lanes = [ServiceCaller(client, {})] * CONCURRENCY
         accounts = await create_accounts(client, new_run_id(), token()) if endpoints.needs_sessions else None
@@ -76,8 +76,8 @@ async def _prepare_workloads(endpoints: Endpoints, loads: Sequence[Load]) -> Map
             workload = WORKLOADS[name](endpoints, run)
             clients = max(load.clients for load in loads if load.workload == name)
             await workload.prepare(Setup(lanes, run, client, accounts, registrar), clients)
-            made[name] = workload
-    return made
+            workloads[name] = workload
+    return workloads
 
 
 def run_loads(
@@ -107,7 +107,7 @@ def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progr
     began_s = perf_counter()
     generator: Generator | FanOutGenerator
     per_request = workload.per_request
-    if isinstance(workload, Listen):
+    if isinstance(workload, FanOut):
         generator = FanOutGenerator(endpoints.addresses, workload, load.clients, endpoints.tls)
         per_request *= load.clients
     else:
@@ -161,7 +161,7 @@ def run_checked_load(urls: Sequence[str], history: Path, seconds: float = CHECKE
         lanes = CONCURRENCY + CHECKED_CLIENTS
         recorder = Recorder(stream, lanes=lanes, clock_ns=clocks.monotonic_ns, wall_clock=clocks.wall)
         endpoints = trio.run(discover, urls)
-        workload = Original(endpoints, run := new_run_id())
+        workload = RandomReadsAndSends(endpoints, run := new_run_id())
         trio.run(_set_up, endpoints, recorder, workload, run)
         exchanges: list[Exchange] = []
         Generator(endpoints.addresses, workload, CHECKED_CLIENTS, on_exchange=exchanges.append).run(seconds)
@@ -173,14 +173,14 @@ def run_checked_load(urls: Sequence[str], history: Path, seconds: float = CHECKE
 
 def record_exchanges(exchanges: Sequence[Exchange], recorder: Recorder, clocks: ReplayClock) -> None:
     """Record the requests and responses of a finished load, with their original times."""
-    moments = [(exchange.began_s, 1, number) for number, exchange in enumerate(exchanges)]
-    moments += [(exchange.ended_s, 0, number) for number, exchange in enumerate(exchanges)]
+    events = [(exchange.began_s, 1, number) for number, exchange in enumerate(exchanges)]
+    events += [(exchange.ended_s, 0, number) for number, exchange in enumerate(exchanges)]
     processes: dict[int, int] = {}
-    for at_s, begins, number in sorted(moments):  # at the same instant, a response precedes the next request
+    for at_s, is_request, number in sorted(events):  # at the same instant, a response precedes the next request
         clocks.fixed_ns = round(at_s * 1e9)
         exchange = exchanges[number]
         process = processes.get(exchange.client, CONCURRENCY + exchange.client)
-        if begins:
+        if is_request:
             f = _NAMES[type(exchange.command).__name__]
             recorder.invoke(process, f, REQUESTS[f].write(exchange.command))
         else:
@@ -205,15 +205,15 @@ def completion_of(exchange: Exchange) -> Completion:
     return failed(outcome, request, attempt.reason, attempt.detail, 1, 0)
 
 
-async def _set_up(endpoints: Endpoints, recorder: Recorder, workload: Original, run: str) -> None:
+async def _set_up(endpoints: Endpoints, recorder: Recorder, workload: RandomReadsAndSends, run: str) -> None:
     async with Client(endpoints.urls) as client:
-        await workload.prepare(Setup(_lanes(client, recorder), run), CHECKED_CLIENTS)
+        await workload.prepare(Setup(_recorded_callers(client, recorder), run), CHECKED_CLIENTS)
 
 
-async def _read_everything(endpoints: Endpoints, recorder: Recorder, workload: Original) -> None:
+async def _read_everything(endpoints: Endpoints, recorder: Recorder, workload: RandomReadsAndSends) -> None:
     """Read every chat to its end, as one of its members."""
     async with Client(endpoints.urls) as client:
-        free = _lanes(client, recorder)
+        free = _recorded_callers(client, recorder)
 
         async def read(user: int, chat: int) -> None:
             lane, after, length = free.pop(), 0, 1
@@ -229,5 +229,5 @@ async def _read_everything(endpoints: Endpoints, recorder: Recorder, workload: O
         await run_concurrently([partial(read, user, chats[0]) for user, chats in owned])
 
 
-def _lanes(client: Client, recorder: Recorder) -> list[RecordedCaller]:
+def _recorded_callers(client: Client, recorder: Recorder) -> list[RecordedCaller]:
     return [RecordedCaller(ServiceCaller(client, {}), recorder, lane) for lane in range(CONCURRENCY)]

@@ -15,7 +15,7 @@ from time import perf_counter, process_time
 from typing import Final
 
 from harness.bench.load.generator import RECEIVE_BYTES, Address, RawRequest, Stats, run_queue_wait_s
-from harness.bench.load.workloads import Listen
+from harness.bench.load.workloads import FanOut
 
 MESSAGE: Final = b'\ndata: {"chat_id"'
 """The start of a message event's data."""
@@ -30,22 +30,22 @@ TIMEOUT_S: Final = 10.0
 class SubstringCounter:
     """Counts the occurrences of a substring in a stream, including those that span chunks."""
 
-    def __init__(self, wanted: bytes) -> None:
-        self._wanted = wanted
+    def __init__(self, substring: bytes) -> None:
+        self._substring = substring
         self._end = b""  # shorter than the substring, so that nothing is counted twice
 
-    def take(self, piece: bytes) -> int:
+    def feed(self, chunk: bytes) -> int:
         """Return the number of occurrences that end in this chunk."""
-        data = self._end + piece
-        self._end = data[1 - len(self._wanted) :]
-        return data.count(self._wanted)
+        data = self._end + chunk
+        self._end = data[1 - len(self._substring) :]
+        return data.count(self._substring)
 
 
 class FanOutGenerator:
     """Runs one fan-out load with ``clients`` subscribers. It is used like a ``Generator``."""
 
     def __init__(
-        self, addresses: Sequence[Address], workload: Listen, clients: int, tls: ssl.SSLContext | None = None
+        self, addresses: Sequence[Address], workload: FanOut, clients: int, tls: ssl.SSLContext | None = None
     ) -> None:
         self._addresses = addresses
         self._tls = tls
@@ -63,7 +63,7 @@ class FanOutGenerator:
         stats = self.stats
         try:
             for client in range(self._clients):
-                stream = self._stream(self._workload.listen(client))
+                stream = self._stream(self._workload.subscribe(client))
                 self._selector.register(stream, selectors.EVENT_READ, SubstringCounter(MESSAGE))
             warm_until_s = perf_counter() + warm_up_s
             while perf_counter() < warm_until_s:
@@ -94,13 +94,13 @@ class FanOutGenerator:
         response = sender.recv(RECEIVE_BYTES)
         acknowledged_s = perf_counter()
         if not self._workload.is_success(response):
-            raise ConnectionError(f"a message was answered {response[:12].decode('latin-1')!r}")
-        self.stats.answered += 1
+            raise ConnectionError(f"a send failed with {response[:12].decode('latin-1')!r}")
+        self.stats.responses += 1
         missing = self._clients * self._workload.per_request
         while missing:
             ready = self._selector.select(TIMEOUT_S)
             if not ready:
-                raise TimeoutError(f"{missing} clients did not get a message")
+                raise TimeoutError(f"{missing} deliveries did not arrive")
             for key, _ in ready:
                 assert isinstance(key.fileobj, socket.socket)
                 try:
@@ -108,20 +108,20 @@ class FanOutGenerator:
                 except BlockingIOError:  # only part of a TLS record has arrived
                     continue
                 if not data:
-                    raise ConnectionError("a stream has ended")
-                missing -= key.data.take(data)
+                    raise ConnectionError("an event stream ended")
+                missing -= key.data.feed(data)
         return perf_counter() - acknowledged_s
 
     def _stream(self, request: RawRequest) -> socket.socket:
         """Open an event stream and wait for its first event."""
         stream = self._connect(request.node)
         stream.sendall(request.data)
-        begun = b""
-        while FIRST_EVENT not in begun:
-            piece = stream.recv(RECEIVE_BYTES)
-            if not piece:
-                raise ConnectionError("a node has opened no stream")
-            begun += piece
+        received = b""
+        while FIRST_EVENT not in received:
+            chunk = stream.recv(RECEIVE_BYTES)
+            if not chunk:
+                raise ConnectionError("a node closed the connection before the first event")
+            received += chunk
         stream.setblocking(False)
         return stream
 

@@ -55,63 +55,51 @@ class RequestTemplates:
         self._sent = 0
         self.tokens: Mapping[int, str] = {}
         """The token of each user's session; the requests of other users name the user instead."""
-        self._parts = cache(self._parts_of)
-        self._many = cache(self._many_of)
-        self._read = cache(self._read_of)
+        self._send_template = cache(self._build_send_template)
+        self._batch_template = cache(self._build_batch_template)
+        self.read = cache(self._build_read)
 
     def send(self, node: int, user: int, chat: int, text: str) -> RawRequest:
         """Return a request that sends one message with a new transaction id."""
         self._sent += 1
         txn_id = f"{self._run}{self._sent}"
-        before, after = self._parts(node, user, chat, text)
+        before, after = self._send_template(node, user, chat, text)
         return RawRequest(node, before + txn_id.encode() + after, Send(user, chat, txn_id, text))
 
     def send_many(self, node: int, user: int, chat: int, text: str, count: int) -> RawRequest:
         """Return a request that sends ``count`` messages with new transaction ids."""
         self._sent += 1
         txn_id = f"{self._run}{self._sent:0{_DIGITS}}"
-        return RawRequest(
-            node, self._many(node, user, chat, text, count).replace(_PLACEHOLDER.encode(), txn_id.encode())
-        )
+        template = self._batch_template(node, user, chat, text, count)
+        return RawRequest(node, template.replace(_PLACEHOLDER.encode(), txn_id.encode()))
 
-    def read(self, node: int, user: int, chat: int, limit: int) -> RawRequest:
-        """Return a linearizable read of a chat's first messages."""
-        return self._read(node, user, chat, limit)
-
-    def listen(self, node: int, user: int, chat: int) -> RawRequest:
+    def subscribe(self, node: int, user: int, chat: int) -> RawRequest:
         """Return a request for a chat's event stream."""
-        return RawRequest(
-            node, encode_request(events_request(user, None, chat), self._hosts[node], self.tokens.get(user, ""))
-        )
+        return RawRequest(node, self._encode(events_request(user, None, chat), node, user))
 
-    def _parts_of(self, node: int, user: int, chat: int, text: str) -> tuple[bytes, bytes]:
-        data = encode_request(
-            request_of(Send(user, chat, _PLACEHOLDER, text)), self._hosts[node], self.tokens.get(user, "")
-        )
-        before, _, after = data.partition(_PLACEHOLDER.encode())
-        return before, after
+    def _encode(self, request: Request, node: int, user: int) -> bytes:
+        """Encode a client request for a node, authenticated by the user's token or else by the user header."""
+        token = self.tokens.get(user)
+        credentials = {"Authorization": f"Bearer {token}"} if token else user_header(user)
+        headers = {"Host": self._hosts[node], **request.headers, **credentials}
+        return encode_http(request.method, request.path, headers, request.body)
 
-    def _many_of(self, node: int, user: int, chat: int, text: str, count: int) -> bytes:
+    def _build_send_template(self, node: int, user: int, chat: int, text: str) -> list[bytes]:
+        """Return the bytes of a send before and after its transaction id."""
+        data = self._encode(request_of(Send(user, chat, _PLACEHOLDER, text)), node, user)
+        return data.split(_PLACEHOLDER.encode(), 1)
+
+    def _build_batch_template(self, node: int, user: int, chat: int, text: str, count: int) -> bytes:
         """Return the template of a batch. The placeholder is as long as an id, so ``Content-Length`` stays valid."""
         assert len(_PLACEHOLDER) == len(self._run) + _DIGITS
-        ((_, request),) = requests_of_many(
-            [Send(user, chat, f"{_PLACEHOLDER}.{number}", text) for number in range(count)]
-        )
-        return encode_request(request, self._hosts[node], self.tokens.get(user, ""))
+        sends = [Send(user, chat, f"{_PLACEHOLDER}.{number}", text) for number in range(count)]
+        ((_, request),) = requests_of_many(sends)
+        return self._encode(request, node, user)
 
-    def _read_of(self, node: int, user: int, chat: int, limit: int) -> RawRequest:
+    def _build_read(self, node: int, user: int, chat: int, limit: int) -> RawRequest:
+        """Return a linearizable read of a chat's first messages."""
         query = ReadMessages(user, chat, 0, limit)
-        return RawRequest(node, encode_request(request_of(query), self._hosts[node], self.tokens.get(user, "")), query)
-
-
-def encode_request(request: Request, host: str, token: str = "") -> bytes:
-    """Encode a client request for ``host``, authenticated by ``token`` or else by the user header."""
-    headers = {"Host": host, **request.headers}
-    if token:
-        headers |= {"Authorization": f"Bearer {token}"}
-    elif request.actor is not None:
-        headers |= user_header(request.actor)
-    return encode_http(request.method, request.path, headers, request.body)
+        return RawRequest(node, self._encode(request_of(query), node, user), query)
 
 
 class ChatWorkload(Workload):
@@ -156,7 +144,7 @@ class SendWithToken(SendToLeader):
     """Sends by users who are logged in, which shows the cost of token authentication."""
 
     async def _new_users(self, setup: Setup) -> list[int]:
-        return await run_concurrently([setup.user_in_session] * USERS_IN_SESSION)
+        return await run_concurrently([setup.logged_in_user] * USERS_IN_SESSION)
 
 
 class SendDuringLogins(SendToLeader):
@@ -169,7 +157,7 @@ class SendDuringLogins(SendToLeader):
         self.account = await setup.account()
 
 
-class Large(SendToLeader):
+class SendLarge(SendToLeader):
     """Sends messages of the maximum length."""
 
     text = "x" * TEXT_MAX_CHARACTERS
@@ -221,15 +209,15 @@ class Mixed(_OneChat):
         return self._requests.send(self.leader, next(self._users), self._chat, TEXT)
 
 
-class Listen(SendToLeader):
+class FanOut(SendToLeader):
     """One message at a time, delivered to subscribers on all nodes."""
 
-    def listen(self, client: int) -> RawRequest:
+    def subscribe(self, client: int) -> RawRequest:
         """Return the request for a subscriber's event stream."""
-        return self._requests.listen(client % self._nodes, next(self._users), self._chat)
+        return self._requests.subscribe(client % self._nodes, next(self._users), self._chat)
 
 
-class ListenToMany(Batch, Listen):
+class BatchFanOut(Batch, FanOut):
     """Ten messages at a time, delivered to subscribers on all nodes."""
 
     per_request = 10
@@ -241,14 +229,14 @@ class ManyChats(ChatWorkload):
     async def prepare(self, setup: Setup, clients: int) -> None:
         users = await run_concurrently([setup.user] * USERS)
         self._requests.tokens = setup.tokens
-        made = await run_concurrently([partial(setup.chat, users[number % USERS]) for number in range(CHATS)])
-        self._chats = cycle([(users[number % USERS], chat) for number, chat in enumerate(made)])
+        chat_ids = await run_concurrently([partial(setup.chat, users[number % USERS]) for number in range(CHATS)])
+        self._chats = cycle([(users[number % USERS], chat) for number, chat in enumerate(chat_ids)])
 
     def next_request(self, client: int) -> RawRequest:
         return self._requests.send(self.leader, *next(self._chats), TEXT)
 
 
-class Original(ChatWorkload):
+class RandomReadsAndSends(ChatWorkload):
     """Each client is a user in several chats, and alternates reads and sends in a random chat at a random node."""
 
     def __init__(self, endpoints: Endpoints, run: str) -> None:
@@ -258,16 +246,13 @@ class Original(ChatWorkload):
     async def prepare(self, setup: Setup, clients: int) -> None:
         self.users = await run_concurrently([setup.user] * clients)
         self._requests.tokens = setup.tokens
-        made = await run_concurrently([partial(setup.chat, user) for user in self.users])
+        chat_ids = await run_concurrently([partial(setup.chat, user) for user in self.users])
         # User N is in chats N, N + 1 and so on, wrapping around.
-        self.chats = [[made[(number + step) % clients] for step in range(CHATS_PER_USER)] for number in range(clients)]
-        await run_concurrently(
-            [
-                partial(setup.join, user, chat)
-                for user, chats in zip(self.users, self.chats, strict=True)
-                for chat in chats[1:]
-            ]
-        )
+        self.chats = [
+            [chat_ids[(number + step) % clients] for step in range(CHATS_PER_USER)] for number in range(clients)
+        ]
+        user_chats = zip(self.users, self.chats, strict=True)
+        await run_concurrently([partial(setup.join, user, chat) for user, chats in user_chats for chat in chats[1:]])
         self._reads = [False] * clients
 
     def next_request(self, client: int) -> RawRequest:
@@ -290,9 +275,9 @@ WORKLOADS: Mapping[str, Callable[[Endpoints, str], ChatWorkload]] = {
     "read": Read,
     "mixed": Mixed,
     "batch": Batch,
-    "large": Large,
-    "listen": Listen,
-    "listen-to-many": ListenToMany,
+    "large": SendLarge,
+    "listen": FanOut,
+    "listen-to-many": BatchFanOut,
     "many-chats": ManyChats,
-    "original": Original,
+    "original": RandomReadsAndSends,
 }

@@ -9,23 +9,22 @@ import pytest
 
 from harness.bench import raft_core, storage
 from harness.bench.failover import election_timeout_ms
-from harness.bench.measurement import BenchmarkError
-from harness.bench.raft_core import Pump, seconds_per_entry
-from harness.bench.results import Figure, Sense, summary
+from harness.bench.measurement import BenchmarkError, Figure, Relation, summary
+from harness.bench.raft_core import InMemoryCluster, seconds_per_entry
 
 
 def test_the_pump_commits_what_is_proposed() -> None:
-    pump = Pump()
-    before = pump.committed
-    assert seconds_per_entry(pump, 8, batches=5) > 0
-    assert pump.committed - before == 40
+    cluster = InMemoryCluster()
+    before = cluster.committed
+    assert seconds_per_entry(cluster, 8, batches=5) > 0
+    assert cluster.committed - before == 40
 
 
 def test_a_figure_about_entries_that_were_not_committed_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    pump = Pump()
-    monkeypatch.setattr(Pump, "_run", lambda self: self._in_flight.clear())  # nobody hears anybody
+    cluster = InMemoryCluster()
+    monkeypatch.setattr(InMemoryCluster, "_run", lambda self: self._in_flight.clear())  # nobody hears anybody
     with pytest.raises(BenchmarkError, match="0 of 10"):
-        seconds_per_entry(pump, 2, batches=5)
+        seconds_per_entry(cluster, 2, batches=5)
 
 
 def test_every_cell_is_measured() -> None:
@@ -58,7 +57,7 @@ def test_the_log_is_measured_on_what_it_really_writes(tmp_path: Path) -> None:
     ("sense", "value", "met"),
     [("at least", 5, True), ("at least", 4, False), ("at most", 5, True), ("at most", 6, False), ("below", 5, False)],
 )
-def test_figures_are_judged_as_their_bounds_say(sense: Sense, value: float, met: bool) -> None:
+def test_figures_are_judged_as_their_bounds_say(sense: Relation, value: float, met: bool) -> None:
     figure = Figure("x", value, "", sense, 5.0)
     assert figure.met is met
     assert ("NOT MET: x" in summary([figure])) is not met

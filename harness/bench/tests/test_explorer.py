@@ -10,8 +10,15 @@ from typer.testing import CliRunner
 
 from harness.bench import explorer
 from harness.bench.cli import bench_app
-from harness.bench.explorer import Bounds, Search, bounded_model, parse_tlc_output, require_same_counts, tlc_config
-from harness.bench.measurement import BenchmarkError, Finished, InputError
+from harness.bench.explorer import (
+    Bounds,
+    SearchResult,
+    bounded_model,
+    parse_tlc_output,
+    require_same_counts,
+    tlc_config,
+)
+from harness.bench.measurement import BenchmarkError, InputError, ProcessResult
 
 BOUNDS = Bounds(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
 
@@ -87,25 +94,25 @@ FINISHED = [
 ]
 
 
-def output(lines: list[str]) -> Finished:
-    return Finished("\n".join(lines), 2.0, 3.0)
+def output(lines: list[str]) -> ProcessResult:
+    return ProcessResult("\n".join(lines), 2.0, 3.0)
 
 
 def test_what_tlc_prints() -> None:
-    assert parse_tlc_output(output(FINISHED)) == Search(13479, 134721, 32, 2.0, 3.0)
+    assert parse_tlc_output(output(FINISHED)) == SearchResult(13479, 134721, 32, 2.0, 3.0)
     for missing in range(3):
         with pytest.raises(BenchmarkError, match="TLC did not finish"):
             parse_tlc_output(output([line for n, line in enumerate(FINISHED) if n != missing]))
 
 
 def test_different_counts_are_not_compared() -> None:
-    ours = Search(13479, 134721, 32, 2.0)
-    require_same_counts(ours, Search(13479, 134721, 32, 1.0))
-    require_same_counts(ours, Search(13479, 134721, 33, 1.0))  # several workers: one off
+    ours = SearchResult(13479, 134721, 32, 2.0)
+    require_same_counts(ours, SearchResult(13479, 134721, 32, 1.0))
+    require_same_counts(ours, SearchResult(13479, 134721, 33, 1.0))  # several workers: one off
     for theirs in (
-        Search(13478, 134721, 32, 1.0),
-        Search(13479, 134720, 32, 1.0),
-        Search(13479, 134721, 35, 1.0),
+        SearchResult(13478, 134721, 32, 1.0),
+        SearchResult(13479, 134720, 32, 1.0),
+        SearchResult(13479, 134721, 35, 1.0),
     ):
         with pytest.raises(BenchmarkError, match="state counts differ"):
             require_same_counts(ours, theirs)
@@ -115,10 +122,12 @@ def test_different_counts_are_not_compared() -> None:
 def measured(monkeypatch: pytest.MonkeyPatch) -> None:
     """Times that are known."""
     monkeypatch.setattr(
-        explorer, "run_explorer", lambda bounds, *, symmetry, workers: Search(13479, 134721, 32, 1.0, 2.0, 120.0)
+        explorer, "run_explorer", lambda bounds, *, symmetry, workers: SearchResult(13479, 134721, 32, 1.0, 2.0, 120.0)
     )
     monkeypatch.setattr(
-        explorer, "run_tlc", lambda jar, model, bounds, *, symmetry, workers: Search(13479, 134721, 32, 10.0, 16.0)
+        explorer,
+        "run_tlc",
+        lambda jar, model, bounds, *, symmetry, workers: SearchResult(13479, 134721, 32, 10.0, 16.0),
     )
 
 

@@ -32,13 +32,13 @@ def test_reasons_are_measured_beside_their_bound():
 
 
 def test_reading_is_measured_beside_its_bound():
-    assert figures("--only", "reading")["cas-register, reading EDN / JSON lines"]["bound"] == 1.5
+    assert figures("--only", "reading")["cas-register, parsing EDN / JSON Lines"]["bound"] == 1.5
 
 
 @pytest.mark.long
 def test_following_is_measured_beside_its_bound():
     found = figures("--only", "follow")
-    assert found["counter, from a violation to the end"]["bound"] == 1
+    assert found["counter, time from violation to exit"]["bound"] == 1
     assert all(figure["value"] < violation_latency.FOLLOW_TIMEOUT_S for figure in found.values())
 
 

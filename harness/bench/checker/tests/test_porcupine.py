@@ -13,7 +13,7 @@ from harness.bench.checker.porcupine import (
     Porcupine,
     Row,
     Task,
-    Timed,
+    TimedVerdict,
     figures,
     find_corpora,
     measure,
@@ -92,11 +92,11 @@ def test_a_wrong_verdict_is_no_figure(recorded: Path) -> None:
 
 
 def test_verdicts_of_porcupine_are_compared(recorded: Path) -> None:
-    chosen = read_corpora(recorded, quick=False)[:2]
-    ours = [Timed(True, 0.1), Timed(False, 0.1)]
-    require_same_verdicts(chosen, ours, ours)
+    corpora = read_corpora(recorded, quick=False)[:2]
+    ours = [TimedVerdict(True, 0.1), TimedVerdict(False, 0.1)]
+    require_same_verdicts(corpora, ours, ours)
     with pytest.raises(BenchmarkError, match="jepsen/etcd_001: valid for us: False; for Porcupine: True"):
-        require_same_verdicts(chosen, ours, [Timed(True, 0.1), Timed(True, 0.1)])
+        require_same_verdicts(corpora, ours, [TimedVerdict(True, 0.1), TimedVerdict(True, 0.1)])
 
 
 def test_without_histories_it_says_where_to_get_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -160,7 +160,7 @@ def test_it_is_built_once_and_run_in_a_folder_of_its_own(checkout: Path, tmp_pat
     (tmp_path / "build").mkdir()
     built = Porcupine(checkout, tmp_path / "build")
     tasks = [Task("kv", tmp_path / "a.txt"), Task("cas-register", tmp_path / "b.log")]
-    assert built.check(tasks) == [Timed(True, 0.002), Timed(True, 0.002)]
+    assert built.check(tasks) == [TimedVerdict(True, 0.002), TimedVerdict(True, 0.002)]
     assert sorted(path.name for path in checkout.iterdir()) == ["go.mod", "porcupine_test.go"]
 
 

@@ -140,9 +140,9 @@ def test_bounds() -> None:
     judged = {figure.name: figure.met for figure in scaling.figures(ROWS) if figure.met is not None}
     assert judged == {
         "chat, 1,000,000 operations, 50 clients, 5% of writes unknown": False,
-        "chat, cost of an operation, 10^6 to 10^4": False,
+        "chat, time per operation, 10^6 / 10^4": False,
         "chat, 10^6, RSS growth": True,
-        "log, cost of an operation, 10^6 to 10^4": True,
+        "log, time per operation, 10^6 / 10^4": True,
     }
     assert [figure.met for figure in scaling.figures(ROWS[:1])] == [None]
     queue = {"model": "queue", "clients": scaling.COLLECTION_CLIENTS, "unknown": scaling.COLLECTION_UNKNOWN}
@@ -163,7 +163,7 @@ def test_the_drawing_has_a_line_for_each_series() -> None:
 
 
 def test_nothing_to_draw_is_said() -> None:
-    with pytest.raises(ValueError, match="nothing to draw"):
+    with pytest.raises(ValueError, match="nothing to plot"):
         scaling.plot(ROWS[:1])
 
 

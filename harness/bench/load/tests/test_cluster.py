@@ -214,7 +214,7 @@ def test_a_batch_that_was_done_in_part_is_not_done():
 
 
 def test_what_a_load_cost_is_told_for_each_request():
-    stats = Stats(seconds=2.0, answered=100, over_time=[(0.3, 5), (0.6, 12), (1.1, 22)])
+    stats = Stats(seconds=2.0, responses=100, over_time=[(0.3, 5), (0.6, 12), (1.1, 22)])
     before, after = Counters(1.0, 5e7, 10, 100, 3), Counters(1.5, 7e7, 30, 200, 4)
     run = summarize_run(Load("send", 1), stats, 10, 2.0, [(1, True, before, after), (2, False, Counters(), after)])
     leader, follower = run.nodes

@@ -95,8 +95,8 @@ def test_every_client_asks_again_when_it_has_its_answer():
         load = Generator([one, other], asks, 5, on_exchange=exchanges.append)
         stats = until(lambda stats: min((asks.made[client] for client in range(5)), default=0) > 5, load)
     assert sorted(asks.made) == [0, 1, 2, 3, 4]
-    assert stats.answered == len(exchanges) >= stats.times.count > 0
-    assert sum(asks.made.values()) - stats.answered <= 5  # one of each client was under way
+    assert stats.responses == len(exchanges) >= stats.times.count > 0
+    assert sum(asks.made.values()) - stats.responses <= 5  # one of each client was under way
     assert stats.errors == {}
     for client in range(5):  # one after the other, each after the answer before
         own = [exchange for exchange in exchanges if exchange.client == client]
@@ -111,7 +111,7 @@ def test_what_gets_no_answer_after_the_run_is_an_error():
         stats = Generator([address], Asks(), 2, on_exchange=exchanges.append).run(0.01)
         held.set()
     assert [(exchange.client, exchange.response) for exchange in exchanges] == [(0, b""), (1, b"")]
-    assert (stats.answered, stats.errors) == (0, {"no answer": 2})
+    assert (stats.responses, stats.errors) == (0, {"no answer": 2})
 
 
 def test_what_goes_wrong_is_counted_by_kind():
@@ -168,7 +168,7 @@ def test_at_a_fixed_rate_a_stall_is_charged_to_all_that_were_due_meanwhile():
 def test_a_large_request_is_sent_in_pieces():
     body, bodies = b"x" * 8_000_000, []
 
-    class Large(Workload):
+    class SendLarge(Workload):
         def next_request(self, client):
             return RawRequest(0, encode_http("PUT", "/", {"Host": "x"}, body))
 
@@ -177,6 +177,6 @@ def test_a_large_request_is_sent_in_pieces():
         return answer()
 
     with served(read) as address:
-        stats = until(lambda stats: stats.times.count, Generator([address], Large(), 1))
+        stats = until(lambda stats: stats.times.count, Generator([address], SendLarge(), 1))
     assert stats.errors == {}
     assert bodies[0]

@@ -34,7 +34,7 @@ runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})
 
 
 def run(load, per_s, errors=(), busy=0.0):
-    stats = Stats(seconds=1.0, answered=per_s, busy=busy, over_time=[(0.5, per_s // 2), (1.0, per_s)])
+    stats = Stats(seconds=1.0, responses=per_s, busy=busy, over_time=[(0.5, per_s // 2), (1.0, per_s)])
     for number in range(per_s):
         stats.times.record(1000 + number)
     stats.errors.update(errors)
@@ -138,8 +138,8 @@ NOT_DONE = json.dumps({"type": "urn:telegraft:problem:not-done", "reason": "no-l
         (ReadMessages(1, 2, 0, 5), answer(504), True, "fail"),
     ],
 )
-def test_an_outcome_is_that_of_the_client(command, answered, sent, outcome):
-    assert completion_of(Exchange(0, command, 0.0, 1.0, answered, sent)).outcome == outcome
+def test_an_outcome_is_that_of_the_client(command, responses, sent, outcome):
+    assert completion_of(Exchange(0, command, 0.0, 1.0, responses, sent)).outcome == outcome
 
 
 def test_a_load_is_recorded_in_the_order_of_its_times():
@@ -171,4 +171,4 @@ def test_a_load_is_recorded_in_the_order_of_its_times():
 def test_a_check_needs_a_cluster_of_its_own():
     result = runner.invoke(bench_app, ["load", "--check", "--cluster", "http://127.0.0.1:1"])
     assert result.exit_code == 2
-    assert "leave out --cluster" in result.output
+    assert "omit --cluster" in result.output

@@ -17,10 +17,10 @@ STREAM = (
 @pytest.mark.parametrize("size", [1, len(MESSAGE) - 1, len(MESSAGE), 50, len(STREAM)])
 def test_a_message_counts_once_however_its_stream_is_cut(size):
     count = SubstringCounter(MESSAGE)
-    assert sum(count.take(STREAM[at : at + size]) for at in range(0, len(STREAM), size)) == 5
+    assert sum(count.feed(STREAM[at : at + size]) for at in range(0, len(STREAM), size)) == 5
 
 
 def test_a_message_counts_when_its_beginning_is_complete():
     count = SubstringCounter(MESSAGE)
     first = STREAM.index(MESSAGE) + len(MESSAGE)
-    assert [count.take(STREAM[: first - 1]), count.take(STREAM[first - 1 : first])] == [0, 1]
+    assert [count.feed(STREAM[: first - 1]), count.feed(STREAM[first - 1 : first])] == [0, 1]
