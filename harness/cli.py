@@ -91,18 +91,18 @@ def demo(
     )
     status = carry_out(params, out, json=json, report=not no_report)
     if sys.stdout.isatty() and not json and not bug and status != EXIT_INTERRUPTED:
-        _look_on(out / "latest" / "nodes")
+        _restart_for_guests(out / "latest" / "nodes")
     raise typer.Exit(status)
 
 
-def _look_on(nodes: Path) -> None:
+def _restart_for_guests(nodes: Path) -> None:
     """Restart the demo's nodes for interactive use, until the time limit or Ctrl-C."""
     import trio
 
-    from harness.chat.demo.restart_after_verdict import look_on
+    from harness.chat.demo.guest_chat import restart_for_guests
 
     try:
-        trio.run(look_on, nodes, typer.echo)
+        trio.run(restart_for_guests, nodes, typer.echo)
     except* KeyboardInterrupt:  # trio wraps it if a nursery was open
         pass
 

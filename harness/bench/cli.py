@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
-from harness.bench.measurement import BenchmarkError, Figure, InputError, Table, figure_table, summary
+from harness.bench.framework import BenchmarkError, Figure, InputError, Table, figure_table, summary
 from impl.cli.options import JsonOption
 from impl.cli.plain_help import PlainGroup
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE

@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.bench.measurement import BenchmarkError, Figure, InputError, Log, ProcessResult, interleave, python, run
+from harness.bench.framework import BenchmarkError, Figure, InputError, Log, ProcessResult, interleave, python, run
 
 MODULE = "raft_mc"
 

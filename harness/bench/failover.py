@@ -19,9 +19,8 @@ from random import Random
 import httpx2
 import trio
 
-from harness.bench.measurement import BenchmarkError, Figure, Log
-from harness.chat.cluster import Cluster
-from harness.chat.direct_cluster import prepare_direct
+from harness.bench.framework import BenchmarkError, Figure, Log
+from harness.chat.cluster import Cluster, prepare_direct
 from impl.chat.commands import Send
 from impl.client.client import Client
 from impl.client.connections import open_http, status_of

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from harness.bench.measurement import BenchmarkError, Figure, Log, medians
+from harness.bench.framework import BenchmarkError, Figure, Log, medians
 from impl.node.tracing import Trace
 from impl.raft import Core, Settings
 from impl.raft.events import Effects, Event, Persisted, Propose, Receive, Tick

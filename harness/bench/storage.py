@@ -27,7 +27,7 @@ from typing import Final
 
 import msgspec
 
-from harness.bench.measurement import Figure, Log, medians, python, run, timed
+from harness.bench.framework import Figure, Log, medians, python, run, timed
 from impl.chat.commands import CreateChat, CreateUser, Send, Write, encode_command
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine

@@ -19,7 +19,8 @@ import trio
 
 from harness.cluster.interface import NodeFailed
 from harness.cluster.links import Links
-from harness.cluster.node import SupervisedCluster, SupervisedNode, node_environment
+from harness.cluster.node import HOST, NodeFailed, SupervisedCluster, SupervisedNode, node_environment
+from harness.cluster.ports import free_ports
 from harness.cluster.proxy import Address
 from impl.cli.init import format_node
 from impl.runtime.config import load_config
@@ -31,7 +32,7 @@ SEGMENT_BYTES = 16 * 1024
 
 
 class Node(SupervisedNode):
-    """One Telegraft node. ``segment_bytes`` is the size of the first log segment; 0 selects the default."""
+    """The process, addresses and files of one Telegraft node."""
 
     def __init__(
         self,
@@ -42,7 +43,6 @@ class Node(SupervisedNode):
         log_path: Path,
         data_dir: Path,
         command: list[str],
-        segment_bytes: int = 0,
     ) -> None:
         super().__init__(node_id, log_path, lambda: [self.command], is_ready_line=is_ready_line, graceful=True)
         self.http = http
@@ -50,7 +50,7 @@ class Node(SupervisedNode):
         self.config_path = config_path
         self.data_dir = data_dir
         self.command = command
-        self.segment_bytes = segment_bytes
+        self.segment_bytes = 0  # the size of the first log segment; 0 selects the default
         self.is_out_of_process = False  # whether the state machine runs in a child process
         self.joins = False  # whether a new data directory joins an existing cluster
 
@@ -82,8 +82,8 @@ class Node(SupervisedNode):
             command, capture_stdout=True, capture_stderr=True, check=False, env=node_environment()
         )
         if done.returncode != 0:
-            said = (done.stdout + done.stderr).decode(errors="replace").strip()
-            raise NodeFailed(f"node {self.node_id}: cannot initialize the data directory: {said}")
+            output = (done.stdout + done.stderr).decode(errors="replace").strip()
+            raise NodeFailed(f"node {self.node_id}: cannot initialize the data directory: {output}")
 
 
 class Cluster(SupervisedCluster[Node]):
@@ -95,7 +95,9 @@ class Cluster(SupervisedCluster[Node]):
         self.tls = tls
 
     def client_urls(self) -> dict[int, str]:
-        """Return each node's client URL, which points at its proxy."""
+        """Return each node's client URL, which points at its proxy if the cluster has proxies."""
+        if not self.links.client:
+            return {node: self.direct_url(node) for node in self.nodes}
         return {node: url(address, self.tls) for node, address in self.links.client_address.items()}
 
     def direct_url(self, node_id: int) -> str:
@@ -104,45 +106,67 @@ class Cluster(SupervisedCluster[Node]):
 
 
 def prepare_node(
-    home: Path, node_id: int, http: Address, peer: Address, config: dict[str, Any], bug: str, segment_bytes: int = 0
+    home: Path, node_id: int, http: Address, peer: Address, config: dict[str, Any], log: Path | None = None
 ) -> Node:
-    """Write a node's config file, with the extra keys in ``config``, and return the node."""
+    """Write a node's config file in ``home``, with the extra keys in ``config``, and return the node."""
     config_path, data_dir = home / f"{node_id}.toml", home / f"{node_id}.data"
-    own = {"node_id": node_id, "data_dir": str(data_dir.resolve()), "http": text(http), "peer": text(peer)}
+    own = {
+        "node_id": node_id,
+        "data_dir": str(data_dir.resolve()),
+        "http": format_address(http),
+        "peer": format_address(peer),
+    }
     config_path.write_text(tomli_w.dumps(own | config))
-    return Node(
-        node_id=node_id,
-        http=http,
-        peer=peer,
-        config_path=config_path,
-        log_path=home / f"{node_id}.log",
-        data_dir=data_dir,
-        command=node_command(config_path, bug, segment_bytes),
-        segment_bytes=segment_bytes,
-    )
+    return Node(node_id, http, peer, config_path, log or home / f"{node_id}.log", data_dir, node_command(config_path))
 
 
-def node_command(config_path: Path, bug: str, segment_bytes: int = 0) -> list[str]:
-    """Return the command line of a node that exits with this process; ``segment_bytes=0`` selects the default."""
+def prepare_direct(
+    directory: Path, *, nodes: int, name: str, spares: int = 0, options: dict[str, Any] | None = None
+) -> Cluster:
+    """Create a cluster without proxies, with its files in ``directory``/nodes, and do not start it.
+
+    The first ``nodes`` bootstrap the cluster and the ``spares`` join later. ``options`` go into every config file.
+    """
+    home = directory / "nodes"
+    home.mkdir(parents=True, exist_ok=True)
+    ports = free_ports(2 * (nodes + spares))
+    ids = range(1, nodes + spares + 1)
+    initial = range(1, nodes + 1)
+    http: dict[int, Address] = {i: (HOST, ports[2 * i - 2]) for i in ids}
+    peer: dict[int, Address] = {i: (HOST, ports[2 * i - 1]) for i in ids}
+    members: dict[int, Node] = {}
+    for i in ids:
+        config = {
+            "cluster": name,
+            "peers": {str(j): format_address(peer[j]) for j in initial} if i in initial else {},
+            "peer_urls": {str(j): f"http://{format_address(http[j])}" for j in initial} if i in initial else {},
+            **(options or {}),
+        }
+        members[i] = prepare_node(home, i, http[i], peer[i], config)
+    return Cluster(members)
+
+
+def node_command(config_path: Path, bug: str = "", segment_bytes: int = 0, disk: Path | None = None) -> list[str]:
+    """Return the command line of a node that exits with this process; ``segment_bytes=0`` selects the default.
+
+    ``disk`` is the control file for disk faults, by default next to the config file."""
     command = [sys.executable, "-P", "-m", "harness.chat.node_main", "--config", str(config_path.resolve())]
-    command += ["--disk", str(config_path.with_suffix(".disk").resolve())]
+    command += ["--disk", str((disk or config_path.with_suffix(".disk")).resolve())]
     command += ["--end-with-parent", "--parent-id", str(os.getpid())]
     command += ["--segment-bytes", str(segment_bytes)] if segment_bytes else []
     return [*command, "--bug", bug] if bug else command
 
 
-def text(address: Address) -> str:
+def format_address(address: Address) -> str:
     return f"{address[0]}:{address[1]}"
 
 
 def url(address: Address, tls: ssl.SSLContext | None) -> str:
-    return f"{'http' if tls is None else 'https'}://{text(address)}"
+    return f"{'http' if tls is None else 'https'}://{format_address(address)}"
 
 
 def is_ready_line(line: bytes) -> bool:
     """Return whether a line of node output is the ``ready`` log event."""
-    if not line.startswith(b"{"):
-        return False
     try:
         record = json.loads(line)
     except ValueError:

@@ -16,7 +16,6 @@ import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Self
 
 import msgspec
 
@@ -44,7 +43,7 @@ class Faults:
         self._clock_s = clock_s
         self._sleep = sleep
         self._reload_at_s = float("-inf")
-        self._seen: tuple[int, int] | None = None
+        self._version: tuple[int, int] | None = None
         self._state = HEALTHY_DISK
         self._lock = threading.Lock()
 
@@ -59,14 +58,14 @@ class Faults:
 
     def _reload(self) -> None:
         try:
-            found = os.stat(self._path)
+            stat = os.stat(self._path)
         except FileNotFoundError:
-            self._seen, self._state = None, HEALTHY_DISK
+            self._version, self._state = None, HEALTHY_DISK
             return
-        seen = (found.st_ino, found.st_mtime_ns)
-        if seen != self._seen:
+        version = (stat.st_ino, stat.st_mtime_ns)
+        if version != self._version:
             self._state = msgspec.json.decode(self._path.read_bytes(), type=DiskState)
-            self._seen = seen
+            self._version = version
 
     def raise_if_full(self, path: str) -> None:
         """Raise ``OSError`` (ENOSPC) if the disk is full."""
@@ -84,15 +83,11 @@ class Faults:
 class FaultyFile(RealFile):
     """A file on a ``FaultyDisk``."""
 
-    def __init__(self, descriptor: int, name: str, faults: Faults) -> None:
-        super().__init__(descriptor)
+    def __init__(self, file: RealFile, name: str, faults: Faults) -> None:
+        """Take over the descriptor of ``file``, which must not be used afterward."""
+        super().__init__(file._descriptor)
         self._name = name
         self._faults = faults
-
-    @classmethod
-    def instead_of(cls, file: RealFile, name: str, faults: Faults) -> Self:
-        """Take over the descriptor of ``file``, which must not be used afterward."""
-        return cls(file._descriptor, name, faults)
 
     def write(self, offset: int, data: bytes) -> None:
         if offset + len(data) > os.fstat(self._descriptor).st_size:
@@ -122,7 +117,7 @@ class FaultyDisk(RealDisk):
     def open_file(self, path: Path, *, create: bool = False) -> FaultyFile:
         if create:
             self._faults.raise_if_full(str(path))
-        return FaultyFile.instead_of(super().open_file(path, create=create), str(path), self._faults)
+        return FaultyFile(super().open_file(path, create=create), str(path), self._faults)
 
     def sync_directory(self, path: Path) -> None:
         self._faults.before_sync()

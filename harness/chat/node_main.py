@@ -34,22 +34,22 @@ def on_faulty_disk(control: Path, clock_s: Callable[[], float] = time.monotonic)
     machine's commits fail with ``SQLITE_FULL`` while the disk is full."""
     faults = Faults(control, clock_s=clock_s)
 
-    def without_room(save: Callable[..., None]) -> Callable[..., None]:
-        def wrong(self: ChatStateMachine, progress: Progress) -> None:
+    def fail_if_full(save: Callable[..., None]) -> Callable[..., None]:
+        def patched(self: ChatStateMachine, progress: Progress) -> None:
             if faults.state().full:
                 error = sqlite3.OperationalError("database or disk is full")
                 error.sqlite_errorcode = sqlite3.SQLITE_FULL
                 raise error
             save(self, progress)
 
-        return wrong
+        return patched
 
     return Bug(
         "faulty-disk",
         "the disk is full, slow or hung",
         replaces=(
             Replacement(node_process, "RealDisk", lambda _: lambda: FaultyDisk(faults)),
-            Replacement(ChatStateMachine, "_save", without_room),
+            Replacement(ChatStateMachine, "_save", fail_if_full),
         ),
     )
 
@@ -57,13 +57,13 @@ def on_faulty_disk(control: Path, clock_s: Callable[[], float] = time.monotonic)
 def with_segments(segment_bytes: int) -> Bug:
     """Return a patch that sets the log's segment size."""
 
-    def sized(open_log: Any) -> Any:
-        def wrong(wal_class: type[Wal], *arguments: Any, **options: Any) -> Any:
+    def with_size(open_log: Any) -> Any:
+        def patched(wal_class: type[Wal], *arguments: Any, **options: Any) -> Any:
             return open_log.__func__(wal_class, *arguments, **options | {"segment_bytes": segment_bytes})
 
-        return classmethod(wrong)
+        return classmethod(patched)
 
-    return Bug("segments", "the log is kept in small segments", replaces=(Replacement(Wal, "open", sized),))
+    return Bug("segments", "the log is kept in small segments", replaces=(Replacement(Wal, "open", with_size),))
 
 
 def main(arguments: list[str]) -> int:
@@ -73,18 +73,18 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--bug", choices=tuple(DEMONSTRATED), help="inject this bug")
     parser.add_argument("--segment-bytes", type=int, help="override the log segment size")
     parser.add_argument("--config", type=Path, required=True, help="the node's configuration, a TOML file")
-    parser.add_argument("--end-with-parent", action="store_true", help="end when the starting process ends")
-    parser.add_argument("--parent-id", type=int, help="with --end-with-parent: the id of the starting process")
-    given = parser.parse_args(arguments)
-    if given.end_with_parent:
-        end_with_parent(given.parent_id)
-    with ExitStack() as changes:
-        changes.enter_context(injected(on_faulty_disk(given.disk)))
-        if given.segment_bytes:
-            changes.enter_context(injected(with_segments(given.segment_bytes)))
-        if given.bug:
-            changes.enter_context(injected(BUGS[given.bug]))
-        return node_process.main(given.config)
+    parser.add_argument("--end-with-parent", action="store_true", help="exit when the parent process exits")
+    parser.add_argument("--parent-id", type=int, help="with --end-with-parent: the id of the parent process")
+    options = parser.parse_args(arguments)
+    if options.end_with_parent:
+        end_with_parent(options.parent_id)
+    with ExitStack() as patches:
+        patches.enter_context(injected(on_faulty_disk(options.disk)))
+        if options.segment_bytes:
+            patches.enter_context(injected(with_segments(options.segment_bytes)))
+        if options.bug:
+            patches.enter_context(injected(BUGS[options.bug]))
+        return node_process.main(options.config)
 
 
 if __name__ == "__main__":

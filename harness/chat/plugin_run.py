@@ -13,6 +13,7 @@ import os
 import signal
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import trio
@@ -21,7 +22,7 @@ from harness.chat.cluster import Cluster
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
 from harness.randomness import substream
-from harness.recorder import Recorder, Value
+from harness.recorder import Value
 from harness.run.checker_process import Judgement
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.node_status import StatusObserver
@@ -34,7 +35,6 @@ from impl.client.connections import open_http
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
 from impl.http.limits import PAGE_MAX_ITEMS
-from impl.runtime.supervisor import TimeLimit
 
 MAX_DIGESTS = 16_384
 """Digests kept per node (a few megabytes): 20 s at 800 commands per second, while an outage lasts under 4 s."""
@@ -51,17 +51,17 @@ DIGESTS_TIMEOUT_S = 2.0
 
 
 class KeyValueCaller:
-    """A ``harness.run.recorded_calls.Caller`` for key-value operations."""
+    """A ``harness.run.recorded_calls.Caller`` for the key-value operations of ``docs/examples/kv.py``."""
 
-    def __init__(self, client: Client, through: dict[int, Client]) -> None:
-        self._client = client
-        self._through = through
+    def __init__(self, service: Service, lane: int) -> None:
+        self._client = service.client(lane)
+        self._through = service.through
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
         """Run one operation. Ignores ``timeout_s``, which the clients already have."""
         client = self._client if node is None else self._through[node]
         try:
-            reply = await _ask(client, f, request["key"], request.get("value"))
+            reply = await _execute(client, f, request["key"], request.get("value"))
         except NotDone as error:
             return failed("fail", request, error.reason, error.detail, error.attempts, error.node)
         except OutcomeUnknown as error:
@@ -71,7 +71,7 @@ class KeyValueCaller:
         return Completion("ok", {"request": request, "reply": reply})
 
 
-async def _ask(client: Client, f: str, key: str, value: Any) -> Any:
+async def _execute(client: Client, f: str, key: str, value: Any) -> Any:
     if f == "get":
         found = await client.query({"get": key})
         return "" if found is None else found  # the model's value for a missing key
@@ -79,22 +79,6 @@ async def _ask(client: Client, f: str, key: str, value: Any) -> Any:
         return await client.command({"put": key, "value": value})
     old, new = value
     return await client.command({"compare": key, "with": old or None, "set": new})
-
-
-class KeyValueWorkload(KeyedWorkload):
-    """A workload for the interface of ``docs/examples/kv.py``, checked against the ``kv`` model."""
-
-    def __init__(
-        self,
-        params: RunParams,
-        recorder: Recorder,
-        service: Service,
-        move_on_after: TimeLimit = trio.move_on_after,
-    ) -> None:
-        def caller_of(lane: int) -> KeyValueCaller:
-            return KeyValueCaller(service.client(lane), service.through)
-
-        super().__init__(params, recorder, caller_of, MIXES["kv"], move_on_after)
 
 
 class Digests:
@@ -136,7 +120,7 @@ class Digests:
             self.first = found
 
 
-class CustomRun(ChatRun):
+class PluginRun(ChatRun):
     """A fault-injection run against a state machine plug-in."""
 
     params: CustomParams
@@ -153,21 +137,21 @@ class CustomRun(ChatRun):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._compare_nodes, cluster)
             if "kill" in self.params.faults:
-                nursery.start_soon(self._kill_programs, cluster)
+                nursery.start_soon(self._kill_state_machines, cluster)
             await super().inject_faults(cluster, observer)
             nursery.cancel_scope.cancel()
 
-    async def _kill_programs(self, cluster: Cluster) -> None:
+    async def _kill_state_machines(self, cluster: Cluster) -> None:
         """Background task: repeatedly kill the state machine processes of a random node."""
         rng = substream(self.params.seed, "programs")
         while True:
             await trio.sleep(rng.uniform(0.5, 1.5) * BETWEEN_KILLS_S * self.time_scale)
             node_id = rng.choice(cluster.node_ids)
-            for program in cluster.nodes[node_id].killable_children():
+            for pid in cluster.nodes[node_id].killable_children():
                 with suppress(ProcessLookupError):
-                    os.kill(program, signal.SIGKILL)
+                    os.kill(pid, signal.SIGKILL)
                     self.programs_killed += 1
-                    self.fault_feed.note_unscheduled(f"kill -9 of the program of node {node_id}")
+                    self.fault_feed.note_unscheduled(f"kill -9 of the state machine of node {node_id}")
 
     async def _compare_nodes(self, cluster: Cluster) -> None:
         """Background task: periodically compare the nodes' digests, skipping unresponsive nodes."""
@@ -191,10 +175,11 @@ class CustomRun(ChatRun):
         urls, timeout_s = cluster.client_urls(), params.operation_timeout_s
         attempt_timeout_s = ATTEMPT_TIMEOUT_S * self.time_scale
         async with (
-            self.showing_nodes(cluster),
+            self.serving_web_ui(cluster),
             Service(urls, params.clients, attempt_timeout_s, timeout_s) as service,
         ):
-            workload = KeyValueWorkload(params, self.recorder, service, self.machine.move_on_after)
+            caller_of = partial(KeyValueCaller, service)
+            workload = KeyedWorkload(params, self.recorder, caller_of, MIXES["kv"], self.machine.move_on_after)
             await self.work(workload, cluster)
             self.enter("healed; waiting for progress")
             self.liveness = await workload.wait_for_progress()

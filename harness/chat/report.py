@@ -36,15 +36,15 @@ class Names:
         self.chats: dict[str, str] = {}
         self.direct: dict[str, tuple[object, object]] = {}  # direct chats have no name: their two users
         for op in operations:
-            told = reply(op)
-            if told.get("type") == "user_created":
-                self.users.setdefault(str(told.get("user_id")), short_text(request(op).get("username")))
-            elif op.input[0] == "open_direct" and "chat_id" in told:
-                self.direct.setdefault(str(told["chat_id"]), (request(op).get("actor"), request(op).get("user_id")))
-            elif told.get("type") == "chat_created":
-                self.chats.setdefault(str(told.get("chat_id")), short_text(request(op).get("name") or ""))
-            elif told.get("type") == "chats":
-                for item in _items(told):
+            response = reply(op)
+            if response.get("type") == "user_created":
+                self.users.setdefault(str(response.get("user_id")), short_text(request(op).get("username")))
+            elif op.input[0] == "open_direct" and "chat_id" in response:
+                self.direct.setdefault(str(response["chat_id"]), (request(op).get("actor"), request(op).get("user_id")))
+            elif response.get("type") == "chat_created":
+                self.chats.setdefault(str(response.get("chat_id")), short_text(request(op).get("name") or ""))
+            elif response.get("type") == "chats":
+                for item in _items(response):
                     self.chats.setdefault(str(item.get("chat_id")), short_text(item.get("name") or ""))
         self._shared = {name for name, times in Counter(self.chats.values()).items() if times > 1}
 
@@ -59,7 +59,7 @@ class Names:
             return f"chat {_tail(chat_id)}"
         return f"#{name} ({_tail(chat_id)})" if name in self._shared else f"#{name}"
 
-    def put_into(self, text: str) -> str:
+    def substitute(self, text: str) -> str:
         """Replace ``chat <id>`` and ``user <id>`` in ``text`` with their names, where known."""
 
         def named(match: re.Match[str]) -> str:
@@ -90,7 +90,7 @@ class ChatRecording(RecordedRun):
         return [self.names.chat(chat) for chat in chats], group_of
 
     def with_names(self, text: str) -> str:
-        return self.names.put_into(text)
+        return self.names.substitute(text)
 
     def asked(self, op: Operation) -> str:
         return describe_request(op, self.names) or super().asked(op)
@@ -125,7 +125,7 @@ class ChatRecording(RecordedRun):
         number = {message: position for position, message in enumerate(distinct)}
         return super().script_data() | {
             "saw": {position: _runs([number[m] for m in messages]) for position, messages in seen.items() if messages},
-            "messages": [_shown(message, self.names) for message in distinct],
+            "messages": [_message_row(message, self.names) for message in distinct],
         }
 
 
@@ -142,32 +142,32 @@ def reply(op: Operation) -> Mapping[str, Any]:
 
 def describe_request(op: Operation, names: Names) -> str | None:
     """Return a sentence such as ``alice sends “hello” to #general``, or None for an unknown kind of operation."""
-    kind, asked = op.input[0], request(op)
-    actor = names.user(asked.get("actor"))
-    chat = names.chat(asked.get("chat"))
+    kind, fields = op.input[0], request(op)
+    actor = names.user(fields.get("actor"))
+    chat = names.chat(fields.get("chat"))
     match kind:
         case "create_user":
-            return f"create user “{short_text(asked.get('username'))}”"
+            return f"create user “{short_text(fields.get('username'))}”"
         case "create_chat":
-            return f"{actor} creates chat “{short_text(asked.get('name'))}”"
+            return f"{actor} creates chat “{short_text(fields.get('name'))}”"
         case "open_direct":
-            return f"{actor} opens a direct chat with {names.user(asked.get('user_id'))}"
+            return f"{actor} opens a direct chat with {names.user(fields.get('user_id'))}"
         case "join":
             return f"{actor} joins {chat}"
         case "leave":
             return f"{actor} leaves {chat}"
         case "send":
-            return f"{actor} sends “{short_text(asked.get('text'))}” to {chat}"
-        case "read" if "chat" in asked:
-            return f"{actor} reads {chat} after {asked.get('after')}, at most {asked.get('limit')}"
+            return f"{actor} sends “{short_text(fields.get('text'))}” to {chat}"
+        case "read" if "chat" in fields:
+            return f"{actor} reads {chat} after {fields.get('after')}, at most {fields.get('limit')}"
         case "list_members":
             return f"{actor} lists the members of {chat}"
         case "list_chats":
             return f"{actor} lists their chats"
         case "look_up_users":
-            return f"{actor} looks up {', '.join(map(names.user, _list(asked, 'user_ids')))}"
+            return f"{actor} looks up {', '.join(map(names.user, _list(fields, 'user_ids')))}"
         case "find_user":
-            return f"find user “{short_text(asked.get('username'))}”"
+            return f"find user “{short_text(fields.get('username'))}”"
         case _:
             return None
 
@@ -190,7 +190,7 @@ _REPLIES: Mapping[str, Callable[[Mapping[str, Any], Names], str]] = {
     "chat_created": lambda reply, names: f"created as chat {reply.get('chat_id')}",
     "chat_found": lambda reply, names: f"exists as chat {reply.get('chat_id')}",
     "posted": lambda reply, names: f"message {reply.get('seq')}",
-    "unchanged": lambda reply, names: f"already so (log at {reply.get('as_of')})",
+    "unchanged": lambda reply, names: f"unchanged (log at {reply.get('as_of')})",
     "messages": _messages,
     "members": lambda reply, names: f"{plural(len(_list(reply, 'user_ids')), 'member')} (log at {reply.get('as_of')})",
     "chats": lambda reply, names: f"{plural(len(_list(reply, 'items')), 'chat')} (directory at {reply.get('as_of')})",
@@ -220,7 +220,7 @@ def _transactions(core: Sequence[Operation]) -> dict[int, str]:
     """Return a note per operation that names its transaction. For a read, the note gives the positions of the
     transactions that other operations sent, or that appear more than once."""
     own = {op.index: str(request(op)["txn_id"]) for op in core if request(op).get("txn_id")}
-    asked = {(str(request(op).get("actor")), own[op.index]) for op in core if op.index in own}
+    sent = {(str(request(op).get("actor")), own[op.index]) for op in core if op.index in own}
     at: dict[int, dict[tuple[str, str], list[int]]] = {}
     for op in core:
         for item in messages_of(op):
@@ -230,14 +230,14 @@ def _transactions(core: Sequence[Operation]) -> dict[int, str]:
     for positions in at.values():
         for transaction, seqs in positions.items():
             everywhere.setdefault(transaction, set()).update(seqs)
-    told = {index: f"transaction {txn_id}" for index, txn_id in own.items()}
+    notes = {index: f"transaction {txn_id}" for index, txn_id in own.items()}
     for index, positions in at.items():
-        told[index] = "; ".join(
+        notes[index] = "; ".join(
             f"transaction {transaction[1]} at {' and '.join(map(str, seqs))}"
             for transaction, seqs in positions.items()
-            if transaction in asked or len(everywhere[transaction]) > 1
+            if transaction in sent or len(everywhere[transaction]) > 1
         )
-    return told
+    return notes
 
 
 def _message(item: Any, chat: int) -> _Message:
@@ -249,10 +249,10 @@ def _message(item: Any, chat: int) -> _Message:
     return chat, seq, message_id, kind, author, txn_id, text
 
 
-def _shown(message: _Message, names: Names) -> list[int | str]:
+def _message_row(message: _Message, names: Names) -> list[int | str]:
     chat, seq, message_id, kind, author, txn_id, text = message
-    words = shortened(text, TEXT_COLUMNS)
-    return [chat, seq, visible(message_id), visible(kind), names.user(author), visible(txn_id), visible(words)]
+    excerpt = shortened(text, TEXT_COLUMNS)
+    return [chat, seq, visible(message_id), visible(kind), names.user(author), visible(txn_id), visible(excerpt)]
 
 
 def _runs(numbers: list[int]) -> list[list[int]]:

@@ -8,24 +8,25 @@ everywhere and requires a token for every request.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any
 
 import httpx2
 import trio
 
 from harness.chat.cluster import Cluster
-from harness.chat.demo.guests import HOST_CREATION, TooManyAccounts, add_accounts, open_chat
+from harness.chat.demo.guest_accounts import TooManyAccounts, add_accounts
+from harness.chat.demo.guest_chat import HOST_CREATION, open_chat
 from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.system import prepare
-from harness.chat.workloads.accounts import Accounts, ask_for_sessions
-from harness.chat.workloads.chat import KINDS, SET_UP_TIMEOUT_S, ChatWorkload, Person
-from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, REFUSED, Service
+from harness.chat.workloads.chat import KINDS, SET_UP_TIMEOUT_S, ChatWorkload
+from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, CLIENT_ERRORS, Service
 from harness.chat.workloads.deletions import DeletionLog, Deletions
 from harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
 from harness.chat.workloads.revoked_subscribers import subscribers_of
-from harness.chat.workloads.sessions import SessionCaller, SessionLog
+from harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
 from harness.chat.workloads.subscribers import Subscribers
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import Schedule
@@ -41,7 +42,6 @@ from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow
 from impl.cli.connection_hints import view_of_nodes, ways_in
 from impl.client.accounts import user_header
-from impl.client.client import Client
 from impl.client.connections import open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.node.service import NodeStatus
@@ -106,9 +106,9 @@ class Observer(StatusObserver):
 def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[SanityRow]:
     """Return the events that every chat run must see. ``delivered`` counts messages by subscription endpoint."""
     return [
-        SanityRow("moves of read markers", 1, markers_moved),
-        SanityRow("messages that listeners were told of", MIN_DELIVERED, sum(delivered.values())),
-        *(SanityRow(f"messages that came by /v1/{endpoint}", 1, count) for endpoint, count in delivered.items()),
+        SanityRow("read marker moves", 1, markers_moved),
+        SanityRow("messages delivered to subscribers", MIN_DELIVERED, sum(delivered.values())),
+        *(SanityRow(f"messages delivered by /v1/{endpoint}", 1, count) for endpoint, count in delivered.items()),
     ]
 
 
@@ -160,13 +160,13 @@ class ChatRun(Run[Cluster]):
 
     async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
         async with self._service(cluster, params) as service:
-            workload = ChatWorkload(params, self.recorder, self._callers(service), self.machine.move_on_after)
+            workload = ChatWorkload(params, self.recorder, partial(self._caller, service), self.machine.move_on_after)
             self.enter("setting up users and chats")
             await workload.set_up()
             if self.accounts is not None:
-                await self._ask_for_sessions(workload, service, self.accounts)
+                await self._require_login(workload, service, self.accounts)
             urls = list(cluster.client_urls().values())
-            async with self._open_to_guests(workload, cluster), self._listening(workload, service, urls):
+            async with self._open_to_guests(workload, cluster), self._subscribing(workload, service, urls):
                 await self.work(workload, cluster)
                 self.enter("healed; waiting for progress")
                 self.liveness = await workload.wait_for_progress()
@@ -184,26 +184,26 @@ class ChatRun(Run[Cluster]):
         urls = cluster.client_urls()
         return Service(urls, params.clients, attempt_timeout_s, tls=cluster.tls, credentials=credentials)
 
-    async def _ask_for_sessions(self, workload: ChatWorkload, service: Service, accounts: Accounts) -> None:
+    async def _require_login(self, workload: ChatWorkload, service: Service, accounts: Accounts) -> None:
         self.enter("enabling authentication")
         caller = workload.people[0].caller
         with self.machine.move_on_after(SET_UP_TIMEOUT_S) as scope:
-            self.deletions.idle_users += await ask_for_sessions(caller, service.client(0), service.through, accounts)
+            self.deletions.idle_users += await require_login(caller, service.client(0), service.through, accounts)
         if scope.cancelled_caught:
             raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
 
     @asynccontextmanager
-    async def showing_nodes(self, cluster: Cluster) -> AsyncIterator[str]:
+    async def serving_web_ui(self, cluster: Cluster) -> AsyncIterator[str]:
         """Serve the nodes and faults to browsers and yield the URL, which is empty with TLS or without proxies."""
         if self.params.secured or not cluster.links.client:
             yield ""
             return
         assert self.observer is not None
         cluster.links.intercept_clients(self.fault_feed.answer_to)
-        entrance = RedirectServer(cluster, self.observer)
-        host, port = await entrance.open()
+        redirect = RedirectServer(cluster, self.observer)
+        host, port = await redirect.open()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(entrance.serve)
+            nursery.start_soon(redirect.serve)
             url = f"http://{host}:{port}"
             self.view.status_page = view_of_nodes(url)
             yield url
@@ -213,7 +213,7 @@ class ChatRun(Run[Cluster]):
     @asynccontextmanager
     async def _open_to_guests(self, workload: ChatWorkload, cluster: Cluster) -> AsyncIterator[None]:
         """In a demo, create the guest chat and display how to join it. The run continues if that fails."""
-        async with self.showing_nodes(cluster) as url:
+        async with self.serving_web_ui(cluster) as url:
             if url and self.params.is_demo and not self.params.bug:
                 with self.machine.move_on_after(INVITE_S), suppress(NotDone, OutcomeUnknown):
                     await workload.people[0].caller.call("create_user", HOST_CREATION, timeout_s=INVITE_S)
@@ -235,10 +235,10 @@ class ChatRun(Run[Cluster]):
         if self.cluster is not None and self.params.checked_by == "chat":
             try:
                 data_dirs = [node.data_dir for node in self.cluster.nodes.values()]
-                people = add_accounts(self.folder.history, data_dirs, self.deletions.closed_names)
-            except TooManyAccounts as crowd:
-                return Judgement("unknown", str(crowd))
-            self.recorder.tallies.setdefault("create_user", Tally()).pending += people
+                guests = add_accounts(self.folder.history, data_dirs, self.deletions.closed_names)
+            except TooManyAccounts as error:
+                return Judgement("unknown", str(error))
+            self.recorder.tallies.setdefault("create_user", Tally()).pending += guests
         return await super().check()
 
     def findings(self, judgement: Judgement) -> Findings:
@@ -250,51 +250,41 @@ class ChatRun(Run[Cluster]):
             "wrong-delivery": self.subscribers.violation,
         }
         if not self.params.kinds:
-            found.kinds, found.workload_rows = KINDS, chat_sanity_rows(self.markers.moves, self.subscribers.told)
+            found.kinds, found.workload_rows = KINDS, chat_sanity_rows(self.markers.moves, self.subscribers.received_by)
         if self.params.sessions:
             found.workload_rows += [
-                SanityRow("attempts to use a session that had ended", 1, self.sessions.probes),
-                SanityRow("sessions that ended while somebody listened in them", 1, self.subscribers.sessions_ended),
-                SanityRow("looks for something that was deleted", 1, self.deletions.looks),
+                SanityRow("attempts to use a revoked session", 1, self.sessions.probes),
+                SanityRow("sessions revoked during a subscription", 1, self.subscribers.sessions_ended),
+                SanityRow("probes for deleted data", 1, self.deletions.probes),
             ]
         if self.params.secured:
-            found.workload_rows.append(
-                SanityRow("attempts to make a request without a token", 1, self.sessions.without_token)
-            )
+            found.workload_rows.append(SanityRow("requests without a token", 1, self.sessions.without_token))
         return found
 
     @asynccontextmanager
-    async def _listening(self, workload: ChatWorkload, service: Service, urls: list[str]) -> AsyncIterator[None]:
+    async def _subscribing(self, workload: ChatWorkload, service: Service, urls: list[str]) -> AsyncIterator[None]:
         """Run subscribers during the block, then compare what they received with the chat logs."""
 
-        def client_of(person: Person) -> Client:
-            return service.client_of(person.lane, person.user_id)
-
-        listening, params = workload.people[:SUBSCRIBERS], self.params
-        of_run = subscribers_of(listening, service, urls, params.seed, in_sessions=params.sessions)
-        self.subscribers = subscribers = Subscribers(of_run, self.machine.move_on_after)
+        clients, params = workload.people[:SUBSCRIBERS], self.params
+        created = subscribers_of(clients, service, urls, params.seed, in_sessions=params.sessions)
+        self.subscribers = subscribers = Subscribers(created, self.machine.move_on_after)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(subscribers.run)
             yield
             if not self.liveness:
                 self.enter("checking delivered messages")
-                members = {int(chat): client_of(owner) for chat, owner in workload.owners.items()}
+                members = {int(chat): service.client_of(one.lane, one.user_id) for chat, one in workload.owners.items()}
                 self.liveness = await subscribers.compare(members)
             nursery.cancel_scope.cancel()
 
-    def _callers(self, service: Service) -> Callable[[int], Caller]:
-        seed = self.params.seed
-
-        def caller_of(lane: int) -> Caller:
-            plain = service.caller_of(lane)
-            caller: Caller = plain
-            if self.params.sessions:
-                caller = SessionCaller(
-                    plain, self.sessions, substream(seed, "sessions", lane), self.deletions, self.accounts
-                )
-            return MarkerCaller(caller, plain, self.markers, substream(seed, "markers", lane))
-
-        return caller_of
+    def _caller(self, service: Service, lane: int) -> Caller:
+        """Return a lane's caller, which also moves read markers and, if enabled, uses sessions."""
+        seed, plain = self.params.seed, service.caller_of(lane)
+        caller: Caller = plain
+        if self.params.sessions:
+            rng = substream(seed, "sessions", lane)
+            caller = SessionCaller(plain, self.sessions, rng, self.deletions, self.accounts)
+        return MarkerCaller(caller, plain, self.markers, substream(seed, "markers", lane))
 
     async def _close_accounts(self, service: Service, cluster: Cluster, witness: int) -> None:
         """Close some accounts, each while a follower is paused (if that leaves a quorum), and verify as user
@@ -307,7 +297,7 @@ class ChatRun(Run[Cluster]):
         followers = [node for node_id, node in cluster.nodes.items() if views[node_id].role == "follower"]
         for number in range(CLOSED_ACCOUNTS):
             paused = rng.choice(followers) if len(cluster.nodes) > 2 and followers else None
-            with suppress(*REFUSED):
+            with suppress(*CLIENT_ERRORS):
                 await deletions.close_account(f"closed-{number}", service.client(0), paused)
 
     async def _check_markers(self, service: Service, cluster: Cluster) -> str:

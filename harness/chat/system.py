@@ -15,7 +15,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any, ClassVar, cast
 
-from harness.chat.cluster import SEGMENT_BYTES, Cluster, Node, node_command, prepare_node, text
+from harness.chat.cluster import SEGMENT_BYTES, Cluster, Node, format_address, node_command, prepare_node
 from harness.systems.cluster import prepare as prepare_system
 from harness.systems.system import HOST, Capabilities, NotDone, Site, System
 from impl.chat.out_of_process.server import address_of
@@ -52,9 +52,8 @@ class NodeSettings:
     bug: str = ""  # an injected bug
     options: Mapping[str, Any] = field(default_factory=dict)  # further keys of every config file
     secured: bool = False  # TLS for peers and clients
-    out_of_process_node: int = (
-        0  # the node whose state machine runs in a child process, if its socket path is short enough
-    )
+    out_of_process_node: int = 0  # the node whose state machine runs in a child process, if its socket path fits
+    folder_per_node: bool = True  # whether the config file and data are in ``nodes/N/`` or directly in ``nodes/``
 
 
 class Chat(System):
@@ -63,14 +62,14 @@ class Chat(System):
     name = "chat"
     ports = ("http", "peer")
     models = ("register", "set")
-    options: ClassVar[Mapping[str, str]] = {"stale-reads": "reads that any node answers from its own state: stale"}
+    options: ClassVar[Mapping[str, str]] = {"stale-reads": "read from the local state of any node, which may be stale"}
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "stale-reads": "invalid"}
     capabilities = Capabilities(
         disk_faults=True,
         traces=True,
         runs={
             "run": "harness.chat.run:ChatRun",
-            "state-machine": "harness.chat.plugin_run:CustomRun",
+            "state-machine": "harness.chat.plugin_run:PluginRun",
             "day": "harness.chat.day.run:DayRun",
         },
     )
@@ -84,12 +83,20 @@ class Chat(System):
         self._chats: dict[str, int] = {}  # by key
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
-        return [node_command(site.directory.with_suffix(".toml"), self.settings.bug, SEGMENT_BYTES)]
+        config_path = self._home(site) / f"{site.node}.toml"
+        return [node_command(config_path, self.settings.bug, SEGMENT_BYTES, site.disk_control)]
+
+    def _home(self, site: Site) -> Path:
+        """Return the folder that contains the node's config file and data directory."""
+        return site.directory if self.settings.folder_per_node else site.directory.parent
 
     def supervised_node(self, site: Site) -> Node:
         """Write the node's config file, in which every other node is reached through a proxy."""
-        settings, home = self.settings, site.directory.parent
-        site.directory = site.directory.with_suffix(".data")
+        settings, home = self.settings, self._home(site)
+        home.mkdir(exist_ok=True)
+        data_dir = home / f"{site.node}.data"
+        if not settings.folder_per_node:
+            site.directory = data_dir
         scheme = "https" if settings.secured else "http"
 
         def peer_port(other: Site) -> int:
@@ -97,20 +104,21 @@ class Chat(System):
 
         config: dict[str, Any] = {
             "cluster": settings.cluster,
-            "peers": {str(j): text((HOST, peer_port(other))) for j, other in site.sites.items()},
+            "peers": {str(j): format_address((HOST, peer_port(other))) for j, other in site.sites.items()},
             "peer_urls": {str(j): _url(other.advertise, scheme) for j, other in site.sites.items()},
             **(OPTIONS if settings.bug in ("", AFTER_SNAPSHOTS) else {}),
             **settings.options,
-            **(self._certify(site.node, home / "certificates") if settings.secured else {}),
+            **(self._certify(site.node, site.directory.parent / "certificates") if settings.secured else {}),
         }
         if site.trace is not None:
             config["trace_file"] = str(site.trace)
-        socket_path = os.fsencode(address_of(site.directory / STATE_FILE))
+        socket_path = os.fsencode(address_of(data_dir / STATE_FILE))
         is_out_of_process = site.node == settings.out_of_process_node and len(socket_path) <= SOCKET_PATH_BYTES
         if is_out_of_process:
             config["chat_process"] = "child"
         http, peer = (HOST, site.bind["http"]), (HOST, site.bind["peer"])
-        node = prepare_node(home, site.node, http, peer, config, settings.bug, SEGMENT_BYTES)
+        node = prepare_node(home, site.node, http, peer, config, site.log)
+        node.segment_bytes = SEGMENT_BYTES
         node.command, node.is_out_of_process = list(self.commands(site)[0]), is_out_of_process
         return node
 
@@ -138,8 +146,8 @@ class Chat(System):
     async def _statuses(self, sites: Mapping[int, Site]) -> list[NodeStatus]:
         """Return the status of each node that responds."""
         async with open_http(STATUS_TIMEOUT_S) as http:
-            asked = [await status_of(http, _url(site.bind)) for site in sites.values()]
-        return [status for status in asked if status is not None]
+            statuses = [await status_of(http, _url(site.bind)) for site in sites.values()]
+        return [status for status in statuses if status is not None]
 
     async def set_up(self, sites: Mapping[int, Site]) -> None:
         async with Client([_url(site.bind) for site in sites.values()]) as client:
@@ -175,7 +183,7 @@ class Chat(System):
                 await connection.send(chat, str(value))
                 return None
             if self.model == "set":
-                return await self._all(connection, chat)
+                return await self._all_values(connection, chat)
             newest = await connection.read(chat, before=ID_MAX, limit=1, consistency=self._consistency)
         except errors.NotDone as error:
             raise NotDone(f"{error.reason}: {error}") from error
@@ -187,16 +195,16 @@ class Chat(System):
             self._chats[key] = (await client.create_chat(key, txn_id=f"chat-{key}")).chat_id
         return self._chats[key]
 
-    async def _all(self, client: Client, chat: int) -> list[int]:
+    async def _all_values(self, client: Client, chat: int) -> list[int]:
         """Return the values of all messages. The log is append-only, so paging is equivalent to one read at the time of
         the last page."""
-        found: list[int] = []
+        values: list[int] = []
         after = 0
         while True:
             page = await client.read(chat, after=after, limit=PAGE_MAX_ITEMS, consistency=self._consistency)
-            found += [int(message.text) for message in page.items if message.kind == MESSAGE]
+            values += [int(message.text) for message in page.items if message.kind == MESSAGE]
             if len(page.items) < PAGE_MAX_ITEMS:
-                return found
+                return values
             after = page.items[-1].seq
 
     def version(self) -> str:
@@ -222,6 +230,6 @@ async def prepare(
 
     See ``NodeSettings`` for the arguments; ``instruments`` are passed to ``harness.systems.cluster.prepare``."""
     system = Chat()
-    system.settings = NodeSettings(name, bug, options or {}, secured, out_of_process_node)
-    made = await prepare_system(system, directory, nodes, dedicated_proxies=True, **instruments)
-    return Cluster(cast("dict[int, Node]", made.nodes), made.links, system.tls)
+    system.settings = NodeSettings(name, bug, options or {}, secured, out_of_process_node, folder_per_node=False)
+    cluster = await prepare_system(system, directory, nodes, dedicated_proxies=True, **instruments)
+    return Cluster(cast("dict[int, Node]", cluster.nodes), cluster.links, system.tls)

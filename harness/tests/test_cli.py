@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from harness import cli
 from harness.chat.day.params import DayParams
 from harness.chat.day.run import DayRun
-from harness.chat.demo import restart_after_verdict
+from harness.chat.demo import guest_chat
 from harness.chat.run import ChatRun
 from harness.cli import register
 from harness.faults.schedule import Schedule, draw_schedule
@@ -110,13 +110,13 @@ def test_an_out_that_is_a_file_is_said(tmp_path: Path) -> None:
 
 
 def test_ctrl_c_after_the_verdict_is_no_failure(tmp_path, monkeypatch):
-    async def look_on(*_given):
+    async def restart_for_guests(*_given):
         async with trio.open_nursery():
             signal.raise_signal(signal.SIGINT)
             await trio.sleep_forever()
 
-    monkeypatch.setattr(restart_after_verdict, "look_on", look_on)
-    cli._look_on(tmp_path)
+    monkeypatch.setattr(guest_chat, "restart_for_guests", restart_for_guests)
+    cli._restart_for_guests(tmp_path)
 
 
 @pytest.mark.parametrize("mistake", ["--out file", "--system missing.py", "--faults kil", "--duration soon"])

@@ -37,7 +37,7 @@ from types import SimpleNamespace
 CALLS = {
     "tlc": "from harness.bench.explorer import TWO_SERVERS, run_tlc; "
     "run_tlc(Path('x.jar'), '', TWO_SERVERS, symmetry=False, workers=1)",
-    "any program of a benchmark": "from harness.bench.measurement import run; run('java', ['java'], timeout_s=100.0)",
+    "any program of a benchmark": "from harness.bench.framework import run; run('java', ['java'], timeout_s=100.0)",
     "the explorer": "from harness.bench.explorer import TWO_SERVERS, run_explorer; "
     "run_explorer(TWO_SERVERS, symmetry=False, workers=1)",
     "a scaling case": "from harness.bench.checker import scaling; scaling.measure(scaling.QUICK, rounds=1, log=print)",

@@ -17,8 +17,7 @@ import pytest
 import trio
 
 from harness.bench.failover import WRITE_PAUSE_S, LeaderWatch
-from harness.chat.cluster import Cluster
-from harness.chat.direct_cluster import prepare_direct
+from harness.chat.cluster import Cluster, prepare_direct
 from harness.run.machine_load import Machine
 from impl.client.client import Client
 from impl.client.connections import open_http

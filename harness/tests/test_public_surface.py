@@ -17,13 +17,13 @@ def test_everything_that_was_released_is_there_and_everything_that_is_there_is_l
 @pytest.mark.parametrize(
     ("now", "words"),
     [
-        ({}, "f has gone"),
-        ({"f": ["!a"]}, "f: b has gone"),
-        ({"f": ["!a", "!b"]}, "f: b has to be given now"),
-        ({"f": ["!a", "*b"]}, "f: b goes by name only now"),
-        ({"f": ["!a", "b", "!c"]}, "f: c is new, and has to be given"),
-        ({"f": ["b", "!a"]}, "f: the arguments have another order"),
-        ({"f": ["!a", "c", "b"]}, "f: the arguments have another order"),
+        ({}, "f was removed"),
+        ({"f": ["!a"]}, "f: b was removed"),
+        ({"f": ["!a", "!b"]}, "f: b is now required"),
+        ({"f": ["!a", "*b"]}, "f: b is now keyword-only"),
+        ({"f": ["!a", "b", "!c"]}, "f: c is new and required"),
+        ({"f": ["b", "!a"]}, "f: the order of the arguments changed"),
+        ({"f": ["!a", "c", "b"]}, "f: the order of the arguments changed"),
     ],
 )
 def test_what_breaks_a_program(now: dict[str, list[str]], words: str):

@@ -13,7 +13,7 @@ from harness.bench.load.results import Load
 from harness.bench.load.runner import (
     telegraft_system,
 )
-from harness.chat.direct_cluster import prepare_direct
+from harness.chat.cluster import prepare_direct
 from impl.node.tests.counting import needs_counts, system_calls
 
 CLIENTS = 64

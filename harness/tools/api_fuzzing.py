@@ -76,7 +76,7 @@ class ExistingIds(NamedTuple):
     closed: list[str]  # the ids of more, whose accounts may be closed
     chat: list[str]  # the id of a chat of the caller
     left: list[str]  # the id of another one, which the caller may leave
-    useless: list[str]  # the id of one that may be deleted
+    deletable: list[str]  # the id of one that may be deleted
     session: list[str]  # the id of a session of the caller
     message: list[str]  # the sequence number of a message of the caller
 
@@ -99,7 +99,7 @@ class ExistingIds(NamedTuple):
                 },
                 {"include-operation-id": "send", "parameters": {"path.chat": {"dictionary": "chat"}}},
                 {"include-operation-id": "close_account", "parameters": {"path.user": {"dictionary": "closed"}}},
-                {"include-operation-id": "delete_chat", "parameters": {"path.chat": {"dictionary": "useless"}}},
+                {"include-operation-id": "delete_chat", "parameters": {"path.chat": {"dictionary": "deletable"}}},
                 {"include-operation-id": "leave", "parameters": {"path.chat": {"dictionary": "left"}}},
                 {"include-operation-id": "create_user", "parameters": {"body.username": {"dictionary": "new"}}},
                 {"include-operation-id": "sync", "parameters": {"query.wait": 0}},
@@ -188,13 +188,13 @@ def create_fixtures(url: str, name: str, caller: dict[str, str]) -> ExistingIds:
     """Create other users, chats and a message for the caller, and return their ids."""
     accounts = [{"username": f"friend-{number}-of-{name}", "password": PASSWORD} for number in range(FRIENDS)]
     friends = [request_json(url, "POST", "/v1/users", caller, account)["user_id"] for account in accounts]
-    chat, left, useless = (
+    chat, left, deletable = (
         request_json(url, "POST", "/v1/chats", caller, {"name": name})["chat_id"] for name in ("tea", "milk", "sugar")
     )
     sent = request_json(url, "PUT", f"/v1/chats/{chat}/messages/first", caller, {"text": "hello"})
     session = request_json(url, "GET", "/v1/sessions", caller)["items"][0]
     return ExistingIds(
-        [name], friends[:3], friends[3:], [chat], [left], [useless], [session["session_id"]], [str(sent["seq"])]
+        [name], friends[:3], friends[3:], [chat], [left], [deletable], [session["session_id"]], [str(sent["seq"])]
     )
 
 

@@ -60,7 +60,7 @@ class User:
         self.page.fill("textarea", text)
         self.page.keyboard.press("Enter")
 
-    def sees(self, text: str) -> None:
+    def wait_for_message(self, text: str) -> None:
         self.page.wait_for_selector(f".messages > div:not(.waiting) >> text={text}")
 
     def hidden_px(self) -> Any:
@@ -81,7 +81,7 @@ def check_failed_script(browser: Any, url: str) -> None:
     page.close()
 
 
-def check_reload_for_new_node(browser: Any, urls: dict[int, str], picture: Screenshot) -> None:
+def check_reload_for_new_node(browser: Any, urls: dict[int, str], screenshot: Screenshot) -> None:
     """Check that a page whose content security policy lacks a node offers a reload, and shows the node afterwards."""
     width, height = SIZES["phone"]
     page = browser.new_page(viewport={"width": width, "height": height})
@@ -90,20 +90,20 @@ def check_reload_for_new_node(browser: Any, urls: dict[int, str], picture: Scree
     page.evaluate(ADD_POLICY, f"connect-src 'self' {urls[2]}")
     page.click("text=Nodes at work")
     page.wait_for_selector("td >> text=reload to see it")
-    page.wait_for_selector("tr:has(th:text-is('2')) >> text=/leader|follower/")  # the others are asked as before
-    picture(page, "new_node")
+    page.wait_for_selector("tr:has(th:text-is('2')) >> text=/leader|follower/")  # the others are still polled
+    screenshot(page, "new_node")
     page.click("button:has-text('Reload')")
     page.wait_for_selector("tr:has(th:text-is('3')) >> text=/leader|follower/")
     page.click("a.back")
     page.wait_for_selector("text=Create an account")
-    picture(page, "log_in")
+    screenshot(page, "log_in")
     page.close()
 
 
-def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, picture: Screenshot) -> tuple[list[str], list[str]]:
+def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, screenshot: Screenshot) -> tuple[list[str], list[str]]:
     """Run the scenario. Return the texts that were sent and the texts in the chat's log."""
     check_failed_script(browser, urls[1])
-    check_reload_for_new_node(browser, urls, picture)
+    check_reload_for_new_node(browser, urls, screenshot)
     ann = User(browser, urls[1], "ann", "desk")
     ann.page.click("[aria-label='New chat']")
     ann.page.fill("dialog input", "tea & biscuits")
@@ -116,16 +116,16 @@ def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, picture: Screen
     ann.page.wait_for_selector(".present >> text=with bob")
     ann.page.type("textarea", "a")
     bob.page.wait_for_selector(".writing >> text=ann is typing")
-    picture(bob.page, "typing")
+    screenshot(bob.page, "typing")
     texts = [TEXT, "one", "two", "three", "four"]
     ann.send(TEXT)
-    bob.sees("a <b>bold</b> one")
+    bob.wait_for_message("a <b>bold</b> one")
     kill(1)
     for text in texts[1:]:
         ann.send(text)
-    bob.sees("four")
+    bob.wait_for_message("four")
     bob.send("I read you")
-    ann.sees("I read you")
+    ann.wait_for_message("I read you")
     if ann.page.evaluate(
         "(({ scrollHeight, clientHeight }) => scrollHeight > clientHeight)(document.querySelector('textarea'))"
     ):
@@ -149,17 +149,17 @@ def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, picture: Screen
         bob.page.wait_for_timeout(50)
     bob.page.set_viewport_size({"width": 390, "height": 800})
     for person, name in ((ann, "desk"), (bob, "phone")):
-        picture(person.page, name)
+        screenshot(person.page, name)
         if person.errors:
             raise AssertionError(f"{person.name}'s page: {person.errors}")
     ann.page.click("header >> text=People")
-    picture(ann.page, "people")
+    screenshot(ann.page, "people")
     ann.page.select_option("[aria-label='Role of bob']", "moderator")
     ann.page.wait_for_selector("text=ann made bob a moderator")
     bob.page.wait_for_selector("article:has-text('three') button[title=Delete]", state="attached")
     bob.page.click("header >> text=People")
     bob.page.wait_for_selector("dialog")
-    picture(bob.page, "people_phone")
+    screenshot(bob.page, "people_phone")
     bob.page.click("dialog >> text=Close")
     ann.page.click("header >> text=People")
     ann.page.click("dialog >> text=Talk")
@@ -167,32 +167,32 @@ def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, picture: Screen
     ann.send("between us")
     bob.page.click("a.back")
     bob.page.wait_for_selector("nav >> text=ann")
-    picture(bob.page, "list")
+    screenshot(bob.page, "list")
     if bob.page.locator("nav a:has-text('tea') .unread").count():
         raise AssertionError("a fully read chat is shown as unread")
     bob.page.click("nav >> text=tea")
     ann.page.fill("[type=search]", "BOLD")
     ann.page.press("[type=search]", "Enter")
     ann.page.click(".found >> text=a <b>bold</b> one")
-    picture(ann.page, "search")
+    screenshot(ann.page, "search")
     ann.page.click("text=Nodes")
     ann.page.wait_for_selector("tr.gone")
-    ann.page.wait_for_selector(f".faults >> text={FAULT}")  # though the node that has served her page is down
-    picture(ann.page, "nodes")
+    ann.page.wait_for_selector(f".faults >> text={FAULT}")  # although the node that served her page is down
+    screenshot(ann.page, "nodes")
     ann.page.set_viewport_size({"width": 390, "height": 800})
     if ann.page.evaluate("[...document.querySelectorAll('.nodes *')].some((one) => one.scrollWidth > innerWidth)"):
         raise AssertionError("the view of the nodes is wider than a phone")
-    picture(ann.page, "nodes_phone")
+    screenshot(ann.page, "nodes_phone")
     width, height = SIZES["desk"]
     ann.page.set_viewport_size({"width": width, "height": height})
     chat = bob.page.url.partition("#")[2]
     with httpx2.Client(trust_env=False, headers={"Authorization": f"Bearer {bob.token()}"}) as client:
         items = client.get(f"{urls[2]}/v1/chats/{chat}/messages").raise_for_status().json()["items"]
-    delete_all(ann, bob, picture)
+    delete_all(ann, bob, screenshot)
     return [*texts, "I read you", "so do I"], [item["text"] for item in items if item["kind"] in ("text", "reply")]
 
 
-def delete_all(ann: User, bob: User, picture: Screenshot) -> None:
+def delete_all(ann: User, bob: User, screenshot: Screenshot) -> None:
     """Have ann delete the chat that bob is viewing, and bob close his account."""
     ann.page.click("a.back")
     ann.page.click("nav >> text=tea")
@@ -200,24 +200,24 @@ def delete_all(ann: User, bob: User, picture: Screenshot) -> None:
     ann.page.click("dialog >> text=Delete")
     ann.page.wait_for_selector("text=tea & biscuits was deleted")
     bob.page.wait_for_selector("text=tea & biscuits was deleted")
-    picture(bob.page, "deleted")
+    screenshot(bob.page, "deleted")
     bob.page.click("button.me")
     bob.page.fill("dialog [type=password]", "not the password")
     bob.page.check("dialog [type=checkbox]")
     bob.page.click("text=Close account")
     bob.page.wait_for_selector("dialog .problem:not(:empty)")
-    picture(bob.page, "account")
+    screenshot(bob.page, "account")
     bob.page.fill("dialog [type=password]", "the password of bob")
     bob.page.click("text=Close account")
     bob.page.wait_for_selector("text=Create an account")
-    ann.page.click("text=Log out")  # the node that has served her page is down
+    ann.page.click("text=Log out")  # the node that served her page is down
     ann.page.wait_for_selector("text=Create an account")
 
 
 def in_browser(urls: dict[int, str], kill: Kill, folder: Path | None) -> tuple[list[str], list[str]]:
     from playwright.sync_api import sync_playwright
 
-    def picture(page: Any, name: str) -> None:
+    def screenshot(page: Any, name: str) -> None:
         if folder is not None:
             for scheme in ("light", "dark"):
                 page.emulate_media(color_scheme=scheme)
@@ -226,7 +226,7 @@ def in_browser(urls: dict[int, str], kill: Kill, folder: Path | None) -> tuple[l
     with sync_playwright() as playwright:
         # Chromium's sandbox does not work as root, and this browser loads only our pages.
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
-        return run_scenario(browser, urls, kill, picture)
+        return run_scenario(browser, urls, kill, screenshot)
 
 
 async def main(folder: Path | None) -> int:

@@ -138,8 +138,8 @@ def signature(function: Any) -> list[str]:
 def commands() -> Iterator[tuple[str, list[str]]]:
     def walk(name: str, command: Any) -> Iterator[tuple[str, list[str]]]:
         if isinstance(command, click.Group) or hasattr(command, "commands"):
-            for word, inner in command.commands.items():
-                yield from walk(f"{name} {word}", inner)
+            for subcommand, inner in command.commands.items():
+                yield from walk(f"{name} {subcommand}", inner)
             return
         parts = []
         for one in command.params:
@@ -172,8 +172,8 @@ def api() -> Iterator[tuple[str, list[str]]]:
                 yield f"http {method.upper()} {path} takes", [re.sub(".*/", "", schema["$ref"])]
     for name, schema in document["components"]["schemas"].items():
         required = schema.get("required", [])
-        asked = name.startswith("New") or name in ("ClusterChange", "LeadershipTransfer", "MemberBody")
-        yield f"http body {name}", ["!" * (asked and field in required) + field for field in schema["properties"]]
+        is_request = name.startswith("New") or name in ("ClusterChange", "LeadershipTransfer", "MemberBody")
+        yield f"http body {name}", ["!" * (is_request and field in required) + field for field in schema["properties"]]
     kinds = [value for value in vars(problems).values() if isinstance(value, problems.Kind)]
     yield "http problems", sorted(f"{kind.type.removeprefix(wire.PROBLEM_PREFIX)}={kind.status}" for kind in kinds)
 
@@ -191,46 +191,46 @@ def files() -> Iterator[tuple[str, list[str]]]:
 def broken(released: dict[str, list[str]], now: dict[str, list[str]]) -> list[str]:
     """Return a message for each change that would break a program written against ``released``."""
     found = []
-    for thing, parts in released.items():
-        if thing not in now:
-            found.append(f"{thing} has gone")
+    for item, parts in released.items():
+        if item not in now:
+            found.append(f"{item} was removed")
             continue
-        present = {part.lstrip("!*"): part for part in now[thing]}
+        present = {part.lstrip("!*"): part for part in now[item]}
         before = {part.lstrip("!*"): part for part in parts}
         for name, part in before.items():
             if name not in present:
-                found.append(f"{thing}: {name} has gone")
+                found.append(f"{item}: {name} was removed")
             elif "!" in present[name] and "!" not in part:
-                found.append(f"{thing}: {name} has to be given now")
+                found.append(f"{item}: {name} is now required")
             elif "*" in present[name] and "*" not in part:
-                found.append(f"{thing}: {name} goes by name only now")
+                found.append(f"{item}: {name} is now keyword-only")
         for name, part in present.items():
             if "!" in part and name not in before:
-                found.append(f"{thing}: {name} is new, and has to be given")
-        if thing.startswith("python"):
-            placed = [name for name, part in before.items() if "*" not in part and name in present]
-            places = [name for name, part in present.items() if "*" not in part or name in placed]
-            if places[: len(placed)] != placed:
-                found.append(f"{thing}: the arguments have another order")
+                found.append(f"{item}: {name} is new and required")
+        if item.startswith("python"):
+            positional = [name for name, part in before.items() if "*" not in part and name in present]
+            positional_now = [name for name, part in present.items() if "*" not in part or name in positional]
+            if positional_now[: len(positional)] != positional:
+                found.append(f"{item}: the order of the arguments changed")
     return found
 
 
 def load() -> dict[str, list[str]]:
     lines = LIST.read_text(encoding="utf-8").splitlines()
-    return {thing: parts.split() for thing, _, parts in (line.partition(":") for line in lines)}
+    return {item: parts.split() for item, _, parts in (line.partition(":") for line in lines)}
 
 
 def merged(released: dict[str, list[str]], now: dict[str, list[str]]) -> dict[str, list[str]]:
     """Return ``released`` updated with all additions."""
-    return dict(sorted({**now, **{thing: now.get(thing, parts) for thing, parts in released.items()}}.items()))
+    return dict(sorted({**now, **{item: now.get(item, parts) for item, parts in released.items()}}.items()))
 
 
-def text(things: dict[str, list[str]]) -> str:
-    return "".join(f"{thing}: {' '.join(parts)}".rstrip() + "\n" for thing, parts in things.items())
+def text(items: dict[str, list[str]]) -> str:
+    return "".join(f"{item}: {' '.join(parts)}".rstrip() + "\n" for item, parts in items.items())
 
 
 if __name__ == "__main__":
     released, now = load() if LIST.exists() else {}, surface()
-    if gone := broken(released, now):
-        raise SystemExit("\n".join(gone))
+    if errors := broken(released, now):
+        raise SystemExit("\n".join(errors))
     LIST.write_text(text(merged(released, now)), encoding="utf-8")

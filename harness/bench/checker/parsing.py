@@ -10,9 +10,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from harness.bench.framework import BenchmarkError, Figure, Log, medians, timed
 from harness.bench.histories.objects import SUBJECTS
 from harness.bench.histories.simulation import Shape, history, json_lines
-from harness.bench.measurement import BenchmarkError, Figure, Log, medians, timed
 from linearizability import Operation, formats
 
 SHAPE = Shape(50_000, clients=20, unknown=0.01)

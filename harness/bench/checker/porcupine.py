@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from harness.bench.measurement import BenchmarkError, Figure, InputError, Log, interleave, run, timed
+from harness.bench.framework import BenchmarkError, Figure, InputError, Log, interleave, run, timed
 from linearizability import Operation, Verdict, check, formats
 from linearizability.models import find
 

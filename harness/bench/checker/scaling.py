@@ -14,10 +14,10 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from harness.bench.framework import BenchmarkError, Figure, Log, interleave, peak_rss_bytes, python, run, timed
 from harness.bench.histories.chat import chat_history
 from harness.bench.histories.objects import COLLECTIONS, log_history
 from harness.bench.histories.simulation import Shape, history
-from harness.bench.measurement import BenchmarkError, Figure, Log, interleave, peak_rss_bytes, python, run, timed
 from linearizability import Operation, Verdict, check
 from linearizability.limits import process_bytes
 from linearizability.models import find

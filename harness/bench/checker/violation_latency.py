@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import TextIO
 
 from harness.bench.checker.porcupine import Corpus
+from harness.bench.framework import BenchmarkError, Figure, Log, launch, medians, python, timed
 from harness.bench.histories.simulation import Shape, json_lines
 from harness.bench.histories.violations import LOG_MODELS, MODELS, QUICK_MODELS, with_violation
-from harness.bench.measurement import BenchmarkError, Figure, Log, launch, medians, python, timed
 from linearizability import Operation, Verdict, check
 from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find

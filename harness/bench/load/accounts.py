@@ -19,9 +19,9 @@ from typing import NamedTuple, TypeVar
 
 import trio
 
+from harness.bench.framework import BenchmarkError
 from harness.bench.load.generator import Address
-from harness.bench.measurement import BenchmarkError
-from harness.chat.workloads.client_calls import REFUSED, ServiceCaller
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
 from harness.recorder import Value
 from harness.run.recorded_calls import Caller
 from impl.chat.secrets import new_secret
@@ -137,7 +137,7 @@ async def _register_and_log_in(client: Client, registrar: Client, name: str) -> 
     user_id = await _register(registrar, account)
     try:
         return user_id, (await client.log_in(*account, label="load")).token
-    except REFUSED as error:
+    except CLIENT_ERRORS as error:
         raise BenchmarkError(f"cannot log in for the load: {error}") from error
 
 
@@ -145,7 +145,7 @@ async def _register(registrar: Client, new: Account) -> int:
     """Register a user and return the user id."""
     try:
         return (await registrar.create_user(new.username, password=new.password)).user_id
-    except REFUSED as error:
+    except CLIENT_ERRORS as error:
         raise BenchmarkError(f"cannot register a user for the load: {error}") from error
 
 

@@ -14,10 +14,10 @@ import httpx2
 import msgspec
 import trio
 
+from harness.bench.framework import BenchmarkError
 from harness.bench.load.generator import Address
 from harness.bench.load.http1 import tls_context
-from harness.bench.measurement import BenchmarkError
-from harness.chat.direct_cluster import prepare_direct
+from harness.chat.cluster import prepare_direct
 from harness.cluster.interface import NodeFailed
 from impl.cli.dev_cluster import node_command
 from impl.client.connections import open_http, status_of, tls_fault, tls_of_clients

@@ -21,13 +21,13 @@ from pathlib import Path
 import msgspec
 import trio
 
+from harness.bench.framework import BenchmarkError, InputError, Table, format_number, python
 from harness.bench.load.cluster import Endpoints, fetch, temporary_cluster
 from harness.bench.load.generator import Address, RawRequest, Workload
 from harness.bench.load.http1 import encode_http, message_body
 from harness.bench.load.results import Load, LoadRun, Row, summarize_loads
 from harness.bench.load.runner import Progress, System, run_loads, telegraft_system
 from harness.bench.load.workloads import PAGE, TEXT
-from harness.bench.measurement import BenchmarkError, InputError, Table, format_number, python
 from harness.cluster.interface import NodeFailed
 from harness.cluster.node import HOST, SupervisedNode
 from harness.cluster.ports import free_ports

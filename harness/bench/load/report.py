@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
+from harness.bench.framework import TEXT_COLUMNS, Table, format_number
 from harness.bench.load.results import Load, LoadRun, Report, Row
-from harness.bench.measurement import TEXT_COLUMNS, Table, format_number
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped, plural
 from linearizability.report.html_document import Column, document, note, section, stylesheet

@@ -14,9 +14,9 @@ from statistics import median
 
 import msgspec
 
+from harness.bench.framework import InputError
 from harness.bench.load.cluster import Counters
 from harness.bench.load.generator import Stats
-from harness.bench.measurement import InputError
 from harness.run.checker_process import Judgement
 
 FORMAT = 1

@@ -1,4 +1,4 @@
-"""A server of a few lines that answers as a test says: for what loads servers."""
+"""A minimal scripted HTTP server for tests of the load generator."""
 
 import contextlib
 import re
@@ -9,7 +9,7 @@ LENGTH = re.compile(rb"content-length: *([0-9]+)", re.IGNORECASE)
 
 
 def answer(status=200, body=b"{}", headers=()):
-    """A whole answer."""
+    """Return a complete HTTP response."""
     lines = [f"HTTP/1.1 {status} Words", f"Content-Length: {len(body)}", *headers, "", ""]
     return "\r\n".join(lines).encode() + body
 

@@ -1,4 +1,4 @@
-"""Benchmarks: what they measure really happens, and figures are judged as their bounds say."""
+"""The core and log benchmarks measure real work, and results are compared with their targets."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ import pytest
 
 from harness.bench import raft_core, storage
 from harness.bench.failover import election_timeout_ms
-from harness.bench.measurement import BenchmarkError, Figure, Relation, summary
+from harness.bench.framework import BenchmarkError, Figure, Relation, summary
 from harness.bench.raft_core import InMemoryCluster, seconds_per_entry
 
 
-def test_the_pump_commits_what_is_proposed() -> None:
+def test_the_in_memory_cluster_commits_what_is_proposed() -> None:
     cluster = InMemoryCluster()
     before = cluster.committed
     assert seconds_per_entry(cluster, 8, batches=5) > 0
@@ -57,18 +57,18 @@ def test_the_log_is_measured_on_what_it_really_writes(tmp_path: Path) -> None:
     ("sense", "value", "met"),
     [("at least", 5, True), ("at least", 4, False), ("at most", 5, True), ("at most", 6, False), ("below", 5, False)],
 )
-def test_figures_are_judged_as_their_bounds_say(sense: Relation, value: float, met: bool) -> None:
+def test_figures_are_compared_with_their_targets(sense: Relation, value: float, met: bool) -> None:
     figure = Figure("x", value, "", sense, 5.0)
     assert figure.met is met
     assert ("NOT MET: x" in summary([figure])) is not met
     assert Figure("x", value, "").met is None
 
 
-def test_the_bound_of_a_failover_is_that_of_the_default_configuration() -> None:
+def test_the_target_of_a_failover_is_that_of_the_default_configuration() -> None:
     assert election_timeout_ms() == 590
 
 
-def test_traced_cores_are_measured_beside_plain_ones(tmp_path: Path) -> None:
+def test_traced_cores_are_measured_against_plain_ones(tmp_path: Path) -> None:
     plain_s, traced_s, record_bytes = raft_core.tracing_cost(tmp_path, 2, runs=1)
     assert plain_s > 0 < traced_s
     assert record_bytes > 100

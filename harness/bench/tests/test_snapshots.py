@@ -24,7 +24,7 @@ def test_a_state_is_exported_under_load_and_imported(tmp_path: Path) -> None:
     copy.close()
 
 
-def test_an_export_that_is_given_up_is_no_figure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_export_that_is_abandoned_is_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     opened = ChatStateMachine.open_snapshot
 
     def given_up(machine: ChatStateMachine) -> StateSnapshot:

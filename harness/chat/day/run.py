@@ -21,11 +21,10 @@ import msgspec
 import trio
 
 from harness.chat.cluster import Cluster
-from harness.chat.day.cluster import DayCluster, prepare_day
-from harness.chat.day.filling import Filling, FillingFailed
+from harness.chat.day.bulk_writer import BulkWriteFailed, BulkWriter
+from harness.chat.day.maintenance import DayCluster, Maintenance, Operator, prepare_day
 from harness.chat.day.params import DayParams
 from harness.chat.day.script import MAX_WRITE_GAP_S, PHASES, Phase
-from harness.chat.day.upkeep import Maintenance, Operator
 from harness.chat.oracle.commands import QUERIES
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ServiceCaller
@@ -42,7 +41,7 @@ from impl.runtime.output import leaves
 from linearizability import Outcome
 from linearizability.formats import jsonl
 
-FILLING_PROCESS = 1_000_000
+BULK_PROCESS = 1_000_000
 """Multiplied by the client count, a process number that clients never reach by renumbering after unknown outcomes."""
 
 
@@ -65,7 +64,7 @@ class DayRun(ChatRun):
     """A run of the scripted day."""
 
     params: DayParams
-    filling: Filling
+    bulk_writer: BulkWriter
 
     @functools.cached_property
     def outcomes(self) -> list[PhaseOutcome]:
@@ -85,9 +84,9 @@ class DayRun(ChatRun):
     async def inject_faults(self, cluster: Cluster, observer: StatusObserver) -> None:
         assert isinstance(cluster, DayCluster)
         async with Client(cluster.client_urls()) as client, open_http(REQUEST_TIMEOUT_S) as http:
-            caller = RecordedCaller(ServiceCaller(client, {}), self.recorder, FILLING_PROCESS * self.params.clients)
-            self.filling = Filling(client, caller, self.params.seed)
-            maintenance = Maintenance(cluster, Operator(http, cluster.urls_up), self.filling, self.params)
+            caller = RecordedCaller(ServiceCaller(client, {}), self.recorder, BULK_PROCESS * self.params.clients)
+            self.bulk_writer = BulkWriter(client, caller, self.params.seed)
+            maintenance = Maintenance(cluster, Operator(http, cluster.running_urls), self.bulk_writer, self.params)
             for number, phase in enumerate(PHASES, 1):
                 self.enter(f"phase {number} of {len(PHASES)}: {phase.name}")
                 if not await self._execute(phase, maintenance):
@@ -97,10 +96,10 @@ class DayRun(ChatRun):
         self.enter("auditing the bulk messages")
         assert self.cluster is not None
         async with Client(self.cluster.client_urls()) as client:
-            self.filling.through(client)
+            self.bulk_writer.client = client
             try:
-                self.problems += await self.filling.audit()
-            except FillingFailed as failure:
+                self.problems += await self.bulk_writer.audit()
+            except BulkWriteFailed as failure:
                 self.problems.append(str(failure))
 
     def findings(self, judgement: Judgement) -> Findings:
@@ -115,17 +114,21 @@ class DayRun(ChatRun):
             outcome.longest_write_gap_s = gap_s
             if gap_s <= allowed_s:
                 continue
-            words = f"nobody could write for {gap_s:.1f} s, at most {allowed_s:g} s are allowed"
-            too_long.append(f"{outcome.name}: {words}")
+            message = f"no write succeeded for {gap_s:.1f} s, at most {allowed_s:g} s are allowed"
+            too_long.append(f"{outcome.name}: {message}")
             if outcome.passed:
-                outcome.passed, outcome.why = False, words
+                outcome.passed, outcome.why = False, message
         found.liveness = "; ".join(filter(None, [found.liveness, *too_long]))
         return found
 
     def verdict_extras(self) -> dict[str, Any]:
         filled = {"bytes": 0, "messages": 0, "audited": 0}
         if hasattr(self, "filling"):
-            filled = {"bytes": self.filling.bytes, "messages": self.filling.messages, "audited": self.filling.audited}
+            filled = {
+                "bytes": self.bulk_writer.bytes,
+                "messages": self.bulk_writer.messages,
+                "audited": self.bulk_writer.audited,
+            }
         complete = len(self.outcomes) == len(PHASES) and all(outcome.passed for outcome in self.outcomes)
         return {
             "phases": [msgspec.structs.asdict(outcome) for outcome in self.outcomes],
@@ -144,12 +147,12 @@ class DayRun(ChatRun):
             self.recorder.nemesis(phase.family, {"phase": "start", **value})
         why, facts = "", {}
         try:
-            with self.machine.move_on_after(phase.bound_s * max(1.0, self.params.duration_scale)) as scope:
+            with self.machine.move_on_after(phase.timeout_s * max(1.0, self.params.duration_scale)) as scope:
                 facts = await phase.execute(maintenance)
-                await maintenance.whole()
+                await maintenance.wait_until_healthy()
             if scope.cancelled_caught:
-                why = f"not done within {phase.bound_s:g} s; last error: {maintenance.last_error}"
-        except* (NodeFailed, FillingFailed) as failures:
+                why = f"not done within {phase.timeout_s:g} s; last error: {maintenance.operator.last_error}"
+        except* (NodeFailed, BulkWriteFailed) as failures:
             why = "; ".join(str(failure) for failure in leaves(failures))
         if phase.family:
             self.recorder.nemesis(phase.family, {"phase": "end", **value})

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypeAlias
 
-from harness.chat.day.cluster import INITIAL_MEMBERS, SPARES
-from harness.chat.day.upkeep import Maintenance
+from harness.chat.day.maintenance import INITIAL_MEMBERS, SPARES, Maintenance
 from harness.cluster.disk_control import DiskState
 
 Facts: TypeAlias = dict[str, Any]
@@ -30,15 +30,15 @@ three to five nodes and their snapshots."""
 
 @dataclass(frozen=True)
 class Phase:
-    """One step of the script, with its fault ``family`` for the report and its time limit ``bound_s`` at scale 1."""
+    """One step of the script, with its fault ``family`` for the report and its time limit ``timeout_s`` at scale 1."""
 
     name: str
     family: str
-    bound_s: float
+    timeout_s: float
     execute: Callable[[Maintenance], Awaitable[Facts]]
 
 
-async def quiet(maintenance: Maintenance) -> Facts:
+async def steady_load(maintenance: Maintenance) -> Facts:
     await maintenance.pause()
     return {}
 
@@ -54,7 +54,7 @@ async def shrink(maintenance: Maintenance) -> Facts:
     first, last = SPARES
     await maintenance.remove(first)
     await maintenance.pause()
-    await maintenance.transfer(last)  # so that the removed member is the leader
+    await maintenance.operator.transfer(last)  # so that the removed member is the leader
     await maintenance.remove(last)
     await maintenance.pause()
     return {"members": await maintenance.members()}
@@ -77,35 +77,25 @@ async def rolling_restart(maintenance: Maintenance) -> Facts:
 
 async def rolling_change(maintenance: Maintenance) -> Facts:
     for node in INITIAL_MEMBERS:
-        maintenance.set_option(node, OPTION, OPTION_VALUE)
+        maintenance.cluster.set_option(node, OPTION, OPTION_VALUE)
         await maintenance.restart(node)
     await maintenance.pause()
     return {OPTION: OPTION_VALUE}
 
 
-async def full_disk(maintenance: Maintenance) -> Facts:
-    facts: Facts = {}
-    for who, node in (("leader", await maintenance.leader()), ("follower", await maintenance.follower())):
-        with maintenance.disk(node, DiskState(full=True)):
-            await maintenance.write_until_disk_full(node)
-        await maintenance.whole()
-        facts[who] = node
-    return facts
-
-
-async def slow_disk(maintenance: Maintenance) -> Facts:
-    facts: Facts = {}
-    for who, node in (("leader", await maintenance.leader()), ("follower", await maintenance.follower())):
-        with maintenance.disk(node, DiskState(slow_ms=SLOW_MS)):
-            await maintenance.pause()
-        await maintenance.whole()
-        facts[who] = node
-    return facts
+async def disk_fault(state: DiskState, maintenance: Maintenance) -> Facts:
+    """Give the leader and then a follower a full or slow disk."""
+    nodes = {"leader": await maintenance.leader(), "follower": await maintenance.follower()}
+    for node in nodes.values():
+        with maintenance.disk(node, state):
+            await (maintenance.write_until_disk_full(node) if state.full else maintenance.pause())
+        await maintenance.wait_until_healthy()
+    return nodes
 
 
 async def fill(maintenance: Maintenance) -> Facts:
-    await maintenance.fill()
-    return {"bytes": maintenance.filling.bytes, "messages": maintenance.filling.messages}
+    await maintenance.bulk_writer.fill(maintenance.params.fill_bytes)
+    return {"bytes": maintenance.bulk_writer.bytes, "messages": maintenance.bulk_writer.messages}
 
 
 async def transfer_snapshot(maintenance: Maintenance) -> Facts:
@@ -114,15 +104,15 @@ async def transfer_snapshot(maintenance: Maintenance) -> Facts:
 
 
 PHASES: tuple[Phase, ...] = (
-    Phase("nothing in particular", "", 60, quiet),
+    Phase("steady load", "", 60, steady_load),
     Phase("grow from 3 to 5 members", "membership", 180, grow),
     Phase("shrink from 5 to 3 members", "membership", 120, shrink),
-    Phase("replace each node by a fresh one", "membership", 240, replace_each),
+    Phase("replace each node with a new one", "membership", 240, replace_each),
     Phase("restart each node in turn", "restart", 180, rolling_restart),
     Phase("change an option of each node in turn", "restart", 180, rolling_change),
-    Phase("a full disk", "disk-full", 120, full_disk),
-    Phase("a slow disk", "disk-slow", 120, slow_disk),
+    Phase("a full disk", "disk-full", 120, partial(disk_fault, DiskState(full=True))),
+    Phase("a slow disk", "disk-slow", 120, partial(disk_fault, DiskState(slow_ms=SLOW_MS))),
     Phase("fill the chats", "", 300, fill),
-    Phase("transfer the whole state to a fresh node", "membership", 300, transfer_snapshot),
-    Phase("nothing in particular again", "", 60, quiet),
+    Phase("transfer a large snapshot to a new node", "membership", 300, transfer_snapshot),
+    Phase("steady load after maintenance", "", 60, steady_load),
 )

@@ -22,7 +22,7 @@ from harness.run.node_status import StatusObserver
 REQUEST: Final = b"GET /page/faults.json HTTP/1.1\r\n"
 """The web UI's request line. It cannot occur in a request body, because JSON escapes line breaks."""
 
-ANSWER: Final = (
+RESPONSE: Final = (
     b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\nCache-Control: no-store\r\n\r\n%b"
 )
 
@@ -33,7 +33,7 @@ MAX_FAULTS: Final = 50
 PAGE: Final = b"GET / "
 """The start of a request for the web UI."""
 
-REDIRECTED: Final = (
+REDIRECT: Final = (
     b"HTTP/1.1 307 Temporary Redirect\r\nLocation: %b/\r\nContent-Length: 0\r\nCache-Control: no-store\r\n"
     b"Connection: close\r\n\r\n"
 )
@@ -49,7 +49,7 @@ class FaultFeed:
         """``clock_s`` must return Unix time."""
         self._clock_s = clock_s
         self._faults: dict[int, dict[str, Any]] = {}
-        self._beside = count(-1, -1)  # ids of unscheduled faults; scheduled ones are non-negative
+        self._unscheduled_ids = count(-1, -1)  # ids of unscheduled faults; scheduled ones are non-negative
 
     def note(self, index: int, what: str, *, started: bool) -> None:
         """Record that a scheduled fault has started or healed."""
@@ -63,7 +63,7 @@ class FaultFeed:
 
     def note_unscheduled(self, what: str, *, lasts: bool = False) -> None:
         """Record an unscheduled fault, which is instantaneous unless it ``lasts`` until the end of the run."""
-        index = next(self._beside)
+        index = next(self._unscheduled_ids)
         self.note(index, what, started=True)
         if not lasts:
             self.note(index, what, started=False)
@@ -72,8 +72,8 @@ class FaultFeed:
         """Return the HTTP response to a request for ``faults.json``, or None for any other request."""
         if not (request.startswith(REQUEST) and request.endswith(b"\r\n\r\n")):
             return None
-        told = msgspec.json.encode([{"id": index, **fault} for index, fault in self._faults.items()])
-        return ANSWER % (len(told), told)
+        body = msgspec.json.encode([{"id": index, **fault} for index, fault in self._faults.items()])
+        return RESPONSE % (len(body), body)
 
 
 class RedirectServer(Link):
@@ -93,7 +93,7 @@ class RedirectServer(Link):
                 await super().handle_connection(PrefixedStream(near, first))
                 return
             url = self._cluster.client_urls()[await self._reachable()]
-            await near.send_all(REDIRECTED % url.encode("ascii"))
+            await near.send_all(REDIRECT % url.encode("ascii"))
         await trio.aclose_forcefully(near)
 
     async def dial(self) -> trio.abc.HalfCloseableStream:
@@ -103,14 +103,14 @@ class RedirectServer(Link):
         """Wait for a responsive node that clients can reach and return it, preferring the leader."""
         while True:
             links = self._cluster.links.client
-            found = [
+            reachable = [
                 node
-                for node, seen in self._observer.views.items()
-                if seen.responsive
+                for node, view in self._observer.views.items()
+                if view.responsive
                 and self._cluster.nodes[node].state == "up"
                 and all(valve.is_open for valve in links[node].valves.values())
             ]
-            if found:
+            if reachable:
                 leader = self._observer.leader()
-                return leader if leader in found else found[0]
+                return leader if leader in reachable else reachable[0]
             await trio.sleep(WAIT_S)

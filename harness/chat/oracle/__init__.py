@@ -7,9 +7,9 @@ Theory of operation
 ``commands`` describes each command in one table row, and ``history_records`` decodes operations. A check has four
 stages:
 
-1. ``side_checks`` checks and removes the replies that report no log length. 2. ``evidence`` collects what the other
-replies claim (``claims``) about each log: each chat and the user directory. 3. ``total_order`` looks for one order of
-all operations (``global_log``) and replays it (``incremental_spec``). This
+1. ``side_checks`` checks and removes the replies that report no log length.
+2. ``evidence`` collects what the other replies claim (``claims``) about each log: each chat and the user directory.
+3. ``total_order`` looks for one order of all operations (``global_log``) and replays it (``incremental_spec``). This
    proves nearly every valid history valid in linear time.
 4. Otherwise ``projection`` splits the history into one partition per log for the exact search (``spec_steps``), and
    rules look for a small contradiction (``contradictions``, ``cross_log_checks``), which ``explanation`` classifies. In

@@ -438,15 +438,15 @@ def contradiction_of(anomaly: str, reason: str, subject: str, *calls: Call) -> C
 
 def contradiction(assertions: Sequence[Assertion]) -> Contradiction | None:
     """Return the contradiction among assertions about one log, not minimized, or None if there is none."""
-    made = frozenset[Statement]().union(*(a.statements for a in assertions)) if assertions else frozenset()
+    made = frozenset[Statement]().union(*(a.statements for a in assertions))
     for nogood in assertions[0].nogoods if assertions else ():
         if nogood.statements <= made:
             return Contradiction(tuple(assertions), nogood)
     by_call = {a.call: a for a in assertions}
-    broken = first_window_conflict([Claimed(a.call, a.claim) for a in assertions])
-    if broken is None:
+    conflict = first_window_conflict([Claimed(a.call, a.claim) for a in assertions])
+    if conflict is None:
         return None
-    return Contradiction(tuple(assertions), None, tuple(by_call[c.call] for c in broken))
+    return Contradiction(tuple(assertions), None, tuple(by_call[c.call] for c in conflict))
 
 
 def irreducible(assertions: Sequence[Assertion]) -> Contradiction | None:
@@ -466,20 +466,20 @@ def find(log: int, claimed: Sequence[Claimed], found: Sequence[Nogood], subject:
     candidates: list[Contradiction] = []
     if found:
         wanted = StatementIndex(found)
-        makers: dict[Statement, list[Assertion]] = defaultdict(list)
+        sources: dict[Statement, list[Assertion]] = defaultdict(list)
         for call, claim in claimed:
             statements = statements_of(call, log, claim, wanted)
             if statements:
                 assertion = Assertion(call, claim, statements, found, subject)
                 for statement in statements:
-                    makers[statement].append(assertion)
+                    sources[statement].append(assertion)
         for nogood in found:
-            covering = cover(nogood, makers)
+            covering = cover(nogood, sources)
             if covering:
                 candidates.append(Contradiction(covering, nogood))
-    broken = first_window_conflict(claimed)
-    if broken is not None and not _was_lost(log, broken[0], candidates):
-        pair = tuple(Assertion(c.call, c.claim, frozenset(), (), subject) for c in broken)
+    conflict = first_window_conflict(claimed)
+    if conflict is not None and not _was_lost(log, conflict[0], candidates):
+        pair = tuple(Assertion(c.call, c.claim, frozenset(), (), subject) for c in conflict)
         candidates.append(Contradiction(pair, None, pair))
     if not candidates:
         return None
@@ -500,18 +500,18 @@ def _was_lost(log: int, write: Claimed, found: Iterable[Contradiction]) -> bool:
     return not write.call.is_query and any(Shows(log, entry) in lost for entry in write.claim.entries)
 
 
-def cover(nogood: Nogood, makers: dict[Statement, list[Assertion]]) -> tuple[Assertion, ...]:
+def cover(nogood: Nogood, sources: dict[Statement, list[Assertion]]) -> tuple[Assertion, ...]:
     """Return few and early assertions that together make all statements of a nogood."""
     earliest: dict[Statement, Assertion] = {}
     for statement in nogood.statements:
-        if not makers[statement]:
+        if not sources[statement]:
             return ()
-        earliest[statement] = min(makers[statement], key=_end_ns)
+        earliest[statement] = min(sources[statement], key=_end_ns)
     detected_ns = max(_end_ns(a) for a in earliest.values())
     chosen: list[Assertion] = []
     missing = set(nogood.statements)
     while missing:  # greedy set cover among the assertions that had returned by then
-        candidates = {id(a): a for s in missing for a in makers[s] if _end_ns(a) <= detected_ns}
+        candidates = {id(a): a for s in missing for a in sources[s] if _end_ns(a) <= detected_ns}
         best = min(candidates.values(), key=lambda a: (-len(a.statements & missing), _end_ns(a), a.call.index))
         chosen.append(best)
         missing -= best.statements

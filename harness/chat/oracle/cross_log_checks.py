@@ -204,9 +204,9 @@ def _first_uses(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window]:
         unobserved = [log] if observed.is_hole(1) else []
         if log == DIRECTORY:
             unobserved = [_user_log(user) for user in observed.unplaced]
-        makers = [c for c in evidence.logs[log].fillers if c.target is not Target.CHAT]
-        if makers:
-            first = min(makers, key=lambda c: (c.operation.call, c.index))
+        sources = [c for c in evidence.logs[log].fillers if c.target is not Target.CHAT]
+        if sources:
+            first = min(sources, key=lambda c: (c.operation.call, c.index))
             for key in unobserved:
                 yield _intersection(first, [], [ranks.not_reached(key, 0)], (first,))
 
@@ -243,10 +243,10 @@ def _empty_window(window: _Window) -> Nogood:
 
 def _order_violation(windows: Sequence[_Window]) -> Nogood | None:
     claimed = [w.claimed for w in windows]
-    broken = first_window_conflict(claimed)
-    if broken is None:
+    conflict = first_window_conflict(claimed)
+    if conflict is None:
         return None
-    one, other = (next(w for w, c in zip(windows, claimed, strict=True) if c is b) for b in broken)
+    one, other = (next(w for w, c in zip(windows, claimed, strict=True) if c is b) for b in conflict)
     low, high = one.low, other.high
     assert low is not None
     assert high is not None
@@ -270,7 +270,7 @@ def _describe(bound: Bound) -> str:
 
 def _contradiction_for(nogood: Nogood, evidence: Evidence) -> Contradiction | None:
     """Return a minimal set of operations that together make all statements of a nogood."""
-    makers: dict[Statement, list[Assertion]] = defaultdict(list)
+    sources: dict[Statement, list[Assertion]] = defaultdict(list)
     wanted = [s for s in nogood.statements if isinstance(s, Shows)]
     for call in evidence.calls:
         made: set[Statement] = {s for s in (Occurred(call.index),) if s in nogood.statements}
@@ -283,5 +283,5 @@ def _contradiction_for(nogood: Nogood, evidence: Evidence) -> Contradiction | No
         if made:
             assertion = Assertion(call, Claim(), frozenset(made), (nogood,), SUBJECT)
             for statement in made:
-                makers[statement].append(assertion)
-    return irreducible(cover(nogood, makers))
+                sources[statement].append(assertion)
+    return irreducible(cover(nogood, sources))

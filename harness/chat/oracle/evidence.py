@@ -272,7 +272,7 @@ class _RawScan:
         self._evidence = evidence
         self._txn_ids: list[str] = []
         self._ids = _Ids()
-        self._room = len(evidence.operations)  # all logs together have no more entries than there are operations
+        self._capacity = len(evidence.operations)  # all logs together have no more entries than there are operations
 
     def run(self) -> _RawScan:
         """Scan all operations. This is the oracle's hottest loop, so it avoids a function call per operation."""
@@ -318,8 +318,8 @@ class _RawScan:
                     ):
                         reader, chat = ids[request["actor"]], ids[request["chat"]]
                         log = logs[chat]
-                        due = as_of - after if as_of > after else 0
-                        if len(page) == (due if due < limit else limit) and (
+                        available = as_of - after if as_of > after else 0
+                        if len(page) == (available if available < limit else limit) and (
                             log.recorded[after : after + len(page)] == page or self._add_page(log, after, page)
                         ):
                             claim = (READ, chat, as_of, reader, None)
@@ -369,10 +369,10 @@ class _RawScan:
     def _extend(self, recorded: list[Any], length: int) -> None:
         """Make room for ``length`` messages. Raise ``ValueError`` if the history is too short to contain them."""
         missing = length - len(recorded)
-        if missing > self._room:
+        if missing > self._capacity:
             raise ValueError(length)
         if missing > 0:
-            self._room -= missing
+            self._capacity -= missing
             recorded += [None] * missing
 
     def _add_message(self, recorded: list[Any], message: tuple[Any, ...], header: EntryHeader) -> bool:

@@ -94,7 +94,7 @@ class Codec:
         self._optional = type_._field_defaults.keys()
 
     def read(self, value: Any) -> Any:
-        """Decode a record. Raise one of ``DECODE_ERRORS`` if it is malformed; ``problem_in`` gives the reason."""
+        """Decode a record. Raise one of ``DECODE_ERRORS`` if it is malformed; ``describe_error`` gives the reason."""
         if self._optional and len(value) < len(self._read):  # recorded before the field was added
             return self.type(
                 **{field.name: field.read(value[field.key]) for field in self.fields if field.key in value}
@@ -105,7 +105,7 @@ class Codec:
         """Encode a value of this type, or of the implementation's type with the same fields."""
         return {field.key: field.write(getattr(value, field.name)) for field in self.fields}
 
-    def problem_in(self, value: Any, part: str) -> str | None:
+    def describe_error(self, value: Any, part: str) -> str | None:
         """Return an error message about a malformed record, which it calls ``part``; None for a valid one."""
         if not isinstance(value, Mapping):
             return f"{part} must be an object, not {literal(value)}"
@@ -120,7 +120,7 @@ class Codec:
             except DECODE_ERRORS:
                 if field.items is not None and isinstance(given, list | tuple):
                     inside = f"an item of {field.key!r} in {part}"
-                    return next(filter(None, (field.items.problem_in(item, inside) for item in given)))
+                    return next(filter(None, (field.items.describe_error(item, inside) for item in given)))
                 return f"{part}: field {field.key!r} must be {field.expected}, not {literal(given)}"
         return None
 
@@ -247,7 +247,7 @@ def _diagnose(operation: Operation) -> tuple[str, str]:
     if f not in REQUESTS:
         known = f"The chat model supports {', '.join(REQUESTS)}; use another model for other systems"
         return f"unknown chat operation {f!r}", known
-    problem = REQUESTS[f].problem_in(request, f"the request of {f}")
+    problem = REQUESTS[f].describe_error(request, f"the request of {f}")
     if problem is None:
         part = f"the reply to {f}"
         if isinstance(reply, Mapping) and "type" not in reply:
@@ -258,5 +258,5 @@ def _diagnose(operation: Operation) -> tuple[str, str]:
         elif not isinstance(kind, str) or kind not in REPLIES:
             problem = f"{part}: unknown reply type {literal(kind)}"
         else:
-            problem = REPLIES[kind].problem_in(reply, part)
+            problem = REPLIES[kind].describe_error(reply, part)
     return str(problem), ADVICE

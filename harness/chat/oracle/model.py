@@ -46,16 +46,16 @@ class ChatModel(Model[State]):
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         """Return one partition per log and one for a contradiction. Raise ``HistoryError`` if malformed."""
-        wrong, logged = run_side_checks(operations)
-        if wrong is not None:
-            return {Label(wrong.assertions[0].subject, True): assertion_operations(wrong)}
+        violation, logged = run_side_checks(operations)
+        if violation is not None:
+            return {Label(violation.assertions[0].subject, True): assertion_operations(violation)}
         return partitions(logged)
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         """Return a verdict from a side check, a total order or, in a long history, a single chat; else None."""
-        wrong, operations = run_side_checks(operations)
-        if wrong is not None:
-            return _confirmed(assertion_operations(wrong))
+        violation, operations = run_side_checks(operations)
+        if violation is not None:
+            return _confirmed(assertion_operations(violation))
         found = check_total_order(operations, tick)
         if found is None and len(operations) >= single_chat_check.LONG:
             contradiction = single_chat_check.first_contradiction(operations, tick)
@@ -135,10 +135,10 @@ def _count_violations(operations: Sequence[Operation]) -> Counter[str]:
     Violations across chats and those that only the search finds are not counted.
     """
     culprits: defaultdict[tuple[str, type], set[Hashable]] = defaultdict(set)
-    wrong, logged = all_side_contradictions(operations)
-    found = [(0, contradiction.nogood) for contradiction in wrong if contradiction.nogood is not None]
+    violations, logged = all_side_contradictions(operations)
+    found = [(0, contradiction.nogood) for contradiction in violations if contradiction.nogood is not None]
     evidence = collect_evidence(logged)
-    in_time: dict[int, str] = {}  # by operation, because a chat list can be stale in several logs
+    order_anomalies: dict[int, str] = {}  # by operation, because a chat list can be stale in several logs
     for log, observed in evidence.logs.items():
         # Compare ids only: the two copies of a duplicate also differ in their texts if one of them was deleted.
         replaced = {seq for seq, shown in observed.variants.items() if len({m.message_id for m in shown}) > 1}
@@ -150,11 +150,11 @@ def _count_violations(operations: Sequence[Operation]) -> Counter[str]:
                 found.append((log, nogood))
         certain = [one for one in observed.claimed if one.claim.least not in replaced]
         for earlier, later in window_conflicts(certain):
-            in_time.setdefault(later.call.index, explanation.order_anomaly(earlier.call, later.call))
+            order_anomalies.setdefault(later.call.index, explanation.order_anomaly(earlier.call, later.call))
     for log, nogood in found:
         kind, culprit = _culprit(log, nogood)
         culprits[nogood.anomaly, kind].add(culprit)
-    for index, anomaly in in_time.items():
+    for index, anomaly in order_anomalies.items():
         culprits[anomaly, Occurred].add(index)
     counts: Counter[str] = Counter()
     for (anomaly, _), distinct in culprits.items():

@@ -256,12 +256,11 @@ def _repeated_use(evidence: Evidence, call: Call, log: int) -> Request:
 def _possible_ids(evidence: Evidence, call: Call, log: int) -> tuple[int, ...]:
     """Return the ids that the entry of a write can have; 0 stands for an unknown id."""
     if call in evidence.bound:
-        of, position = evidence.bound[call]
-        return (evidence.logs[of].known[position].message_id, 0)
-    about = call.target
-    if about is Target.DIRECTORY:
+        key, position = evidence.bound[call]
+        return (evidence.logs[key].known[position].message_id, 0)
+    if call.target is Target.DIRECTORY:
         return (*sorted(evidence.logs[DIRECTORY].unplaced), 0)
-    return (log,) if about is Target.NEW_CHAT and log != DIRECTORY else (0,)
+    return (log,) if call.target is Target.NEW_CHAT and log != DIRECTORY else (0,)
 
 
 def _may_fill(call: Call, observed: ObservedLog) -> bool:

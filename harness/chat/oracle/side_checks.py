@@ -41,7 +41,7 @@ LEAVES = frozenset(info.name for info in COMMANDS if info.kinds == ("leave",))
 
 NO_OP = ("rejected", "unchanged")
 SUBJECT = "the directory"
-
+NOT_REQUESTED = "the lookup shows a user that was not requested"
 Caller: TypeAlias = tuple[Any, Any]
 """A chat id and a user id, undecoded."""
 
@@ -52,8 +52,8 @@ def run_side_checks(operations: Sequence[Operation]) -> tuple[Contradiction | No
     The sequence is returned unchanged if nothing is removed. Raise ``HistoryError`` for a malformed lookup or user
     creation.
     """
-    wrong, operations = all_side_contradictions(operations)
-    return next(wrong, None), operations
+    violations, operations = all_side_contradictions(operations)
+    return next(violations, None), operations
 
 
 def all_side_contradictions(
@@ -61,18 +61,18 @@ def all_side_contradictions(
 ) -> tuple[Iterator[Contradiction], Sequence[Operation]]:
     """Return all contradictions that the side checks find, and the operations for the later stages."""
     texts, operations = _without_deleted_texts(operations)
-    wrong: Iterator[Contradiction] = iter(texts)
+    violations: Iterator[Contradiction] = iter(texts)
     lookups = [op for op in operations if isinstance(op.input, tuple) and op.input[0] in LOOKUPS]
     if lookups:
         operations = [op for op in operations if op.input[0] not in LOOKUPS]
-        wrong = chain(wrong, _wrong_lookups(lookups, operations))
+        violations = chain(violations, _wrong_lookups(lookups, operations))
     rejected = opaque_rejections(operations)
     found = {op.index: op for op in operations if type(op.output) is dict and op.output.get("type") == "chat_found"}
     if not rejected and not found:
-        return wrong, operations
+        return violations, operations
     uses = Counter([op.input[1].get("txn_id") for op in operations if isinstance(op.input[1], dict)])
-    wrong = chain(wrong, _stale_rejections(operations, rejected, uses), _duplicate_direct_chats(operations))
-    return wrong, _without_hidden(operations, {**rejected, **found}, uses)
+    violations = chain(violations, _stale_rejections(operations, rejected, uses), _duplicate_direct_chats(operations))
+    return violations, _without_hidden(operations, {**rejected, **found}, uses)
 
 
 # --- lookups -----------------------------------------------------------------------------------------------------
@@ -127,17 +127,13 @@ class _Directory:
             return
         elif isinstance(command, spec.FindUser):
             if any(user.username != command.username for user in shown) or len(shown) > 1:
-                yield contradiction_of(
-                    "impossible-reply", "the lookup shows a user that was not requested", SUBJECT, call
-                )
+                yield contradiction_of("impossible-reply", NOT_REQUESTED, SUBJECT, call)
             missing = [] if shown else [self.by_name.get(command.username)]
         else:
             assert isinstance(command, spec.LookUpUsers)
             ids = [user.user_id for user in shown]
             if ids != sorted(set(ids) & set(command.user_ids)):
-                yield contradiction_of(
-                    "impossible-reply", "the lookup shows a user that was not requested", SUBJECT, call
-                )
+                yield contradiction_of("impossible-reply", NOT_REQUESTED, SUBJECT, call)
             missing = [self.by_id.get(user_id) for user_id in command.user_ids if user_id not in ids]
 
         for user in shown:
@@ -200,8 +196,12 @@ def opaque_rejections(operations: Sequence[Operation]) -> Mapping[int, Operation
     if not suspects:
         return {}
     # Chat, user and position of each leave or removal; the position is None if the reply was lost.
-    left = {(*who, _reply(op).get("seq")) for who, op in _leaves(operations)}
-    return {op.index: op for op in suspects if (n := op.output.get("as_of")) == 0 or _may_be_leave(op, n, left)}
+    left = {(*caller, _reply(op).get("seq")) for caller, op in _leaves(operations)}
+    return {
+        op.index: op
+        for op in suspects
+        if (as_of := op.output.get("as_of")) == 0 or (*_caller(op), as_of) in left or (*_caller(op), None) in left
+    }
 
 
 def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation]]:
@@ -210,12 +210,8 @@ def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation
         f, request = op.input
         if type(request) is dict:
             is_removal = request.get("kind") == "remove"
-            if (is_removal or f in LEAVES) and _reply(op).get("type") not in NO_OP:
+            if (is_removal or f in LEAVES) and _reply_type(op) not in NO_OP:
                 yield (request.get("chat"), request.get("user_id" if is_removal else "actor")), op
-
-
-def _may_be_leave(op: Operation, as_of: Any, left: set[tuple[Any, ...]]) -> bool:
-    return (*_caller(op), as_of) in left or (*_caller(op), None) in left
 
 
 def _without_hidden(
@@ -249,13 +245,13 @@ def _stale_rejections(
                 members[output.get("chat_id"), _caller(op)[1]].append(op)
         elif (
             kind not in (None, "rejected")
-            and (who := _caller(op)) in rejected
+            and (caller := _caller(op)) in rejected
             and op.input[0] not in LEAVES
             and not _is_repeated(op, uses)
         ):
-            members[who].append(op)
-    for who, op in _leaves(operations):
-        leaves[who].append(op)
+            members[caller].append(op)
+    for caller, op in _leaves(operations):
+        leaves[caller].append(op)
     decoder = Decoder()
     for op in hidden.values():
         if _is_repeated(op, uses):
@@ -374,9 +370,12 @@ class _DeletedTexts:
                     yield replace(op, input=(f, request | without))
                     continue
             items = _messages_shown(op)
-            are_gone = [self._key(request["chat"], item) in self._deletions for item in items]
-            if any(are_gone):
-                shown = [self._without_text(item) if gone else item for item, gone in zip(items, are_gone, strict=True)]
+            are_deleted = [self._key(request["chat"], item) in self._deletions for item in items]
+            if any(are_deleted):
+                shown = [
+                    self._without_text(item) if deleted else item
+                    for item, deleted in zip(items, are_deleted, strict=True)
+                ]
                 yield replace(op, output=op.output | {"items": shown})
             else:
                 yield op

@@ -83,7 +83,7 @@ async def test_a_paused_node_can_be_killed_and_one_that_is_down_cannot_be_paused
     assert node.state == "down"
 
 
-async def test_a_paused_node_goes_on_and_ends_in_order(node_that: Callable[[str], Node]) -> None:
+async def test_a_paused_node_resumes_and_stops_gracefully(node_that: Callable[[str], Node]) -> None:
     node = node_that("good")
     await node.start()
     node.pause()
@@ -104,7 +104,7 @@ async def test_a_node_that_ignores_sigterm_is_killed(
     assert "node 1 did not end within 0.2 s of SIGTERM (signal SIGKILL)" in disorder
 
 
-async def test_a_node_that_ends_with_an_error_after_sigterm_does_not_end_in_order(
+async def test_a_node_that_ends_with_an_error_after_sigterm_is_an_unclean_shutdown(
     node_that: Callable[[str], Node],
 ) -> None:
     node = node_that("untidy")
@@ -115,25 +115,25 @@ async def test_a_node_that_ends_with_an_error_after_sigterm_does_not_end_in_orde
 
 
 ENDS: dict[str, Callable[[Cluster], Awaitable[None]]] = {
-    "kill": lambda whole: whole.nodes[1].kill(),
-    "stop": lambda whole: whole.stop(),
-    "kill-and-start": lambda whole: kill_and_start(whole),
-    "kill-now": lambda whole: kill_now(whole),
+    "kill": lambda cluster_under_test: cluster_under_test.nodes[1].kill(),
+    "stop": lambda cluster_under_test: cluster_under_test.stop(),
+    "kill-and-start": lambda cluster_under_test: kill_and_start(cluster_under_test),
+    "kill-now": lambda cluster_under_test: kill_now(cluster_under_test),
 }
 
 
-async def kill_and_start(whole: Cluster) -> None:
-    await whole.nodes[1].kill()
-    await whole.start()
-    await whole.nodes[1].kill()
+async def kill_and_start(cluster_under_test: Cluster) -> None:
+    await cluster_under_test.nodes[1].kill()
+    await cluster_under_test.start()
+    await cluster_under_test.nodes[1].kill()
 
 
-async def kill_now(whole: Cluster) -> None:
-    whole.kill_now()
+async def kill_now(cluster_under_test: Cluster) -> None:
+    cluster_under_test.kill_now()
 
 
 async def crash(node: Node) -> None:
-    """The process ends by itself; the node has not been told."""
+    """Let the process exit without the supervisor noticing yet."""
     assert node.process is not None
     node.process.send_signal(signal.SIGUSR1)
     with trio.fail_after(PATIENCE_S):
@@ -146,14 +146,14 @@ async def test_a_crash_is_not_hidden_by_an_end_that_comes_right_after_it(
     end: str, node_that: Callable[[str], Node]
 ) -> None:
     node = node_that("good")
-    whole = Cluster({1: node}, Links(dedicated_routes({1: NOWHERE}, {1: NOWHERE})))
+    cluster_under_test = Cluster({1: node}, Links(dedicated_routes({1: NOWHERE}, {1: NOWHERE})))
     await node.start()
     await crash(node)
-    await ENDS[end](whole)
+    await ENDS[end](cluster_under_test)
     assert node.state == "down"
-    (disorder,) = whole.take_failures()
+    (disorder,) = cluster_under_test.take_failures()
     assert "node 1 ended by itself (exit code 1)" in disorder
-    assert whole.take_failures() == []
+    assert cluster_under_test.take_failures() == []
 
 
 async def test_a_crash_that_is_quicker_than_the_kill_is_seen(
@@ -208,13 +208,15 @@ async def test_a_node_that_ends_by_itself_is_noticed_once(node_that: Callable[[s
     assert "exit code 1" in crashes[0]
 
 
-async def test_all_failures_of_a_start_are_told(node_that: Callable[[str], Node]) -> None:
+async def test_all_failures_of_a_start_are_reported(node_that: Callable[[str], Node]) -> None:
     nodes = {1: node_that("broken"), 2: node_that("good"), 3: node_that("broken")}
-    whole = Cluster(nodes, Links(dedicated_routes(dict.fromkeys(nodes, NOWHERE), dict.fromkeys(nodes, NOWHERE))))
+    cluster_under_test = Cluster(
+        nodes, Links(dedicated_routes(dict.fromkeys(nodes, NOWHERE), dict.fromkeys(nodes, NOWHERE)))
+    )
     with pytest.raises(NodeFailed, match=r"node 1 (.|\n)*node 3 "):
-        await whole.start()
+        await cluster_under_test.start()
     assert [node.state for node in nodes.values()] == ["down", "up", "down"]
-    await whole.stop()
+    await cluster_under_test.stop()
     assert [node.state for node in nodes.values()] == ["down", "down", "down"]
 
 
@@ -243,11 +245,11 @@ def test_what_would_override_the_config_files_is_kept_from_the_nodes(monkeypatch
     assert environment["HOME"] == "/home/somebody"
 
 
-def test_a_planted_bug_changes_the_program_and_nothing_else() -> None:
-    plain, planted = node_command(Path("/x.toml"), ""), node_command(Path("/x.toml"), "early-ack")
+def test_a_injected_bug_changes_the_program_and_nothing_else() -> None:
+    plain, with_bug = node_command(Path("/x.toml"), ""), node_command(Path("/x.toml"), "early-ack")
     assert plain[3:8] == ["harness.chat.node_main", "--config", "/x.toml", "--disk", "/x.disk"]
     assert plain[8:] == ["--end-with-parent", "--parent-id", str(os.getpid())]
-    assert planted == [*plain, "--bug", "early-ack"]
+    assert with_bug == [*plain, "--bug", "early-ack"]
 
 
 @pytest.mark.parametrize(

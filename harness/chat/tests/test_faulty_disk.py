@@ -44,18 +44,18 @@ def disk(tmp_path: Path, clock: Clock) -> FaultyDisk:
     return FaultyDisk(Faults(tmp_path / "1.disk", clock_s=clock, sleep=clock.sleep))
 
 
-def look_again(clock: Clock) -> None:
+def wait_for_reload(clock: Clock) -> None:
     clock.now_s += faulty_disk.POLL_INTERVAL_S
 
 
-def test_a_full_disk_refuses_what_needs_room_and_changes_nothing(
+def test_a_full_disk_rejects_allocations_and_changes_nothing(
     tmp_path: Path, disk: FaultyDisk, control: DiskControl, clock: Clock
 ) -> None:
     path = tmp_path / "log"
     file = disk.open_file(path, create=True)
     file.write(0, b"0123456789")
     control.hold("test", DiskState(full=True))
-    look_again(clock)
+    wait_for_reload(clock)
     needing_room: list[Callable[[], object]] = [
         lambda: file.write(8, b"abc"),
         lambda: file.allocate(100),
@@ -74,7 +74,7 @@ def test_a_full_disk_refuses_what_needs_room_and_changes_nothing(
     disk.rename(path, tmp_path / "other")
     disk.remove(tmp_path / "other")
     control.release("test")
-    look_again(clock)
+    wait_for_reload(clock)
     file.write(0, b"longer than before")
     file.close()
 
@@ -114,7 +114,7 @@ def test_a_hung_disk_hangs_until_it_is_released(
     file.close()
 
 
-def test_a_hung_disk_does_not_hang_for_ever(
+def test_a_hung_disk_does_not_hang_forever(
     tmp_path: Path, disk: FaultyDisk, control: DiskControl, clock: Clock
 ) -> None:
     control.hold("test", DiskState(hung=True))
@@ -133,13 +133,13 @@ def test_what_one_fault_does_to_a_disk_stays_while_another_heals(control: DiskCo
     assert control.state == HEALTHY_DISK
 
 
-def test_the_control_file_is_looked_at_once_per_interval(
+def test_the_control_file_is_read_once_per_interval(
     tmp_path: Path, disk: FaultyDisk, control: DiskControl, clock: Clock
 ) -> None:
     file = disk.open_file(tmp_path / "log", create=True)
     control.hold("test", DiskState(full=True))
     file.write(0, b"not seen yet")
-    look_again(clock)
+    wait_for_reload(clock)
     with pytest.raises(OSError, match="No space"):
         file.write(0, b"x" * 100)
     file.close()

@@ -1,4 +1,4 @@
-"""The state machine of a node that the harness has left without room."""
+"""The state machine of a node whose disk the harness has made full."""
 
 from __future__ import annotations
 

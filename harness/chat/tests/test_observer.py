@@ -1,4 +1,4 @@
-"""What the observer makes of the nodes' answers."""
+"""The observer derives leaders and leader changes from the nodes' statuses."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import httpx2
 import pytest
 
-from harness.chat.plugin_run import MAX_DIGESTS, CustomRun, Digests
+from harness.chat.plugin_run import MAX_DIGESTS, Digests, PluginRun
 from harness.run.display import NullDisplay
 from harness.run.params import CustomParams
 from harness.run.runner import run
@@ -49,7 +49,7 @@ def test_a_node_that_was_away_is_compared_with_what_the_others_did_meanwhile():
     assert digests.first.entry == 7
 
 
-def test_what_is_remembered_of_a_node_has_a_bound():
+def test_the_digests_kept_per_node_are_limited():
     digests = Digests((1, 2))
     digests.add(1, dict.fromkeys(range(1, MAX_DIGESTS + 2), ("a", "")))
     digests.add(2, {1: ("b", "")})
@@ -70,7 +70,7 @@ async def test_a_random_number_is_found_while_clients_are_at_work(tmp_path, monk
     drawn = put.replace("return", "state['drawn'] = __import__('random').random()\n            return")
     program.write_text(KV.read_text().replace(put, drawn))
     params = CustomParams(seed=1, duration_s=8, faults=(), state_machine=str(program))
-    record = (await run(params, tmp_path, NullDisplay(), CustomRun, report=False)).record
+    record = (await run(params, tmp_path, NullDisplay(), PluginRun, report=False)).record
     assert (record["verdict"], record["class"], record["history_verdict"]) == ("invalid", "not-deterministic", "valid")
     assert record["reason"].startswith("At log entry ")
     assert 'The command: {"put":' in record["reason"]

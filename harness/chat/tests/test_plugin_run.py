@@ -1,4 +1,4 @@
-"""The clients for key-value stores find out whether a program is one, and a run of that kind is told from others."""
+"""The key-value workload detects an incorrect state machine plug-in, and its runs have their own kind."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -14,12 +15,12 @@ import httpx2
 import pytest
 import trio
 
-from harness.chat.plugin_run import KeyValueWorkload
+from harness.chat.plugin_run import KeyValueCaller
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder, Tally
 from harness.run.checker_process import Judgement, check_history
-from harness.run.params import CustomParams
-from harness.run.run_folder import create, load_params
+from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.params import CustomParams, create, load_params
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
 from harness.simulation.seed_search import seeds_from
 from impl.api.app import create_app
@@ -45,14 +46,16 @@ BUGS = {
 
 
 async def judged(program, seed, folder):
-    """What the history of some clients of this store tells."""
+    """Run some clients against this store, and check their history."""
     params = PARAMS.model_copy(update={"seed": seed})
     service = OneMachine()
     service.machine.custom = CustomProcess(program)
     client = Client(["http://node"], transport=httpx2.ASGITransport(create_app(service)))
     clients = SimpleNamespace(client=lambda lane: client, through={1: client, 2: client})
     stream = io.BytesIO()
-    workload = KeyValueWorkload(params, Recorder(stream, lanes=params.clients), clients)
+    workload = KeyedWorkload(
+        params, Recorder(stream, lanes=params.clients), partial(KeyValueCaller, clients), MIXES["kv"]
+    )
     async with client:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(workload.run)
@@ -66,7 +69,7 @@ async def judged(program, seed, folder):
 
 
 @pytest.mark.parametrize("bug", BUGS)
-async def test_the_history_of_a_store_tells_whether_it_is_one(bug, tmp_path, autojump_clock):
+async def test_the_history_shows_whether_a_store_is_correct(bug, tmp_path, autojump_clock):
     program = tmp_path / "kv.py"
     right, wrong = BUGS[bug]
     assert right in KV.read_text()

@@ -6,8 +6,11 @@ import sys
 from pathlib import Path
 
 import pytest
+import trio
+import trio.testing
 
 from harness.run.params import SYSTEM_FAULTS, RunParams
+from harness.systems.cluster import prepare
 from harness.systems.registry import load, params_for
 
 PATIENCE_S = 240.0
@@ -29,6 +32,18 @@ def test_with_a_generic_workload_disk_faults_run_on_request():
     assert params_for(RunParams(seed=1), "chat", "", [], chose_faults=False).faults == SYSTEM_FAULTS
     named = RunParams(seed=1, named_faults=("disk-full",))
     assert params_for(named, "chat", "", [], chose_faults=False).faults == (*SYSTEM_FAULTS, "disk-full")
+
+
+async def test_with_a_generic_workload_each_node_has_its_files_in_its_own_folder(tmp_path):
+    cluster = await prepare(load("chat")(), tmp_path, 1)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.links.serve)
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    node, nodes = cluster.nodes[1], tmp_path.resolve() / "nodes"
+    assert (node.config_path, node.data_dir) == (nodes / "1" / "1.toml", nodes / "1" / "1.data")
+    assert node.log_path == nodes / "1.log"
+    assert {str(node.config_path), str(nodes / "1.disk")} <= set(node.command)
 
 
 @pytest.mark.long

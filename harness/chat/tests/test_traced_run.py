@@ -1,7 +1,7 @@
-"""Real nodes write down their steps while faults happen to them: the specification explains every one of these steps.
+"""The specification accepts every step that real nodes trace under faults.
 
-A spoilt trace of the same run is not explained, nor is that of a node which forgets its votes: a bug that hardly ever
-shows in what clients are told.
+It rejects a corrupted trace of the same run, and the trace of a node that forgets its votes: a bug that clients hardly
+ever observe.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def late(recorded: Recorded, wanted: Callable[[dict[str, Any]], Any]) -> tuple[i
 
 @pytest.mark.slow
 @pytest.mark.parametrize("spoil", [dropped, swapped, committed_too_much, another_entry, unsent])
-def test_a_spoilt_trace_of_real_nodes_is_rejected(
+def test_a_corrupted_trace_of_real_nodes_is_rejected(
     trace: Recorded, spoil: Callable[[Recorded], None], tmp_path: Path
 ) -> None:
     spoilt = deepcopy(trace)

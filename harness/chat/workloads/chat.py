@@ -4,12 +4,12 @@ Each client is a user with two *home* chats that it never leaves; it joins and l
 operations from ``MIX`` sequentially, at a given rate:
 
 * Reads mostly fetch new messages, but also older ranges, to expose a stale or rewritten prefix.
-* *again* retries an earlier send, even one with unknown outcome, as a separate operation on a random node. It must get
+* *resend* retries an earlier send, even one with unknown outcome, as a separate operation on a random node. It must get
   the stored response.
 * *manage* changes another client's role or membership, with or without permission, in a chat created during the run.
   Half of the chats allow ownership transfer and the others removal, so the creator always stays a member.
-* *reuse* sends a different text under a used transaction id, and *trespass* writes as a non-member. Other operations
-  use missing chats and taken names. Rejections are checked like any other response.
+* *reuse_txn_id* sends a different text under a used transaction id, and *send_as_non_member* writes as a non-member.
+  Other operations use missing chats and taken names. Rejections are checked like any other response.
 
 Every text is unique, so a message can be traced to the operation that wrote it. After all faults heal,
 ``wait_for_progress`` and ``read_everything`` run; their operations are recorded too.
@@ -51,15 +51,15 @@ MIX: tuple[tuple[str, int], ...] = (
     ("read_new", 22),
     ("read_back", 8),
     ("read_all", 3),
-    ("again", 5),
-    ("trespass", 2),
-    ("reuse", 1),
+    ("resend", 5),
+    ("send_as_non_member", 2),
+    ("reuse_txn_id", 1),
     ("manage", 3),
     ("open_direct", 1),
     ("list_members", 4),
     ("list_chats", 4),
     ("look_up", 3),
-    ("remark", 3),
+    ("send_about", 3),
     ("join", 4),
     ("leave", 3),
     ("create_user", 1),
@@ -74,7 +74,7 @@ MAX_EXTRA_CHATS = 8
 """Chats created during the run: few, because a violation needs several operations on the same chat."""
 
 RECENT_SENDS = 16
-"""The number of latest sends from which *again* and *reuse* choose."""
+"""The number of latest sends from which *resend* and *reuse_txn_id* choose."""
 
 READ_LIMIT = 20
 FROM_START_LIMIT = 50
@@ -101,7 +101,7 @@ LOOKED_UP = 5
 
 
 @dataclass
-class Person:
+class ClientState:
     """The state of one client: its user, expected memberships, read positions and recent sends."""
 
     lane: int
@@ -118,6 +118,10 @@ class Person:
     def next_txn(self) -> str:
         self.written += 1
         return f"t{self.lane}-{self.written}"
+
+    def add_home(self, chat: str) -> None:
+        self.homes += (chat,)
+        self.member_of.add(chat)
 
     def request(self, f: str, **fields: Any) -> Value:
         """Return a request with these fields, filling in ``actor`` and a new ``txn_id`` where ``f`` takes them."""
@@ -144,20 +148,15 @@ class ChatWorkload:
         self._params = params
         self._timeout_s = params.operation_timeout_s
         self.people = [
-            Person(lane, substream(params.seed, "workload", lane), RecordedCaller(caller_of(lane), recorder, lane))
+            ClientState(lane, substream(params.seed, "workload", lane), RecordedCaller(caller_of(lane), recorder, lane))
             for lane in range(params.clients)
         ]
         self.chats: list[str] = []
-        self._owner: dict[str, Person] = {}  # each chat's creator, who stays a member
+        self.owners: dict[str, ClientState] = {}  # each chat's creator, who stays a member
         self._extra_chats = 0
         self._usernames: list[str] = []  # requested so far, oldest first
         self._user_ids: list[str] = []
         self._stopping = False
-
-    @property
-    def owners(self) -> dict[str, Person]:
-        """For each chat, a client that never leaves it."""
-        return dict(self._owner)
 
     # --- Setup ---
 
@@ -168,62 +167,58 @@ class ChatWorkload:
                 for person in self.people:
                     await self._register(person)
             else:
-                await self._all(self._register)
+                await self._for_each_client(self._register)
             for number in range(self._params.chats):
-                await self._found(self.people[number % len(self.people)], f"chat-{number}")
-            await self._all(self._join_homes)
+                owner = self.people[number % len(self.people)]
+                self._add_chat(owner, await self._retry(owner, "create_chat", "chat_created", name=f"chat-{number}"))
+            await self._for_each_client(self._join_homes)
         if scope.cancelled_caught:
             raise SetUpFailed(f"users and chats could not be created within {SET_UP_TIMEOUT_S:g} s")
 
-    async def _all(self, part: Callable[[Person], Awaitable[object]]) -> None:
+    async def _for_each_client(self, part: Callable[[ClientState], Awaitable[object]]) -> None:
         async with trio.open_nursery() as nursery:
             for person in self.people:
                 nursery.start_soon(part, person)
 
-    async def _register(self, person: Person) -> None:
+    async def _register(self, person: ClientState) -> None:
         completion = await self._retry(person, "create_user", "user_created", username=f"user-{person.lane}")
         person.user_id = str(completion.reply["user_id"])
         self._usernames.append(f"user-{person.lane}")
         self._user_ids.append(person.user_id)
 
-    async def _found(self, person: Person, name: str) -> None:
-        self._created(person, await self._retry(person, "create_chat", "chat_created", name=name))
-
-    def _created(self, person: Person, completion: Completion) -> None:
+    def _add_chat(self, person: ClientState, completion: Completion) -> None:
         chat = str(completion.reply["chat_id"])
         self.chats.append(chat)
-        self._owner[chat] = person
-        person.homes += (chat,)
-        person.member_of.add(chat)
+        self.owners[chat] = person
+        person.add_home(chat)
 
-    async def _join_homes(self, person: Person) -> None:
-        wanted = {self.chats[(person.lane + step) % len(self.chats)] for step in range(HOME_CHATS)}
-        for chat in sorted(wanted - set(person.homes)):
+    async def _join_homes(self, person: ClientState) -> None:
+        expected = {self.chats[(person.lane + step) % len(self.chats)] for step in range(HOME_CHATS)}
+        for chat in sorted(expected - set(person.homes)):
             await self._retry(person, "join", "posted", chat=chat)
-            person.homes += (chat,)
-            person.member_of.add(chat)
+            person.add_home(chat)
 
-    async def _retry(self, person: Person, f: str, wanted: str, **fields: Any) -> Completion:
-        """Retry an operation under the same transaction id until it gets the ``wanted`` response type."""
+    async def _retry(self, person: ClientState, f: str, expected: str, **fields: Any) -> Completion:
+        """Retry an operation under the same transaction id until it gets the ``expected`` response type."""
         request = person.request(f, **fields)
         while True:
             completion = await self._call(person, f, **request)
-            if completion.reply_type == wanted:
+            if completion.reply_type == expected:
                 return completion
             if completion.outcome == "ok":
-                raise SetUpFailed(f"{f} {request} was answered {completion.reply} instead of {wanted}")
+                raise SetUpFailed(f"{f} {request} returned {completion.reply}; expected {expected}")
             await trio.sleep(RETRY_PAUSE_S)
 
     # --- Load ---
 
     async def run(self) -> None:
         """Run all clients until ``stop`` is called and their current operations finish."""
-        await self._all(self._live)
+        await self._for_each_client(self._run_client)
 
     def stop(self) -> None:
         self._stopping = True
 
-    async def _live(self, person: Person) -> None:
+    async def _run_client(self, person: ClientState) -> None:
         mean_s = 1 / self._params.rate_per_client
         names, weights = zip(*MIX, strict=True)
         name = names[-1 - person.lane % len(names)]  # try the rarest kinds once before any fault
@@ -236,14 +231,14 @@ class ChatWorkload:
             await getattr(self, f"_{name}")(person)
             name = person.rng.choices(names, weights)[0]
 
-    async def _send(self, person: Person) -> None:
+    async def _send(self, person: ClientState) -> None:
         await self._post(person, person.rng.choice(sorted(person.member_of)))
 
-    async def _trespass(self, person: Person) -> None:
-        strange = [chat for chat in self.chats if chat not in person.member_of]
-        await self._post(person, person.rng.choice([*strange, NO_SUCH_CHAT]))
+    async def _send_as_non_member(self, person: ClientState) -> None:
+        foreign = [chat for chat in self.chats if chat not in person.member_of]
+        await self._post(person, person.rng.choice([*foreign, NO_SUCH_CHAT]))
 
-    async def _post(self, person: Person, chat: str) -> None:
+    async def _post(self, person: ClientState, chat: str) -> None:
         txn_id = person.next_txn()
         request = person.request("send", chat=chat, txn_id=txn_id, text=f"message {txn_id}")
         completion = await self._call(person, "send", **request)
@@ -251,7 +246,7 @@ class ChatWorkload:
         if completion.reply_type == "posted":
             person.posted = chat, int(completion.reply["seq"])
 
-    async def _remark(self, person: Person) -> None:
+    async def _send_about(self, person: ClientState) -> None:
         """Send a message that refers to the client's last message, or to a random one."""
         is_first = person.posted is None
         if is_first:
@@ -264,13 +259,13 @@ class ChatWorkload:
         remark = "" if kind == "delete" else f"remark {txn_id}"
         await self._call(person, "send_about", chat=chat, txn_id=txn_id, kind=kind, seq=seq, remark=remark)
 
-    async def _manage(self, person: Person) -> None:
+    async def _manage(self, person: ClientState) -> None:
         """Manage another member or describe a chat, preferring chats where the client is a member or the creator."""
         extra = self.chats[self._params.chats :] or self.chats
         others = [other for other in self.people if other is not person]
         joined = [chat for chat in extra if chat in person.member_of]
         own = [
-            chat for chat in joined if self._owner[chat] is person and any(chat in each.member_of for each in others)
+            chat for chat in joined if self.owners[chat] is person and any(chat in each.member_of for each in others)
         ]
         chat = person.rng.choice((person.rng.random() < 0.5 and own) or joined or extra)
         if person.rng.random() < 0.2:
@@ -282,50 +277,50 @@ class ChatWorkload:
         kind = person.rng.choice(kinds + kinds.count("remove") * ["remove"] * 2)
         await self._call(person, "manage", chat=chat, kind=kind, user_id=other.user_id)
 
-    async def _describe(self, person: Person, chat: str) -> None:
+    async def _describe(self, person: ClientState, chat: str) -> None:
         txn_id = person.next_txn()
         kind = person.rng.choice(DESCRIBE)
         await self._call(person, "describe", chat=chat, txn_id=txn_id, kind=kind, text=f"{kind} {txn_id}")
 
-    async def _again(self, person: Person) -> None:
+    async def _resend(self, person: ClientState) -> None:
         if not person.recent:
             return
         request, _ = person.rng.choice(person.recent)
         await self._call(person, "send", node=person.rng.randint(1, self._params.nodes), **request)
 
-    async def _reuse(self, person: Person) -> None:
-        settled = [request for request, was_ok in person.recent if was_ok]
-        if not settled:
+    async def _reuse_txn_id(self, person: ClientState) -> None:
+        acknowledged = [request for request, was_ok in person.recent if was_ok]
+        if not acknowledged:
             return
         person.written += 1
-        request = person.rng.choice(settled)
+        request = person.rng.choice(acknowledged)
         await self._call(person, "send", **{**request, "text": f"other text {person.lane}-{person.written}"})
 
-    async def _read_new(self, person: Person) -> None:
+    async def _read_new(self, person: ClientState) -> None:
         chat = person.rng.choice(sorted(person.member_of))
         await self._read(person, chat, person.seen.get(chat, 0), READ_LIMIT)
 
-    async def _read_back(self, person: Person) -> None:
+    async def _read_back(self, person: ClientState) -> None:
         chat = person.rng.choice(self.chats)
         after = max(0, person.seen.get(chat, 0) - person.rng.randint(0, 2 * READ_LIMIT))
         await self._read(person, chat, after, person.rng.randint(1, READ_LIMIT))
 
-    async def _read_all(self, person: Person) -> None:
+    async def _read_all(self, person: ClientState) -> None:
         await self._read(person, person.rng.choice(sorted(person.member_of)), 0, FROM_START_LIMIT)
 
-    async def _read(self, person: Person, chat: str, after: int, limit: int) -> None:
+    async def _read(self, person: ClientState, chat: str, after: int, limit: int) -> None:
         completion = await self._call(person, "read", chat=chat, after=after, limit=limit)
         if completion.reply_type == "messages" and completion.reply["items"]:
             last = int(completion.reply["items"][-1]["seq"])
             person.seen[chat] = max(last, person.seen.get(chat, 0))
 
-    async def _list_members(self, person: Person) -> None:
+    async def _list_members(self, person: ClientState) -> None:
         await self._call(person, "list_members", chat=person.rng.choice(self.chats))
 
-    async def _list_chats(self, person: Person) -> None:
+    async def _list_chats(self, person: ClientState) -> None:
         await self._call(person, "list_chats")
 
-    async def _look_up(self, person: Person) -> None:
+    async def _look_up(self, person: ClientState) -> None:
         """Look up a recent user by name, or several users by id, including an unknown id."""
         if person.rng.random() < 0.5:
             await self._call(person, "find_user", username=person.rng.choice(self._usernames[-RECENT_USERS:]))
@@ -333,13 +328,13 @@ class ChatWorkload:
             ids = person.rng.sample(self._user_ids, min(LOOKED_UP, len(self._user_ids)))
             await self._call(person, "look_up_users", user_ids=[*ids, NO_SUCH_USER])
 
-    async def _join(self, person: Person) -> None:
-        strange = [chat for chat in self.chats if chat not in person.member_of]
-        chat = person.rng.choice(strange or self.chats)
+    async def _join(self, person: ClientState) -> None:
+        foreign = [chat for chat in self.chats if chat not in person.member_of]
+        chat = person.rng.choice(foreign or self.chats)
         if (await self._call(person, "join", chat=chat)).reply_type in {"posted", "unchanged"}:
             person.member_of.add(chat)
 
-    async def _leave(self, person: Person) -> None:
+    async def _leave(self, person: ClientState) -> None:
         leavable = sorted(person.member_of - set(person.homes)) or [
             chat for chat in self.chats if chat not in person.homes
         ]
@@ -350,7 +345,7 @@ class ChatWorkload:
         person.member_of.discard(chat)
         await self._call(person, "leave", chat=chat)
 
-    async def _create_user(self, person: Person) -> None:
+    async def _create_user(self, person: ClientState) -> None:
         is_first = len(self._usernames) == len(self.people)
         if self._params.secured and not is_first and person.rng.randrange(REGISTERED_ONE_IN):
             await self._look_up(person)
@@ -363,7 +358,7 @@ class ChatWorkload:
         if completion.reply_type == "user_created":
             self._user_ids.append(str(completion.reply["user_id"]))
 
-    async def _create_chat(self, person: Person) -> None:
+    async def _create_chat(self, person: ClientState) -> None:
         if self._extra_chats >= MAX_EXTRA_CHATS:
             await self._list_chats(person)
             return
@@ -371,12 +366,12 @@ class ChatWorkload:
         txn_id = person.next_txn()
         completion = await self._call(person, "create_chat", txn_id=txn_id, name=f"extra-{txn_id}")
         if completion.reply_type == "chat_created":
-            self._created(person, completion)
+            self._add_chat(person, completion)
             if self._extra_chats % 2:
-                await self._close(person, str(completion.reply["chat_id"]))
+                await self._make_private(person, str(completion.reply["chat_id"]))
                 await self._open_direct(person)
 
-    async def _open_direct(self, person: Person) -> None:
+    async def _open_direct(self, person: ClientState) -> None:
         """Write to another client in a direct chat; the two clients of a pair write to each other."""
         other = self.people[(person.lane ^ 1) % len(self.people)]
         completion = await self._call(person, "open_direct", user_id=other.user_id)
@@ -385,13 +380,12 @@ class ChatWorkload:
         chat = str(completion.reply["chat_id"])
         if chat not in self.chats:
             self.chats.append(chat)
-            self._owner[chat] = person
+            self.owners[chat] = person
         if chat not in person.homes:
-            person.homes += (chat,)
-            person.member_of.add(chat)
+            person.add_home(chat)
         await self._post(person, chat)
 
-    async def _close(self, person: Person, chat: str) -> None:
+    async def _make_private(self, person: ClientState, chat: str) -> None:
         """Make a chat private, invite two others, and withdraw the last invitation. Other clients will try to join."""
         await self._call(person, "make_private", chat=chat)
         others = [user_id for user_id in self._user_ids if user_id != person.user_id] or [NO_SUCH_USER]
@@ -401,7 +395,7 @@ class ChatWorkload:
         await self._call(person, "manage", chat=chat, kind="uninvite", user_id=invited)
         await self._describe(person, chat)
 
-    async def _call(self, person: Person, f: str, node: int | None = None, **fields: Any) -> Completion:
+    async def _call(self, person: ClientState, f: str, node: int | None = None, **fields: Any) -> Completion:
         completion = await person.caller.call(f, person.request(f, **fields), node=node, timeout_s=self._timeout_s)
         if completion.reply.get("reason") == "not-a-member":  # removed by another client
             person.member_of.discard(fields["chat"])
@@ -424,13 +418,13 @@ class ChatWorkload:
     def _nodes(self) -> range:
         return range(1, self._params.nodes + 1)
 
-    async def _probe_write(self, person: Person, node: int) -> bool:
+    async def _probe_write(self, person: ClientState, node: int) -> bool:
         txn_id = person.next_txn()
         text = f"message {txn_id}"
         completion = await self._call(person, "send", node, chat=person.homes[0], txn_id=txn_id, text=text)
         return completion.reply_type == "posted"
 
-    async def _probe_read(self, person: Person, node: int) -> bool:
+    async def _probe_read(self, person: ClientState, node: int) -> bool:
         completion = await self._call(person, "read", node, chat=person.homes[0], after=0, limit=1)
         return completion.reply_type == "messages"
 
@@ -438,9 +432,9 @@ class ChatWorkload:
         """Read every chat's messages, members and member names. Return an error message, or an empty string."""
         failed: list[str] = []
 
-        async def read_own(person: Person) -> None:
+        async def read_own(person: ClientState) -> None:
             for chat in self.chats:
-                if self._owner[chat] is person:
+                if self.owners[chat] is person:
                     failed.extend(filter(None, [await self._read_chat(person, chat)]))
             completion = await self._final_call(person, "find_user", username=f"user-{person.lane}")
             if completion.reply_type != "users":
@@ -449,12 +443,12 @@ class ChatWorkload:
                 await self._call(person, "create_user", username=f"user-{person.lane}")
 
         with self._move_on_after(FINAL_READ_TIMEOUT_S) as scope:
-            await self._all(read_own)
+            await self._for_each_client(read_own)
         if scope.cancelled_caught:
             failed.append(f"the final reads did not end within {FINAL_READ_TIMEOUT_S:g} s")
         return "; ".join(failed)
 
-    async def _read_chat(self, person: Person, chat: str) -> str:
+    async def _read_chat(self, person: ClientState, chat: str) -> str:
         after = 0
         for _ in range(FINAL_READ_PAGES):
             completion = await self._final_call(person, "read", chat=chat, after=after, limit=FINAL_READ_LIMIT)
@@ -472,7 +466,7 @@ class ChatWorkload:
             return f"the final look-up of the members of chat {chat} failed: {completion.value}"
         return ""
 
-    async def _final_call(self, person: Person, f: str, **fields: Any) -> Completion:
+    async def _final_call(self, person: ClientState, f: str, **fields: Any) -> Completion:
         """Run a final operation with up to two retries: the cluster has healed, but the machine may be busy."""
         for _ in range(2):
             completion = await self._call(person, f, **fields)

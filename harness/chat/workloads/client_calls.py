@@ -13,7 +13,6 @@ import random
 import ssl
 from collections.abc import Awaitable, Callable
 from functools import partial
-from types import TracebackType
 from typing import Any, Self
 
 import trio
@@ -38,7 +37,9 @@ def command_of(f: str, request: Value) -> ChatCommand:
 ATTEMPT_TIMEOUT_S = 1.0
 """Per-request timeout, so that an operation of 2.5 s tries at least two nodes."""
 
-REFUSED = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
+PASSWORD = "a password for a run"
+
+CLIENT_ERRORS = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
 """All exceptions that the client raises for an unsuccessful request."""
 
 
@@ -68,17 +69,15 @@ class Service:
                 tls=tls,
             )
 
-        self._through = {node: client({node: url}) for node, url in urls.items()}
+        self.through = {node: client({node: url}) for node, url in urls.items()}  # pinned to one node
         self._of_lane = [client(rotated(urls, lane), follow_leader=lane % 2 == 0) for lane in range(lanes)]
 
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *exception: object) -> None:
         with trio.CancelScope(shield=True):
-            for client in (*self._of_lane, *self._through.values()):
+            for client in (*self._of_lane, *self.through.values()):
                 await client.aclose()
 
     def client(self, lane: int) -> Client:
@@ -90,12 +89,7 @@ class Service:
         return self._of_lane[lane].as_user(int(user_id))
 
     def caller_of(self, lane: int) -> ServiceCaller:
-        return ServiceCaller(self._of_lane[lane], self._through)
-
-    @property
-    def through(self) -> dict[int, Client]:
-        """A client pinned to each node."""
-        return self._through
+        return ServiceCaller(self._of_lane[lane], self.through)
 
 
 class ServiceCaller:
@@ -105,12 +99,12 @@ class ServiceCaller:
         self._client = client
         self._through = through
 
-    def through_any(self, rng: random.Random, token: str = "") -> tuple[int, Client]:
+    def random_node(self, rng: random.Random, token: str = "") -> tuple[int, Client]:
         """Return a random node and a client pinned to it that uses ``token``."""
         node = rng.choice(sorted(self._through))
         return node, self._through[node].in_session(token)
 
-    def through_one(self, node: int) -> tuple[int, Client]:
+    def pinned_to(self, node: int) -> tuple[int, Client]:
         """Return ``node`` and a client pinned to it."""
         return node, self._through[node]
 
@@ -133,7 +127,7 @@ class ServiceCaller:
             except RequestRejected as refused:
                 return Answer(refused.reply, refused.attempts, refused.node)
             except trio.TooSlowError:
-                raise OutcomeUnknown(f"no answer within {timeout_s:g} s", attempts=1, node=0) from None
+                raise OutcomeUnknown(f"no response within {timeout_s:g} s", attempts=1, node=0) from None
             return Answer(user, 1, 0)
 
         return await _completion(request, registered)

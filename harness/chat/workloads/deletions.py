@@ -14,12 +14,12 @@ import random
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 import trio
 
-from harness.chat.workloads.accounts import PASSWORD
-from harness.chat.workloads.client_calls import REFUSED, ServiceCaller
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller
+from harness.cluster.node import SupervisedNode
 from impl.chat.commands import CatchUp, Missed
 from impl.chat.secrets import digest_of
 from impl.client.client import Client
@@ -29,16 +29,6 @@ PROBES = 4
 
 PROBE_S = 0.5
 """Probe timeout, so that a node that is down does not stall the client."""
-
-
-class Pausable(Protocol):
-    """A node that can be paused."""
-
-    node_id: int
-
-    def pause(self) -> None: ...
-
-    def resume(self) -> None: ...
 
 
 class Acknowledged(NamedTuple):
@@ -57,7 +47,7 @@ class DeletionLog:
     """The ids of otherwise unused users, who own the chats to be deleted."""
     closed_names: set[str] = field(default_factory=set)
     """The names of the accounts to be closed, and their digests, which the nodes retain."""
-    looks: int = 0
+    probes: int = 0
     violation: str = ""
     """Describes the first probe that found deleted data; empty if none did."""
 
@@ -73,7 +63,7 @@ class Deletions:
         self._token = token
 
     async def delete_chat(self, owner: int) -> None:
-        """Create a chat, delete it, and probe for it. Raises one of ``REFUSED``."""
+        """Create a chat, delete it, and probe for it. Raises one of ``CLIENT_ERRORS``."""
         _, client = self._any(owner)
         chat = (await client.create_chat("a chat to be deleted")).chat_id
         await client.send(chat, "a text to be deleted")
@@ -81,7 +71,7 @@ class Deletions:
         await client.read(chat)  # so that a node has it in its cache
         node, client = self._any(owner)
         await client.delete_chat(chat)
-        gone = Acknowledged(f"chat {chat}", trio.current_time(), node)
+        deletion = Acknowledged(f"chat {chat}", trio.current_time(), node)
 
         async def is_read(client: Client) -> bool:
             return bool((await client.as_user(owner).read(chat)).items)
@@ -89,15 +79,15 @@ class Deletions:
         async def is_listed(client: Client) -> bool:
             return any(one.chat_id == chat for one in (await client.as_user(owner).chats()).items)
 
-        async def is_told(client: Client) -> bool:
+        async def is_delivered(client: Client) -> bool:
             missed = await client.execute(CatchUp(owner, 0, 0))
             return isinstance(missed, Missed) and any(event.chat_id == chat for event in missed.events)
 
-        await self._probe(gone, (is_read, is_listed, is_told))
+        await self._probe(deletion, (is_read, is_listed, is_delivered))
 
-    async def close_account(self, username: str, anywhere: Client, paused: Pausable | None = None) -> None:
+    async def close_account(self, username: str, anywhere: Client, paused: SupervisedNode | None = None) -> None:
         """Register a user through the unpinned client ``anywhere``, close the account, and probe for it. Raises one of
-        ``REFUSED``."""
+        ``CLIENT_ERRORS``."""
         self._log.closed_names |= {username, digest_of(username)}
         user = (await anywhere.create_user(username, password=PASSWORD)).user_id
         session = await anywhere.log_in(username, PASSWORD)
@@ -106,7 +96,7 @@ class Deletions:
             if paused is not None:
                 paused.pause()
             await session.close_account(PASSWORD)
-            gone = Acknowledged(f"user {user}", trio.current_time(), 0)
+            deletion = Acknowledged(f"user {user}", trio.current_time(), 0)
         finally:
             if paused is not None:
                 paused.resume()
@@ -121,24 +111,24 @@ class Deletions:
             return bool((await client.as_user(user).read(chat)).items)
 
         first = () if paused is None else (paused.node_id,)
-        await self._probe(gone, (is_found, is_served, is_header_trusted), first)
+        await self._probe(deletion, (is_found, is_served, is_header_trusted), first)
 
     def _any(self, user_id: int) -> tuple[int, Client]:
-        node, client = self._caller.through_any(self._rng)
+        node, client = self._caller.random_node(self._rng)
         return node, client.as_user(user_id)
 
     async def _probe(
-        self, gone: Acknowledged, ways: Sequence[Callable[[Client], Awaitable[bool]]], first: Sequence[int] = ()
+        self, deletion: Acknowledged, probes: Sequence[Callable[[Client], Awaitable[bool]]], first: Sequence[int] = ()
     ) -> None:
-        """Run the probes in ``ways`` in rotation, on the nodes in ``first`` and then on random nodes."""
+        """Run the probes in ``probes`` in rotation, on the nodes in ``first`` and then on random nodes."""
         for turn in range(PROBES):
-            node, client = self._caller.through_any(self._rng)
-            if turn < len(first) * len(ways):
-                node, client = self._caller.through_one(first[turn // len(ways)])
+            node, client = self._caller.random_node(self._rng)
+            if turn < len(first) * len(probes):
+                node, client = self._caller.pinned_to(first[turn // len(probes)])
             began_s = trio.current_time()
-            self._log.looks += 1
-            with suppress(*REFUSED), trio.move_on_after(PROBE_S):
-                if await ways[turn % len(ways)](client) and not self._log.violation:
-                    after = f"{(began_s - gone.at_s) * 1000:.0f} ms after its deletion was acknowledged"
-                    by = f" by node {gone.node}" if gone.node else ""
-                    self._log.violation = f"node {node} showed {gone.what} {after}{by}"
+            self._log.probes += 1
+            with suppress(*CLIENT_ERRORS), trio.move_on_after(PROBE_S):
+                if await probes[turn % len(probes)](client) and not self._log.violation:
+                    after = f"{(began_s - deletion.at_s) * 1000:.0f} ms after its deletion was acknowledged"
+                    by = f" by node {deletion.node}" if deletion.node else ""
+                    self._log.violation = f"node {node} showed {deletion.what} {after}{by}"

@@ -8,11 +8,12 @@ affected.
 from __future__ import annotations
 
 import random
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import trio
 
-from harness.chat.workloads.client_calls import REFUSED, ServiceCaller
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
 from harness.recorder import Value
 from harness.run.recorded_calls import Caller, Completion
 from impl.client.client import Client
@@ -52,7 +53,7 @@ class MarkerLog:
         self.moves += 1
         self.note(user_id, chat_id, max(before, seq), moved.read)
 
-    async def look(self, client: Client, user_id: int) -> None:
+    async def check_user(self, client: Client, user_id: int) -> None:
         """Check all markers of a user. Client errors propagate."""
         before = {chat: seq for (user, chat), seq in self.acknowledged.items() if user == user_id}
         after = 0
@@ -65,7 +66,7 @@ class MarkerLog:
         """Check all markers on every node. Client errors propagate."""
         for client in clients.values():
             for user_id in sorted({user for user, _ in self.acknowledged}):
-                await self.look(client, user_id)
+                await self.check_user(client, user_id)
 
 
 class MarkerCaller:
@@ -80,11 +81,8 @@ class MarkerCaller:
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
         completion = await self._caller.call(f, request, node=node, timeout_s=timeout_s)
         if completion.reply_type == "messages" and completion.reply["items"] and self._rng.randrange(MOVED_ONE_IN) == 0:
-            _, client = self._service.through_any(self._rng)
-            try:
-                with trio.move_on_after(MOVE_TIMEOUT_S):
-                    last = int(completion.reply["items"][-1]["seq"])
-                    await self._log.move(client, int(request["actor"]), int(request["chat"]), last)
-            except REFUSED:
-                pass  # the client has left the chat, or the node has no leader
+            _, client = self._service.random_node(self._rng)
+            last = int(completion.reply["items"][-1]["seq"])
+            with suppress(*CLIENT_ERRORS), trio.move_on_after(MOVE_TIMEOUT_S):  # it may have left, or no node may lead
+                await self._log.move(client, int(request["actor"]), int(request["chat"]), last)
         return completion

@@ -11,14 +11,20 @@ import random
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final, Protocol
+from functools import partial
+from typing import Final
 
 import trio
 
-from harness.chat.workloads.accounts import PASSWORD
-from harness.chat.workloads.chat import Person
-from harness.chat.workloads.client_calls import REFUSED, Service
-from harness.chat.workloads.subscribers import LOST, POLL_PAUSE_S, Subscriber, connecting, describe_delivery
+from harness.chat.workloads.chat import ClientState
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
+from harness.chat.workloads.subscribers import (
+    CONNECTION_ERRORS,
+    POLL_PAUSE_S,
+    Subscriber,
+    connect_to,
+    describe_delivery,
+)
 from harness.randomness import substream
 from impl.client.accounts import session_of
 from impl.client.client import Client
@@ -35,24 +41,8 @@ AFTER_END_S: Final = 1.5
 """How long a revoked session stays in use: long enough for clients to post some messages."""
 
 
-class Sessions(Protocol):
-    """Manages one user's sessions. Client errors propagate."""
-
-    async def log_in(self) -> Client:
-        """Return a client in a new session."""
-        ...
-
-    async def end(self, session: Client) -> None:
-        """End the session of a client."""
-        ...
-
-    async def newest(self) -> int:
-        """Return the highest message id so far."""
-        ...
-
-
-class SessionsAtNodes:
-    """``Sessions`` on real nodes."""
+class Sessions:
+    """Opens and revokes one user's sessions. Client errors propagate."""
 
     def __init__(self, client: Client, username: str, nodes: Sequence[Client], rng: random.Random) -> None:
         """``client`` acts as the user without a session; ``nodes`` has a client pinned to each node."""
@@ -74,6 +64,7 @@ class SessionsAtNodes:
             await node.as_user(self._client.user_id).end_session(session_of(session.token))
 
     async def newest(self) -> int:
+        """Return the highest message id so far."""
         async with self._client.events() as events:
             return await events.begin()
 
@@ -90,25 +81,25 @@ class SessionSubscriber(Subscriber):
         assert self._session is not None
         return self._session
 
-    async def stay(self, way: str, seconds: float, move_on_after: TimeLimit) -> None:
+    async def subscribe_for(self, transport: str, seconds: float, move_on_after: TimeLimit) -> None:
         try:
             if self._session is None:
                 self._session = await self.sessions.log_in()
             if self.rng.randrange(ENDED_ONE_IN):
-                await super().stay(way, seconds, move_on_after)
+                await super().subscribe_for(transport, seconds, move_on_after)
             else:
-                await self._revoke_while_subscribed(way, seconds, move_on_after)
+                await self._revoke_while_subscribed(transport, seconds, move_on_after)
         except (OutcomeUnknown, RequestInvalid, RequestRejected):
             self._session = None
             await trio.sleep(POLL_PAUSE_S)
 
-    async def _revoke_while_subscribed(self, way: str, seconds: float, move_on_after: TimeLimit) -> None:
+    async def _revoke_while_subscribed(self, transport: str, seconds: float, move_on_after: TimeLimit) -> None:
         """Revoke the session while subscribed, and check for messages posted after the revocation."""
-        before, newest = len(self.told), None
+        before, newest = len(self.received), None
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._listen_on, way)
+            nursery.start_soon(self._subscribe_forever, transport)
             await trio.sleep(self.rng.uniform(0, seconds))
-            with move_on_after(END_TIMEOUT_S), suppress(*REFUSED):
+            with move_on_after(END_TIMEOUT_S), suppress(*CLIENT_ERRORS):
                 await self.sessions.end(self.reader)
                 newest = await self.sessions.newest()
             if newest is not None:  # otherwise the outcome of the revocation is unknown
@@ -118,30 +109,30 @@ class SessionSubscriber(Subscriber):
         self._session = None
         if newest is not None:
             self.sessions_ended += 1
-            late = next((event for event in self.told[before:] if event.message.message_id > newest), None)
+            late = next((event for event in self.received[before:] if event.message.message_id > newest), None)
             if late is not None and not self.violation:
-                told = describe_delivery(self.user_id, late)
-                self.violation = f"{told} in a session that had ended before the message was posted"
+                delivery = describe_delivery(self.user_id, late)
+                self.violation = f"{delivery} in a session that had ended before the message was posted"
 
-    async def _listen_on(self, way: str) -> None:
+    async def _subscribe_forever(self, transport: str) -> None:
         """Subscribe until canceled, retrying after errors and rejections."""
         while True:
-            with suppress(*LOST, *REFUSED):
-                await self.listen(way)
+            with suppress(*CONNECTION_ERRORS, *CLIENT_ERRORS):
+                await self.subscribe(transport)
             await trio.sleep(POLL_PAUSE_S)
 
 
 def subscribers_of(
-    people: Sequence[Person], service: Service, urls: Sequence[str], seed: int, *, in_sessions: bool
+    people: Sequence[ClientState], service: Service, urls: Sequence[str], seed: int, *, in_sessions: bool
 ) -> list[Subscriber]:
     """Return a subscriber for each of these clients."""
-    found: list[Subscriber] = []
-    connect = connecting(service.tls)
+    subscribers: list[Subscriber] = []
+    connect = partial(connect_to, tls=service.tls)
     for lane, person in enumerate(people):
         client, rng = service.client_of(person.lane, person.user_id), substream(seed, "listener", lane)
         if in_sessions:
-            sessions = SessionsAtNodes(client, f"user-{person.lane}", list(service.through.values()), rng)
-            found.append(SessionSubscriber(client, rng, urls, connect, first_transport=lane, sessions=sessions))
+            sessions = Sessions(client, f"user-{person.lane}", list(service.through.values()), rng)
+            subscribers.append(SessionSubscriber(client, rng, urls, connect, first_transport=lane, sessions=sessions))
         else:
-            found.append(Subscriber(client, rng, urls, connect, first_transport=lane))
-    return found
+            subscribers.append(Subscriber(client, rng, urls, connect, first_transport=lane))
+    return subscribers

@@ -4,7 +4,7 @@ Each user sets a password and logs in before its first request. Occasionally it 
 then tries to query and subscribe with it on random nodes. It does the same with API tokens, and also deletes chats
 (``harness.chat.workloads.deletions``). None of this affects the history.
 
-Once every node requires a login (``harness.chat.workloads.accounts``), clients occasionally send only the
+Once every node requires a login (``require_login``, before any fault), clients occasionally send only the
 ``Telegraft-User`` header, which no node may trust.
 
 The rule depends only on real-time order, so it needs no search: ``SessionLog`` records every end and use.
@@ -13,21 +13,20 @@ The rule depends only on real-time order, so it needs no search: ``SessionLog`` 
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 import trio
 
-from harness.chat.workloads.accounts import PASSWORD, Accounts
-from harness.chat.workloads.client_calls import REFUSED, ServiceCaller, failed
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller, failed
 from harness.chat.workloads.deletions import DeletionLog, Deletions
 from harness.recorder import Value
-from harness.run.recorded_calls import Completion
-from impl.client.accounts import session_of
+from harness.run.recorded_calls import Completion, RecordedCaller, SetUpFailed
+from impl.client.accounts import session_of, user_header
 from impl.client.client import Client
 from impl.client.errors import RequestInvalid
 
@@ -43,6 +42,67 @@ PROBES = 4
 
 PROBE_S = 0.5
 """Timeout for a request that must be rejected, so that a node that is down does not stall the client."""
+
+
+ADMINISTRATOR: Final = "administrator"
+
+IDLE_USERS: Final = ("idle-1", "idle-2", "idle-3")
+"""Users outside the main workload, who own the chats that get deleted."""
+
+CALL_TIMEOUT_S: Final = 10.0
+"""Per call on a healthy cluster; hashing a password can take a second on a busy machine."""
+
+POLL_S: Final = 0.1
+
+
+class Accounts:
+    """The users and session tokens of a run in which every user has a password and the nodes trust only tokens."""
+
+    def __init__(self) -> None:
+        self.tokens: dict[int, str] = {}
+        """The newest session token, by user id."""
+        self.registered: set[int] = set()
+        """The ids of all users that were created."""
+        self.login_required = False
+        """Whether every node has confirmed that it requires a login. Until then a request without a token is legal."""
+
+    @property
+    def without_session(self) -> list[int]:
+        """The ids of users for whom the run holds no token."""
+        return sorted(self.registered - self.tokens.keys())
+
+    def headers(self, user_id: int) -> Mapping[str, str]:
+        """Return the authentication headers for a user. Pass this method as a ``Client``'s ``credentials``."""
+        token = self.tokens.get(user_id)
+        return user_header(user_id) if token is None else {"Authorization": f"Bearer {token}"}
+
+
+async def require_login(
+    caller: RecordedCaller, client: Client, nodes: Mapping[int, Client], accounts: Accounts
+) -> list[int]:
+    """Create an administrator, wait until every node requires a login, and return the ids of ``IDLE_USERS``.
+
+    Users are created through ``caller`` so that they are in the history. ``nodes`` has a client pinned to each node.
+    Raises ``SetUpFailed``.
+    """
+    users = []
+    try:
+        for name in (ADMINISTRATOR, *IDLE_USERS):
+            created = await caller.call("create_user", {"username": name, "txn_id": name}, timeout_s=CALL_TIMEOUT_S)
+            if created.reply_type != "user_created":
+                raise SetUpFailed(f"the user {name!r} could not be created: {created.value}")
+            session = await client.log_in(name, PASSWORD)
+            users.append(int(created.reply["user_id"]))
+            accounts.tokens[users[-1]] = session.token
+        await client.as_user(users[0]).set_administrator(users[0])
+        for node in nodes.values():
+            while not (await node.status()).needs_sessions:  # noqa: ASYNC110 - no event to wait on
+                await trio.sleep(POLL_S)
+    except CLIENT_ERRORS as error:
+        raise SetUpFailed(f"could not enable authentication: {error}") from error
+    del accounts.tokens[users[0]]  # so that there is always a user to impersonate without a token
+    accounts.login_required = True
+    return users[1:]
 
 
 class Event(msgspec.Struct, frozen=True):
@@ -61,13 +121,13 @@ class SessionLog:
 
     events: list[Event] = field(default_factory=list)
     probes: int = 0  # uses after the end
-    believed: str = ""  # describes the first request that was wrongly accepted without a token
+    accepted_without_token: str = ""  # describes the first request that was wrongly accepted without a token
     without_token: int = 0  # attempts to make such a request
 
     def violation(self) -> str:
         """Describe the first request accepted with an ended session or without a token; empty if there is none."""
-        if self.believed:
-            return self.believed
+        if self.accepted_without_token:
+            return self.accepted_without_token
         ends = {event.session_id: event for event in self.events if event.what == "ended"}
         for use in self.events:
             end = ends.get(use.session_id)
@@ -127,9 +187,9 @@ class SessionCaller:
                 elif self._rng.randrange(CHANGED_ONE_IN) == 0:
                     await self._use_api_token()
                 elif self._deletions and self._idle_users and self._rng.randrange(CHANGED_ONE_IN) == 0:
-                    with suppress(*REFUSED):
+                    with suppress(*CLIENT_ERRORS):
                         await self._deletions.delete_chat(self._rng.choice(self._idle_users))
-        except (trio.TooSlowError, *REFUSED) as error:
+        except (trio.TooSlowError, *CLIENT_ERRORS) as error:
             return failed("fail", request, "no-session", f"{type(error).__name__}: {error}", 0, 0)
         client = self._client
         assert client is not None
@@ -153,17 +213,17 @@ class SessionCaller:
     async def _log_in(self, user_id: int) -> None:
         """Log in for the first time, setting a password first if the user has none."""
         if self._accounts is None:
-            _, through = self._caller.through_any(self._rng)
+            _, pinned = self._caller.random_node(self._rng)
             try:
-                await through.as_user(user_id).set_password("", PASSWORD)
+                await pinned.as_user(user_id).set_password("", PASSWORD)
             except RequestInvalid as refused:
                 if refused.status != 401:  # 401: an earlier attempt already set it
                     raise
         await self._open_session()
 
     async def _open_session(self) -> None:
-        _, through = self._caller.through_any(self._rng)
-        self._client = client = await through.log_in(self._username, PASSWORD)
+        _, pinned = self._caller.random_node(self._rng)
+        self._client = client = await pinned.log_in(self._username, PASSWORD)
         if self._accounts is not None:
             assert client.user_id is not None
             self._accounts.tokens[client.user_id] = client.token
@@ -179,48 +239,44 @@ class SessionCaller:
         assert self._client is not None
         if self._accounts is not None and self._accounts.login_required:
             await self._act_without_token(self._accounts.without_session)
-        _, through = self._caller.through_any(self._rng, self._client.token)
-        token = await through.make_token("a program", scope=self._rng.choice(("read", "write")))
-        node, program = self._caller.through_any(self._rng, token)
+        _, pinned = self._caller.random_node(self._rng, self._client.token)
+        token = await pinned.make_token("a program", scope=self._rng.choice(("read", "write")))
+        node, api_client = self._caller.random_node(self._rng, token)
         began_s = trio.current_time()
-        await program.chats()
-        self._note("used", program, began_s, node)
-        await self._end(program)
+        await api_client.chats()
+        self._note("used", api_client, began_s, node)
+        await self._end(api_client)
 
     async def _end(self, old: Client) -> None:
         """End a session, and then try to use it."""
         assert self._client is not None
-        node, through = self._caller.through_any(self._rng, self._client.token)
+        node, pinned = self._caller.random_node(self._rng, self._client.token)
         began_s = trio.current_time()
-        await through.end_session(session_of(old.token))
+        await pinned.end_session(session_of(old.token))
         self._note("ended", old, began_s, node)
         for _ in range(PROBES):
-            node, probe = self._caller.through_any(self._rng, old.token)
+            node, probe = self._caller.random_node(self._rng, old.token)
             began_s = trio.current_time()
             self._log.probes += 1
-            try:
-                with trio.move_on_after(PROBE_S) as scope:
-                    await self._use(probe)
-                if not scope.cancelled_caught:
-                    self._note("used", old, began_s, node)
-            except REFUSED:
-                pass
+            with suppress(*CLIENT_ERRORS), trio.move_on_after(PROBE_S):
+                await self._use(probe)
+                self._note("used", old, began_s, node)
 
     async def _act_without_token(self, users: Sequence[int]) -> None:
         """Try to read or write as one of these users with only the ``Telegraft-User`` header."""
         if not users:
             return
         user_id = self._rng.choice(users)
-        node, client = self._caller.through_any(self._rng)
-        stranger = client.as_user(user_id)
+        node, client = self._caller.random_node(self._rng)
+        impostor = client.as_user(user_id)
         self._log.without_token += 1
-        with suppress(*REFUSED), trio.move_on_after(PROBE_S):
+        with suppress(*CLIENT_ERRORS), trio.move_on_after(PROBE_S):
             if self._rng.randrange(2):
-                await stranger.chats(consistency=self._rng.choice(("linearizable", "stale")))
+                await impostor.chats(consistency=self._rng.choice(("linearizable", "stale")))
             else:
-                await stranger.create_chat("a chat of nobody")
-            if not self._log.believed:
-                self._log.believed = f"node {node} accepted a request without a token as user {user_id}"
+                await impostor.create_chat("a chat of nobody")
+            if not self._log.accepted_without_token:
+                self._log.accepted_without_token = f"node {node} accepted a request without a token as user {user_id}"
 
     async def _use(self, client: Client) -> None:
         """Run a query or start a subscription in the client's session."""

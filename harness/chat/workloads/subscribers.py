@@ -3,8 +3,8 @@
 A ``Subscriber`` follows all chats of one user from the beginning. Every few seconds it reconnects to any node and
 resumes from its position, rotating through server-sent events, polling and a WebSocket with few credits.
 
-After all faults heal, ``fault`` checks that no message was lost, duplicated, reordered, altered or delivered to a
-non-member. A user who left a chat while disconnected receives only the departure (``spec.chat.subscriptions``).
+After all faults heal, ``delivery_error`` checks that no message was lost, duplicated, reordered, altered or delivered
+to a non-member. A user who left a chat while disconnected receives only the departure (``spec.chat.subscriptions``).
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from impl.client.requests import missed_of
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.http.server import parse_bind
 from impl.runtime.supervisor import TimeLimit
-from spec.chat import Message as Specified
+from spec.chat import Message as SpecMessage
 from spec.chat import moved_by, without_text
 
 TRANSPORTS: Final = ("events", "sync", "socket")
@@ -46,34 +46,24 @@ CREDITS: Final = 8
 WITHOUT_CREDITS_S: Final = 0.2
 """The maximum time for which a subscriber withholds credits."""
 
-DELETED: Final = ("text", "reply", "edit")
+DELETABLE_KINDS: Final = ("text", "reply", "edit")
 """Kinds of messages whose text may be gone when the log is read."""
 
 CATCH_UP_S: Final = 20.0
 """Timeout for all subscribers to catch up after the faults heal."""
 
-LOST: Final = (NotDone, SocketClosed, OSError, trio.BrokenResourceError)
+CONNECTION_ERRORS: Final = (NotDone, SocketClosed, OSError, trio.BrokenResourceError)
 """The exceptions that indicate a lost subscription."""
 
 Logs = Mapping[int, Sequence[Message]]
 """All messages of each chat."""
 
 
-async def connect_to(url: str) -> trio.abc.Stream:
-    return await trio.open_tcp_stream(*parse_bind(url.removeprefix("http://")))
-
-
-def connecting(tls: ssl.SSLContext | None) -> Callable[[str], Awaitable[trio.abc.Stream]]:
-    """Return a function that connects to a node's URL, over TLS if ``tls`` is given."""
-    if tls is None:
-        return connect_to
-
-    async def connect_securely(url: str) -> trio.abc.Stream:
-        host, port = parse_bind(url.removeprefix("https://"))
-        stream = await trio.open_tcp_stream(host, port)
-        return trio.SSLStream(stream, tls, server_hostname=host, https_compatible=True)
-
-    return connect_securely
+async def connect_to(url: str, tls: ssl.SSLContext | None = None) -> trio.abc.Stream:
+    """Connect to a node's URL, over TLS if ``tls`` is given."""
+    host, port = parse_bind(url.partition("://")[2])
+    stream = await trio.open_tcp_stream(host, port)
+    return stream if tls is None else trio.SSLStream(stream, tls, server_hostname=host, https_compatible=True)
 
 
 @dataclass
@@ -88,7 +78,7 @@ class Subscriber:
     """Opens a connection to the node at a URL."""
     first_transport: int = 0
     """The index in ``TRANSPORTS`` of the first transport to use."""
-    told: list[Event] = field(default_factory=list)
+    received: list[Event] = field(default_factory=list)
     received_by: Counter[str] = field(default_factory=Counter)
     """The number of messages received, by transport."""
     violation: str = ""
@@ -108,32 +98,32 @@ class Subscriber:
 
     @property
     def position(self) -> int:
-        return self.told[-1].message.message_id if self.told else 0
+        return self.received[-1].message.message_id if self.received else 0
 
     async def run(self, move_on_after: TimeLimit = trio.move_on_after) -> None:
         """Subscribe until canceled, rotating through the transports."""
         for turn in count(self.first_transport):
-            way, before = TRANSPORTS[turn % len(TRANSPORTS)], len(self.told)
+            transport, before = TRANSPORTS[turn % len(TRANSPORTS)], len(self.received)
             try:
-                await self.stay(way, self.rng.uniform(*CONNECTION_S), move_on_after)
-            except LOST:
+                await self.subscribe_for(transport, self.rng.uniform(*CONNECTION_S), move_on_after)
+            except CONNECTION_ERRORS:
                 await trio.sleep(POLL_PAUSE_S)
             finally:
-                self.received_by[way] += len(self.told) - before
+                self.received_by[transport] += len(self.received) - before
 
-    async def stay(self, way: str, seconds: float, move_on_after: TimeLimit) -> None:
-        """Run ``listen`` for at most ``seconds``."""
+    async def subscribe_for(self, transport: str, seconds: float, move_on_after: TimeLimit) -> None:
+        """Run ``subscribe`` for at most ``seconds``."""
         with move_on_after(seconds):
-            await self.listen(way)
+            await self.subscribe(transport)
 
-    async def listen(self, way: str) -> None:
-        """Receive messages over one of ``TRANSPORTS`` until the node disconnects. Raises one of ``LOST``."""
-        await {"events": self._stream, "sync": self._poll, "socket": self._socket}[way]()
+    async def subscribe(self, transport: str) -> None:
+        """Receive messages over one of ``TRANSPORTS`` until the node disconnects. Raises one of ``CONNECTION_ERRORS``."""
+        await {"events": self._stream, "sync": self._poll, "socket": self._socket}[transport]()
 
     async def _stream(self) -> None:
         async with self.reader.events(self.position) as events:
             async for event in events:
-                self.told.append(event)
+                self.received.append(event)
 
     async def _poll(self) -> None:
         while True:
@@ -141,7 +131,7 @@ class Subscriber:
             if isinstance(missed, Rejected):
                 raise RequestRejected(missed, attempts=1, node=0)
             assert isinstance(missed, Missed)
-            self.told += missed.events
+            self.received += missed.events
             if missed.is_all:
                 await trio.sleep(POLL_PAUSE_S)
 
@@ -153,17 +143,17 @@ class Subscriber:
                 credits_left = self.rng.randint(1, CREDITS)
                 await socket.say({"credits": credits_left})
                 while credits_left > 0:
-                    credits_left -= self._take(await socket.hear(), credits_left)
+                    credits_left -= self._record(await socket.hear(), credits_left)
                 with trio.move_on_after(self.rng.uniform(0, WITHOUT_CREDITS_S)):
-                    self._take(await socket.hear(), 0)
+                    self._record(await socket.hear(), 0)
 
-    def _take(self, news: bytes, credits_left: int) -> int:
+    def _record(self, frame: bytes, credits_left: int) -> int:
         """Record the messages in a WebSocket frame and return their number."""
-        events = missed_of(news).events
+        events = missed_of(frame).events
         if len(events) > credits_left and not self.violation:
             event = events[credits_left]
             self.violation = f"{describe_delivery(self.user_id, event)} without a credit for it"
-        self.told += events
+        self.received += events
         return len(events)
 
 
@@ -177,9 +167,12 @@ class Subscribers:
         """Describes the first delivery violation; empty if there is none."""
 
     @property
-    def told(self) -> dict[str, int]:
+    def received_by(self) -> dict[str, int]:
         """The total number of messages received, by transport."""
-        return {way: sum(subscriber.received_by[way] for subscriber in self._subscribers) for way in TRANSPORTS}
+        return {
+            transport: sum(subscriber.received_by[transport] for subscriber in self._subscribers)
+            for transport in TRANSPORTS
+        }
 
     @property
     def sessions_ended(self) -> int:
@@ -202,11 +195,11 @@ class Subscribers:
                 readers |= {chat.chat_id: subscriber.client for chat in (await subscriber.client.chats()).items}
             logs = {chat_id: await log_of(chat_id, client) for chat_id, client in readers.items()}
             for subscriber in self._subscribers:
-                while missing := lacks(subscriber.told, subscriber.user_id, logs):  # noqa: ASYNC110 - no event to wait on
+                while missing := missing_delivery(subscriber.received, subscriber.user_id, logs):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(POLL_PAUSE_S)
         if logs:
-            faults = [fault(subscriber.told, subscriber.user_id, logs) for subscriber in self._subscribers]
-            self.violation = next(filter(None, faults + [one.violation for one in self._subscribers]), "")
+            errors = [delivery_error(subscriber.received, subscriber.user_id, logs) for subscriber in self._subscribers]
+            self.violation = next(filter(None, errors + [one.violation for one in self._subscribers]), "")
         return f"{missing} within {CATCH_UP_S:g} s after all faults healed" if missing else ""
 
     def write(self, path: Path) -> None:
@@ -216,7 +209,7 @@ class Subscribers:
                 {"user_id": str(subscriber.user_id), "chat_id": str(event.chat_id), "message": event.message}
             )
             for subscriber in self._subscribers
-            for event in subscriber.told
+            for event in subscriber.received
         ]
         path.write_bytes(b"".join(line + b"\n" for line in lines))
 
@@ -241,51 +234,53 @@ class Membership(NamedTuple):
 
 def memberships_of(user_id: int, log: Sequence[Message]) -> list[Membership]:
     """Return a user's membership intervals in a chat."""
-    stays: list[Membership] = []
+    intervals: list[Membership] = []
     for message in log:
-        if user_id in moved_by(Specified(*msgspec.structs.astuple(message))):
-            if stays and not stays[-1].is_over:
-                stays[-1] = Membership(stays[-1].first, message.seq, is_over=True)
+        if user_id in moved_by(SpecMessage(*msgspec.structs.astuple(message))):
+            if intervals and not intervals[-1].is_over:
+                intervals[-1] = Membership(intervals[-1].first, message.seq, is_over=True)
             else:
-                stays.append(Membership(message.seq, len(log), is_over=False))
-    return stays
+                intervals.append(Membership(message.seq, len(log), is_over=False))
+    return intervals
 
 
-def lacks(told: Sequence[Event], user_id: int, logs: Logs) -> str:
+def missing_delivery(received: Sequence[Event], user_id: int, logs: Logs) -> str:
     """Describe a message that the subscriber has not received yet; empty if it has caught up."""
-    newest = {event.chat_id: event.message.seq for event in told}
+    newest = {event.chat_id: event.message.seq for event in received}
     for chat_id, log in logs.items():
-        last = max((stay.last for stay in memberships_of(user_id, log)), default=0)
+        last = max((interval.last for interval in memberships_of(user_id, log)), default=0)
         if newest.get(chat_id, 0) < last:
-            return f"user {user_id} was not told of message {last} of chat {chat_id}"
+            return f"user {user_id} did not receive message {last} of chat {chat_id}"
     return ""
 
 
 def describe_delivery(user_id: int, event: Event) -> str:
     """Return the common prefix of violation messages, which names the user, message and chat."""
-    return f"user {user_id} was told of message {event.message.seq} of chat {event.chat_id}"
+    return f"user {user_id} received message {event.message.seq} of chat {event.chat_id}"
 
 
-def fault(told: Sequence[Event], user_id: int, logs: Logs) -> str:
+def delivery_error(received: Sequence[Event], user_id: int, logs: Logs) -> str:
     """Describe the first error in the received messages, which may be incomplete; empty if there is none."""
-    stays = {chat_id: memberships_of(user_id, log) for chat_id, log in logs.items()}
+    intervals = {chat_id: memberships_of(user_id, log) for chat_id, log in logs.items()}
     newest: dict[int, int] = {}
     position = 0
-    for event in told:
+    for event in received:
         chat_id, message, name = event.chat_id, event.message, describe_delivery(user_id, event)
         possible = [message]
-        if message.kind in DELETED:
+        if message.kind in DELETABLE_KINDS:
             possible.append(msgspec.structs.replace(message, text=without_text(message.kind, message.text)))
         if not any(found in possible for found in logs.get(chat_id, ())[message.seq - 1 : message.seq]):
             return f"{name}, which does not match the log"
         if message.message_id <= position:
             return f"{name} twice or out of order"
-        stay = next((stay for stay in stays[chat_id] if stay.first <= message.seq <= stay.last), None)
-        if stay is None:
+        interval = next(
+            (interval for interval in intervals[chat_id] if interval.first <= message.seq <= interval.last), None
+        )
+        if interval is None:
             return f"{name}, which was posted while the user was not a member"
         before = newest.get(chat_id, 0)
-        is_departure = stay.is_over and message.seq == stay.last
-        if message.seq != max(before + 1, stay.first) and not is_departure:
+        is_departure = interval.is_over and message.seq == interval.last
+        if message.seq != max(before + 1, interval.first) and not is_departure:
             return f"{name} after message {before}: those in between were lost"
         newest[chat_id], position = message.seq, message.message_id
     return ""

@@ -44,12 +44,12 @@ class Socket:
 
     async def open(self, user_id: int, path: str = "/v1/socket", *, token: str = "") -> None:
         """Perform the handshake, authenticating with ``token`` if given. Raises ``SocketClosed``."""
-        named = {"Authorization": f"Bearer {token}"} if token else user_header(user_id)
-        headers = [(name.encode("ascii"), value.encode("ascii")) for name, value in named.items()]
+        credentials = {"Authorization": f"Bearer {token}"} if token else user_header(user_id)
+        headers = [(name.encode("ascii"), value.encode("ascii")) for name, value in credentials.items()]
         await self.send(Request(host="node", target=path, extra_headers=headers))
-        answer = await self.next()
-        if not isinstance(answer, AcceptConnection):
-            status = answer.status_code if isinstance(answer, RejectConnection) else "no answer"
+        response = await self.next()
+        if not isinstance(response, AcceptConnection):
+            status = response.status_code if isinstance(response, RejectConnection) else "no response"
             raise SocketClosed(f"no WebSocket was opened: {status}")
 
     async def say(self, frame: Any) -> None:

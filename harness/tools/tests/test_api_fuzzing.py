@@ -48,7 +48,7 @@ async def test_the_api_does_what_its_description_says(tmp_path, cheap_hashes):
 
 
 @pytest.mark.long
-def test_the_second_caller_waits_if_the_tool_has_used_up_the_log_ins_of_its_address(monkeypatch):
+def test_the_second_caller_waits_if_the_tool_has_used_up_the_logins_of_its_address(monkeypatch):
     callers = []
 
     def use_up_the_attempts(url, headers, known, *arguments):

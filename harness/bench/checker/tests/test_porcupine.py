@@ -1,4 +1,4 @@
-"""The comparison with Porcupine: rows, bounds, what is said if something is missing, and that verdicts are compared."""
+"""The comparison with Porcupine: rows, targets, messages about missing inputs, and the comparison of verdicts."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from harness.bench.checker.porcupine import (
     require_same_verdicts,
 )
 from harness.bench.cli import bench_app
-from harness.bench.measurement import BenchmarkError
+from harness.bench.framework import BenchmarkError
 
 LOG = """INFO  jepsen.util - 0\t:invoke\t:write\t1
 INFO  jepsen.util - 0\t:ok\t:write\t1
@@ -73,7 +73,7 @@ def test_the_command_prints_one_object(recorded: Path) -> None:
     assert "git clone https://github.com/anishathalye/porcupine" in done.stderr
 
 
-def test_a_log_of_nothing_is_left_out_and_a_damaged_one_is_named(recorded: Path) -> None:
+def test_an_empty_log_is_skipped_and_a_damaged_one_is_named(recorded: Path) -> None:
     (recorded / "jepsen" / "etcd_095.log").write_text("")
     assert len(read_corpora(recorded, quick=False)) == 5
     (recorded / "jepsen" / "etcd_095.log").write_text("?\n")
@@ -82,7 +82,7 @@ def test_a_log_of_nothing_is_left_out_and_a_damaged_one_is_named(recorded: Path)
     assert "etcd_095.log, line 1: not recognised" in done.stderr
 
 
-def test_a_wrong_verdict_is_no_figure(recorded: Path) -> None:
+def test_a_wrong_verdict_is_an_error(recorded: Path) -> None:
     (recorded / "expected.json").write_text(json.dumps({**KNOWN, "jepsen/etcd_001.log": "valid"}))
     with pytest.raises(BenchmarkError, match=r"jepsen/etcd_001: invalid .* expected valid"):
         measure(read_corpora(recorded, quick=False), None, rounds=1, log=lambda line: None)
@@ -107,7 +107,7 @@ def test_without_histories_it_says_where_to_get_them(tmp_path: Path, monkeypatch
     assert "--only growth" in done.stderr
 
 
-def test_bounds() -> None:
+def test_targets() -> None:
     rows = [
         Row("jepsen/etcd_000", "cas-register", 80, "valid", 1.0, 20.0),
         Row("jepsen/etcd_001", "cas-register", 80, "valid", 1.0, 5.0),
@@ -123,7 +123,7 @@ def test_bounds() -> None:
     }
 
 
-def test_what_is_missing_is_said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_is_missing_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shutil.which", lambda name: None)
     with pytest.raises(BenchmarkError, match="go is not on the PATH"):
         Porcupine(tmp_path, tmp_path / "build")
@@ -164,7 +164,7 @@ def test_it_is_built_once_and_run_in_a_folder_of_its_own(checkout: Path, tmp_pat
     assert sorted(path.name for path in checkout.iterdir()) == ["go.mod", "porcupine_test.go"]
 
 
-def test_a_build_that_fails_is_told(checkout: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_build_that_fails_is_reported(checkout: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "build").mkdir()
     monkeypatch.setattr("shutil.which", lambda name: "/bin/false")
     with pytest.raises(BenchmarkError, match="go exited with 1"):

@@ -1,4 +1,4 @@
-"""How a check grows: the histories that it is measured on, the figures, the drawing, the command."""
+"""The scaling benchmark: its histories, results, plot and command."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from typer.testing import CliRunner
 from harness.bench.checker import scaling
 from harness.bench.checker.scaling import Case, Row, generate, measure_in_process
 from harness.bench.cli import bench_app
+from harness.bench.framework import BenchmarkError
 from harness.bench.histories.chat import chat_history
 from harness.bench.histories.objects import COLLECTIONS, log_history
 from harness.bench.histories.simulation import Shape, history
-from harness.bench.measurement import BenchmarkError
 from harness.chat.oracle.total_order import METHOD
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.models import find
@@ -30,7 +30,7 @@ SVG = "{http://www.w3.org/2000/svg}"
 
 @pytest.mark.parametrize("model", ["chat", "log"])
 @pytest.mark.parametrize("shape", [Shape(400), Shape(400, clients=5, unknown=0.3, seed=2), Shape(400, unknown=0.0)])
-def test_the_histories_are_valid_whoever_checks_them(model: str, shape: Shape) -> None:
+def test_the_histories_are_valid_with_every_method(model: str, shape: Shape) -> None:
     operations = generate(model, shape)
     assert len(operations) >= shape.operations
     assert {op.outcome for op in operations} == ({Outcome.OK, Outcome.UNKNOWN} if shape.unknown else {Outcome.OK})
@@ -41,7 +41,7 @@ def test_the_histories_are_valid_whoever_checks_them(model: str, shape: Shape) -
 
 
 @pytest.mark.parametrize("model", COLLECTIONS)
-def test_the_histories_of_collections_are_valid_whoever_checks_them(model: str) -> None:
+def test_the_histories_of_collections_are_valid_with_every_method(model: str) -> None:
     for shape, fast in ((Shape(3_000, 20, 0.01), True), (Shape(40, 3, 0.0), False)):
         operations = history(COLLECTIONS[model](), shape)
         assert len(operations) == shape.operations
@@ -50,7 +50,7 @@ def test_the_histories_of_collections_are_valid_whoever_checks_them(model: str) 
         assert ("search" in {part.method for part in result.partitions}) != fast
 
 
-def _spoiled(operations: list[Operation], seed: int) -> list[Operation]:
+def _corrupted(operations: list[Operation], seed: int) -> list[Operation]:
     """Two answers to the same request exchanged that were given long after one another, and that differ."""
     answered = [op for op in operations if op.outcome is Outcome.OK and op.output is not None]
     early = answered[len(answered) // 3 + seed]
@@ -61,23 +61,23 @@ def _spoiled(operations: list[Operation], seed: int) -> list[Operation]:
 
 
 @pytest.mark.parametrize("model", [model for model in COLLECTIONS if model != "mutex"])
-def test_a_spoiled_history_of_a_collection_is_explained_by_few_operations(model: str) -> None:
+def test_a_corrupted_history_of_a_collection_is_explained_by_few_operations(model: str) -> None:
     operations = history(COLLECTIONS[model](), Shape(2_000, 20, 0.01))
-    results = [check(find(model), _spoiled(operations, seed), deadline_s=60) for seed in range(5)]
+    results = [check(find(model), _corrupted(operations, seed), deadline_s=60) for seed in range(5)]
     for result in results:  # a set may have been asked while the element came or went
         assert result.verdict is Verdict.INVALID or (model == "set" and result.verdict is Verdict.VALID), result.reason
         assert len(result.core) <= 4, result.reason
     assert any(result.core for result in results)
 
 
-def test_a_chat_history_is_decided_at_once() -> None:
+def test_a_chat_history_is_decided_by_the_fast_path() -> None:
     result = check(find("chat"), chat_history(Shape(5_000)))
     assert [part.method for part in result.partitions] == [METHOD]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
-def test_long_chat_histories_are_decided_at_once(seed: int) -> None:
+def test_long_chat_histories_are_decided_by_the_fast_path(seed: int) -> None:
     for unknown in (0.0, 0.05, 0.2):
         result = check(find("chat"), chat_history(Shape(30_000, unknown=unknown, seed=seed)))
         assert [part.method for part in result.partitions] == [METHOD], unknown
@@ -92,7 +92,7 @@ def _stale(operations: list[Operation]) -> list[Operation]:
 
 
 @pytest.mark.parametrize("model", ["chat", "log"])
-def test_a_stale_read_planted_into_one_is_found(model: str) -> None:
+def test_a_stale_read_injected_into_one_is_found(model: str) -> None:
     result = check(find(model), _stale(generate(model, Shape(2_000))))
     assert result.verdict is Verdict.INVALID
     assert result.anomaly in ("stale-read", "time-travel")
@@ -136,7 +136,7 @@ ROWS = [
 ]
 
 
-def test_bounds() -> None:
+def test_targets() -> None:
     judged = {figure.name: figure.met for figure in scaling.figures(ROWS) if figure.met is not None}
     assert judged == {
         "chat, 1,000,000 operations, 50 clients, 5% of writes unknown": False,
@@ -150,7 +150,7 @@ def test_bounds() -> None:
     assert [figure.met for figure in figures] == [None, False, False]
 
 
-def test_the_drawing_has_a_line_for_each_series() -> None:
+def test_the_plot_has_a_line_for_each_series() -> None:
     root = ElementTree.fromstring(scaling.plot(ROWS))
     lines = [line.get("points", "").split() for line in root.iter(f"{SVG}polyline")]
     assert [len(line) for line in lines] == [2, 2, 2]
@@ -162,26 +162,26 @@ def test_the_drawing_has_a_line_for_each_series() -> None:
     assert {"chat", "log", "chat, general search", "operations", "1,000", "1,000,000"} <= set(words)
 
 
-def test_nothing_to_draw_is_said() -> None:
+def test_nothing_to_plot_is_reported() -> None:
     with pytest.raises(ValueError, match="nothing to plot"):
         scaling.plot(ROWS[:1])
 
 
 @pytest.mark.long
-def test_a_verdict_that_is_not_valid_is_no_figure(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_verdict_that_is_not_valid_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     assert measure_in_process(Case("chat", 500))[0] > 0
     monkeypatch.setattr(scaling, "chat_history", lambda shape: _stale(chat_history(shape)))
     with pytest.raises(BenchmarkError, match="invalid"):
         measure_in_process(Case("chat", 500))
 
 
-def test_a_fast_path_that_gives_up_is_no_figure(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_fast_path_that_gives_up_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("harness.chat.oracle.model.check_total_order", lambda operations, tick: None)
     with pytest.raises(BenchmarkError, match="valid by search"):
         measure_in_process(Case("chat", 500))
 
 
-def test_a_process_that_breaks_is_told() -> None:
+def test_a_process_that_crashes_is_reported() -> None:
     with pytest.raises(BenchmarkError, match="no-such-model, 10 operations"):
         scaling.measure([Case("no-such-model", 10)], rounds=1, log=lambda line: None)
 

@@ -1,4 +1,4 @@
-"""The nodes under load: how they are found, and what is read of their counters."""
+"""Discovery of the cluster under load, its counters, and the workloads on a real node."""
 
 import json
 import socket
@@ -8,6 +8,7 @@ import trio
 from typer.testing import CliRunner
 
 from harness.bench.cli import bench_app
+from harness.bench.framework import BenchmarkError
 from harness.bench.load import workloads
 from harness.bench.load.cluster import (
     Counters,
@@ -27,7 +28,6 @@ from harness.bench.load.runner import (
     run_loads,
     telegraft_system,
 )
-from harness.bench.measurement import BenchmarkError
 from harness.bench.tests.small_server import answer, served
 from harness.run.checker_process import check_history
 from impl.chat import commands
@@ -47,7 +47,7 @@ runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})
 
 
 def node(node_id, leader_id, peers):
-    """What a node of this group answers. ``peers`` is filled when all of them have their addresses."""
+    """Return the handler of a fake node. ``peers`` is filled once all nodes have their addresses."""
 
     def answer_to(request):
         if request.startswith(b"GET /metrics "):
@@ -65,7 +65,7 @@ def test_counters_of_both_systems_are_read():
     assert parse_counters("go_threads 8") == Counters()
 
 
-def test_counters_that_a_node_does_not_tell_are_unknown():
+def test_counters_that_a_node_does_not_report_are_unknown():
     with served(lambda request: answer(404)) as address:
         assert fetch_counters(address) == Counters()
     assert fetch_counters(address) == Counters()
@@ -93,7 +93,7 @@ def test_a_leader_that_is_not_among_the_given_nodes_is_named():
 @pytest.mark.parametrize(
     "url", ["127.0.0.1:8101", "ftp://x:1", "http://x:port", "https://x/v1", "http://", "http://[x"]
 )
-def test_what_is_no_address_is_refused(url):
+def test_an_invalid_url_is_refused(url):
     with pytest.raises(BenchmarkError, match="expected a URL such as"):
         parse_url(url)
     result = runner.invoke(bench_app, ["load", "--cluster", url])
@@ -110,13 +110,13 @@ def test_what_is_no_address_is_refused(url):
         (["--directory", "/nowhere"], "is not a folder"),
     ],
 )
-def test_wrong_usage_is_said_before_anything_starts(arguments, words):
+def test_wrong_usage_is_reported_before_anything_starts(arguments, words):
     result = runner.invoke(bench_app, ["load", *arguments])
     assert result.exit_code == 2
     assert words in result.output
 
 
-def test_a_folder_that_is_on_no_disk_is_named(tmp_path):
+def test_a_folder_that_is_in_memory_is_named(tmp_path):
     mounts = tmp_path / "mounts"
     mounts.write_text(f"/dev/sda / ext4 rw 0 0\nx {tmp_path} tmpfs rw 0 0\ny {tmp_path}/disk ext4 rw 0 0\n")
     assert "is in memory" in tmpfs_warning(tmp_path / "a" / "b", mounts)
@@ -125,7 +125,7 @@ def test_a_folder_that_is_on_no_disk_is_named(tmp_path):
     assert tmpfs_warning(tmp_path, tmp_path / "none") == ""
 
 
-def test_a_silent_cluster_is_named():
+def test_an_unresponsive_cluster_is_named():
     with served(answer) as address:
         pass
     url = "http://{}:{}".format(*address)
@@ -206,14 +206,14 @@ def test_sends_through_followers_leave_out_the_leader(nodes, leader, used):
     assert {sends.next_request(client).node for client in range(8)} == used
 
 
-def test_a_batch_that_was_done_in_part_is_not_done():
+def test_a_batch_that_was_partly_applied_is_not_a_success():
     batch = workloads.Batch(Endpoints((1,), (("x", 1),), 0), "run-12345")
     outcomes = [b'{"status":201,"seq":1}'] * batch.per_request
     assert batch.is_success(answer(body=b",".join(outcomes)))
     assert not batch.is_success(answer(body=b",".join([*outcomes[1:], b'{"status":503}'])))
 
 
-def test_what_a_load_cost_is_told_for_each_request():
+def test_what_a_load_cost_is_reported_for_each_request():
     stats = Stats(seconds=2.0, responses=100, over_time=[(0.3, 5), (0.6, 12), (1.1, 22)])
     before, after = Counters(1.0, 5e7, 10, 100, 3), Counters(1.5, 7e7, 30, 200, 4)
     run = summarize_run(Load("send", 1), stats, 10, 2.0, [(1, True, before, after), (2, False, Counters(), after)])

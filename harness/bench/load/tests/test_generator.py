@@ -1,4 +1,4 @@
-"""The load generator: it asks as it was told, counts what came of it, and its times are exact."""
+"""The load generator: request pacing, error counts and latency accuracy."""
 
 import random
 import threading
@@ -13,7 +13,7 @@ from harness.bench.load.http1 import InvalidHttp, encode_http, message_body, mes
 from harness.bench.tests.small_server import answer, served
 
 
-class Asks(Workload):
+class FixedWorkload(Workload):
     """The same request from all clients; ``made`` counts them by client."""
 
     def __init__(self, nodes=1):
@@ -33,8 +33,8 @@ def _no_drain(monkeypatch):
 
 
 @pytest.mark.parametrize("headers", [(), ("Retry-After: 1000",)])
-def test_a_client_that_was_refused_comes_back_when_the_answer_says(headers):
-    asks = Asks()
+def test_a_client_that_was_refused_comes_back_after_retry_after(headers):
+    asks = FixedWorkload()
     with served(lambda request: answer(503, headers=headers)) as address:
         Generator([address], asks, 1).run(0.3)
     assert (asks.made[0] == 1) == bool(headers)
@@ -52,7 +52,7 @@ def test_times_are_exact_to_one_percent():
     assert Histogram().percentile(0.5) == 0
 
 
-def test_a_time_beyond_all_bounds_is_the_longest():
+def test_a_time_beyond_the_range_is_clamped():
     histogram = Histogram()
     histogram.record(1 << 40)
     assert histogram.percentile(0.5) == pytest.approx(1 << 32, rel=0.01)
@@ -62,23 +62,23 @@ CHUNKED = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n3\r\nabc\r\n5;x
 
 
 @pytest.mark.parametrize(("whole", "body"), [(answer(body=b"\r\n\r\n0"), b"\r\n\r\n0"), (CHUNKED, b"abcde\r\nf")])
-def test_an_answer_ends_where_it_says_and_not_before(whole, body):
+def test_a_response_ends_at_its_length_and_not_before(whole, body):
     assert [message_length(whole[:length]) for length in range(len(whole))] == [0] * len(whole)
     assert message_length(whole) == message_length(whole + b"HTTP/1.1") == len(whole)
     assert message_body(whole) == body
 
 
-def test_an_answer_without_an_end_is_refused():
+def test_a_response_without_a_length_is_refused():
     with pytest.raises(InvalidHttp, match="how long"):
         message_length(b"HTTP/1.1 200 OK\r\n\r\n")
 
 
 class Reached(Exception):
-    """What a test waits for is so."""
+    """Raised when the condition that a test waits for holds."""
 
 
 def until(enough, load):
-    """Run a load until this is so of its tally, which is returned."""
+    """Run a load until the condition holds for its statistics, and return them."""
 
     def on_tick(stats):
         if enough(stats):
@@ -89,8 +89,8 @@ def until(enough, load):
     return load.stats
 
 
-def test_every_client_asks_again_when_it_has_its_answer():
-    asks, exchanges = Asks(nodes=2), []
+def test_every_client_sends_again_after_its_response():
+    asks, exchanges = FixedWorkload(nodes=2), []
     with served(lambda request: answer(201)) as one, served(lambda request: answer(200)) as other:
         load = Generator([one, other], asks, 5, on_exchange=exchanges.append)
         stats = until(lambda stats: min((asks.made[client] for client in range(5)), default=0) > 5, load)
@@ -108,7 +108,7 @@ def test_every_client_asks_again_when_it_has_its_answer():
 def test_what_gets_no_answer_after_the_run_is_an_error():
     exchanges, held = [], threading.Event()
     with served(lambda request: held.wait() and None) as address:
-        stats = Generator([address], Asks(), 2, on_exchange=exchanges.append).run(0.01)
+        stats = Generator([address], FixedWorkload(), 2, on_exchange=exchanges.append).run(0.01)
         held.set()
     assert [(exchange.client, exchange.response) for exchange in exchanges] == [(0, b""), (1, b"")]
     assert (stats.responses, stats.errors) == (0, {"no answer": 2})
@@ -119,7 +119,7 @@ def test_what_goes_wrong_is_counted_by_kind():
         [answer(503), answer(504), answer(429), None, b"SMTP\r\n\r\n", answer(200, headers=["Connection: close"])]
     )
     with served(lambda request: next(kinds, answer(200))) as address:  # one client: one request at a time
-        stats = until(lambda stats: stats.times.count > 2, Generator([address], Asks(), 1))
+        stats = until(lambda stats: stats.times.count > 2, Generator([address], FixedWorkload(), 1))
     wrong = ("not done", "unknown", "refused (429)", "broken connection", "no HTTP")
     assert stats.errors == dict.fromkeys(wrong, 1)
 
@@ -128,14 +128,14 @@ def test_no_server_and_no_answer():
     with served(answer) as address:
         pass
     exchanges = []
-    stats = until(lambda stats: stats.errors, Generator([address], Asks(), 1, on_exchange=exchanges.append))
+    stats = until(lambda stats: stats.errors, Generator([address], FixedWorkload(), 1, on_exchange=exchanges.append))
     assert stats.errors.keys() == {"no connection"}
     assert not any(exchange.sent for exchange in exchanges)
 
     held = threading.Event()
     with served(lambda request: held.wait() and None) as address:
         exchanges.clear()
-        load = Generator([address], Asks(), 1, timeout_s=0.02, on_exchange=exchanges.append)
+        load = Generator([address], FixedWorkload(), 1, timeout_s=0.02, on_exchange=exchanges.append)
         stats = until(lambda stats: stats.errors, load)
         held.set()
     assert stats.errors.keys() == {"timeout"}
@@ -144,7 +144,7 @@ def test_no_server_and_no_answer():
 
 def test_at_a_fixed_rate_no_client_has_two_requests_and_the_rest_is_counted(monkeypatch):
     monkeypatch.setattr(generator, "LATE_S", 0.02)
-    asks, held = Asks(), threading.Event()
+    asks, held = FixedWorkload(), threading.Event()
     with served(lambda request: held.wait() and None) as address:
         until(lambda stats: stats.late > 10, Generator([address], asks, 3, rate=1000))
         held.set()
@@ -161,7 +161,7 @@ def test_at_a_fixed_rate_a_stall_is_charged_to_all_that_were_due_meanwhile():
         return stats.times.count > 50
 
     with served(lambda request: resumed.wait() and answer()) as address:
-        stats = until(enough, Generator([address], Asks(), 1, rate=500))
+        stats = until(enough, Generator([address], FixedWorkload(), 1, rate=500))
     assert stats.times.percentile(0.5) > 20_000
 
 

@@ -1,4 +1,4 @@
-"""Telegraft beside etcd: how etcd is found, started and ended, and what is made of the figures."""
+"""The comparison with etcd and PySyncObj: finding, starting and stopping them, and the result rows."""
 
 import os
 import sys
@@ -8,6 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from harness.bench.cli import bench_app
+from harness.bench.framework import BenchmarkError
 from harness.bench.load import peers
 from harness.bench.load.generator import Stats
 from harness.bench.load.results import Load, summarize_run
@@ -15,7 +16,6 @@ from harness.bench.load.runner import (
     System,
     run_loads,
 )
-from harness.bench.measurement import BenchmarkError
 from harness.bench.tests import small_etcd
 
 runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})

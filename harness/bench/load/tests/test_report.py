@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from harness.bench.cli import bench_app
+from harness.bench.framework import InputError
 from harness.bench.load import report, results
 from harness.bench.load.accounts import CONCURRENCY
 from harness.bench.load.cluster import (
@@ -24,7 +25,6 @@ from harness.bench.load.runner import (
     completion_of,
     record_exchanges,
 )
-from harness.bench.measurement import InputError
 from harness.bench.tests.small_server import answer
 from harness.recorder import Recorder
 from harness.run.checker_process import Judgement
@@ -44,7 +44,7 @@ def run(load, per_s, errors=(), busy=0.0):
 RUNS = [run(Load("send", 4), 100), run(Load("send", 16), 300, busy=0.9), run(Load("read", 4, 50.0), 0, ["<b>&timeout"])]
 
 
-def test_the_page_is_whole_and_escaped_and_runs_nothing():
+def test_the_page_is_complete_and_escaped_and_runs_nothing():
     page = render(results.make_report(["http://x/<i>"], RUNS, Judgement("valid", "explained")))
     assert "<b>&timeout" not in page
     assert "1 &lt;b&gt;&amp;timeout" in page
@@ -60,14 +60,14 @@ def test_the_page_is_whole_and_escaped_and_runs_nothing():
     assert "No request succeeded" in page
 
 
-def test_what_a_token_costs_is_told_where_the_same_load_had_none():
+def test_what_a_token_costs_is_reported_where_the_same_load_had_none():
     runs = [run(Load("send", 4), 100), run(Load("send-token", 4), 80), run(Load("send-token", 16), 100)]
     assert report.token_costs(results.make_report([], runs).rows) == [
         "4 clients: a message with a token costs the leader +25% CPU time."
     ]
 
 
-def test_what_log_ins_do_to_messages_is_told_where_the_same_load_had_none():
+def test_what_logins_do_to_messages_is_reported_where_the_same_load_had_none():
     log_ins_ms = [[40.0, 60.0], [80.0]]
     background_logins = [replace(run(Load("send-beside-log-ins", 4), 200), log_ins_ms=one) for one in log_ins_ms]
     assert report.login_costs(results.make_report([], background_logins).rows) == []
@@ -103,7 +103,7 @@ def test_reports_without_a_common_load_name_theirs_and_no_pipe_cuts_a_name(tmp_p
     ("content", "words"),
     [("{}", "is not the output of"), (None, "cannot be read"), ('{"format":99}', "is not the output of")],
 )
-def test_what_is_no_report_is_named(content, words, tmp_path):
+def test_an_invalid_report_is_named(content, words, tmp_path):
     file = tmp_path / "x.json"
     if content is not None:
         file.write_text(content)

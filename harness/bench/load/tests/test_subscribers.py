@@ -1,4 +1,4 @@
-"""The listeners of ``telegraft bench load`` count messages in streams that arrive in pieces of any size."""
+"""The subscribers of ``telegraft bench load`` count messages in streams that arrive in chunks of any size."""
 
 import pytest
 

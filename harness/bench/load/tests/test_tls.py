@@ -1,4 +1,4 @@
-"""A load on a node that speaks TLS, in a group where everybody has to log in."""
+"""A load on a node that uses TLS, in a cluster that requires login."""
 
 import pytest
 import trio
@@ -10,7 +10,7 @@ from harness.bench.load.runner import (
     run_loads,
     telegraft_system,
 )
-from harness.chat.direct_cluster import prepare_direct
+from harness.chat.cluster import prepare_direct
 from impl.cli.dev_cluster import node_command
 from impl.client.client import Client
 from impl.client.connections import CA_VARIABLE
@@ -20,7 +20,7 @@ PASSWORD = "correct horse battery"
 
 
 async def ask_for_sessions(url):
-    """The first administrator ends the time in which nobody has to log in."""
+    """Create the first administrator, which makes login required."""
     async with Client([url]) as client:
         ann = await client.create_user("ann", password=PASSWORD)
         await client.as_user(ann.user_id).set_administrator(ann.user_id)
@@ -44,7 +44,7 @@ def url(tmp_path, monkeypatch):
 
 
 @pytest.mark.long
-def test_a_load_registers_logs_in_and_speaks_tls(url, monkeypatch):
+def test_a_load_registers_logs_in_and_uses_tls(url, monkeypatch):
     trio.run(ask_for_sessions, url)
     loads = [Load("send", 2), Load("original", 2), Load("listen-to-many", 3), Load("send-beside-log-ins", 1)]
     loads = run_loads([telegraft_system([url], loads)], loads, seconds=0.2, warm_up_s=0.0, rounds=1)

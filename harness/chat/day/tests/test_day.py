@@ -1,4 +1,4 @@
-"""The parts of the scripted day that need no cluster: gaps between writes, changes of the group, the audit."""
+"""The parts of the scripted day that need no cluster: write gaps, membership changes and the audit."""
 
 from __future__ import annotations
 
@@ -10,12 +10,11 @@ import httpx2
 import pytest
 import trio
 
-from harness.chat.day.cluster import prepare_day
-from harness.chat.day.filling import LANES, Filling
+from harness.chat.day.bulk_writer import LANES, BulkWriter
+from harness.chat.day.maintenance import Maintenance, Operator, prepare_day
 from harness.chat.day.params import DayParams
 from harness.chat.day.run import DayRun, PhaseOutcome, longest_gap_s, successful_writes
 from harness.chat.day.script import Phase
-from harness.chat.day.upkeep import Maintenance, Operator
 from harness.chat.run import Observer
 from harness.faults.schedule import draw_schedule
 from harness.recorder import EndType, Recorder, Value
@@ -58,10 +57,10 @@ def test_only_writes_that_were_done_count(tmp_path: Path) -> None:
     assert successful_writes(tmp_path / "history.jsonl") == [2.0, 10.0]
 
 
-def judged_day(
+def checked_day(
     folder: Path, written_at_s: list[float], time_scale: float = 1.0
 ) -> tuple[dict[str, Any], VerdictName, str]:
-    """What is told of a day of two phases, 0 to 30 s and 30 to 40 s, in which writes were answered at these times."""
+    """Return the verdict of a day of two phases, 0 to 30 s and 30 to 40 s, with writes at these times."""
     params = DayParams(seed=1)
     schedule = draw_schedule(params)
     run_folder = create(folder, params, schedule)
@@ -78,35 +77,33 @@ def judged_day(
     return run.verdict_extras(), word, reason
 
 
-def test_writes_that_go_on_all_day_leave_no_doubt(tmp_path: Path) -> None:
-    told, word, _ = judged_day(tmp_path, [1.0, 10.5, 20.0, 29.0, 35.0])
+def test_writes_that_go_on_all_day_give_a_valid_verdict(tmp_path: Path) -> None:
+    told, word, _ = checked_day(tmp_path, [1.0, 10.5, 20.0, 29.0, 35.0])
     assert word == "valid"
     assert [(phase["passed"], phase["longest_write_gap_s"]) for phase in told["phases"]] == [(True, 9.5), (True, 5.0)]
 
 
 def test_a_gap_between_writes_that_is_too_long_is_a_lack_of_progress_in_the_verdict(tmp_path: Path) -> None:
-    told, word, reason = judged_day(tmp_path, [1.0, 12.5, 20.0, 29.0, 35.0])
+    told, word, reason = checked_day(tmp_path, [1.0, 12.5, 20.0, 29.0, 35.0])
     assert word == "unknown"
     assert EXIT_CODES[word] == 3
-    assert reason == "no progress: grow: nobody could write for 11.5 s, at most 10 s are allowed"
+    assert reason == "no progress: grow: no write succeeded for 11.5 s, at most 10 s are allowed"
     assert [phase["passed"] for phase in told["phases"]] == [False, True]
-    assert told["phases"][0]["why"] == "nobody could write for 11.5 s, at most 10 s are allowed"
+    assert told["phases"][0]["why"] == "no write succeeded for 11.5 s, at most 10 s are allowed"
     assert told["day_passed"] is False
 
 
 def test_on_a_busy_machine_a_gap_may_be_longer(tmp_path: Path) -> None:
-    assert judged_day(tmp_path, [1.0, 12.5, 20.0, 29.0, 35.0], time_scale=1.2)[1] == "valid"
+    assert checked_day(tmp_path, [1.0, 12.5, 20.0, 29.0, 35.0], time_scale=1.2)[1] == "valid"
 
 
-async def test_a_day_says_which_phase_of_how_many_it_is_in_and_which_faults_it_made(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_day_reports_its_phases_and_faults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def done(maintenance: Maintenance) -> dict[str, Any]:
         return {}
 
     phases = tuple(Phase(name, family, 60, done) for name, family in (("a", ""), ("b", "restart"), ("c", "restart")))
     monkeypatch.setattr("harness.chat.day.run.PHASES", phases)
-    monkeypatch.setattr(Maintenance, "whole", done)
+    monkeypatch.setattr(Maintenance, "wait_until_healthy", done)
     said: list[str] = []
     monkeypatch.setattr(NullDisplay, "phase", lambda self, view: said.append(view.phase))
     params = DayParams(seed=1)
@@ -120,7 +117,7 @@ async def test_a_day_says_which_phase_of_how_many_it_is_in_and_which_faults_it_m
 
 
 async def test_a_command_of_the_operator_is_repeated_until_it_succeeds(autojump_clock: trio.testing.MockClock) -> None:
-    """The first time the node carries it out, and ends before it can say so."""
+    """The node applies the first attempt, and exits before it responds."""
     played, ended = PlayedGroup(), []
     view = played.view
 
@@ -172,25 +169,25 @@ class FakeClient:
         return Completion("ok", {"reply": {"type": "chat_created", "chat_id": str(actor)}})
 
 
-async def filled() -> tuple[Filling, FakeClient]:
+async def filled() -> tuple[BulkWriter, FakeClient]:
     client = FakeClient()
     caller = RecordedCaller(client, Recorder(io.BytesIO(), lanes=1), 7)
-    filling = Filling(client, caller, 1)  # type: ignore[arg-type]
+    bulk_writer = BulkWriter(client, caller, 1)  # type: ignore[arg-type]
     for part in range(1, 4 * LANES):  # nothing here waits: a lane alone would do all of one part
-        await filling.fill(part * 15_000)
-    return filling, client
+        await bulk_writer.fill(part * 15_000)
+    return bulk_writer, client
 
 
 async def test_the_audit_finds_every_acknowledged_message() -> None:
-    filling, _ = await filled()
-    assert await filling.audit() == []
-    assert filling.audited == filling.messages > 0
-    assert filling.bytes >= (4 * LANES - 1) * 15_000
+    bulk_writer, _ = await filled()
+    assert await bulk_writer.audit() == []
+    assert bulk_writer.audited == bulk_writer.messages > 0
+    assert bulk_writer.bytes >= (4 * LANES - 1) * 15_000
 
 
 @pytest.mark.parametrize("harm", ["lost", "changed", "doubled", "unasked"])
 async def test_the_audit_finds_what_is_wrong(harm: str) -> None:
-    filling, client = await filled()
+    bulk_writer, client = await filled()
     number, chat = max(client.chats.items(), key=lambda item: len(item[1]))
     last = chat[-1]
     if harm == "lost":
@@ -201,7 +198,7 @@ async def test_the_audit_finds_what_is_wrong(harm: str) -> None:
         chat.append(commands.Message(last.seq + 1, 9, "text", number, last.txn_id, last.text))
     else:
         chat.append(commands.Message(last.seq + 1, 9, "text", number, "strange", "text"))
-    (wrong,) = await filling.audit()
+    (wrong,) = await bulk_writer.audit()
     assert f"chat {number}" in wrong
 
 

@@ -1,4 +1,4 @@
-"""``telegraft demo`` with real nodes: a short run, a planted bug, an interruption, and a harness that is killed."""
+"""``telegraft demo`` with real nodes: a short run, an injected bug, an interruption, and a killed harness."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PATIENCE_S = 240.0
 
 
 def demo(out: Path, *options: str) -> tuple[int, dict[str, Any], str]:
-    """Exit code, the object on stdout, and the words on stderr."""
+    """Return the exit code, the JSON on stdout, and stderr."""
     command = [*DEMO, "--out", str(out), *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert done.stdout.count("\n") == 1, done.stdout + done.stderr
@@ -35,7 +35,7 @@ def demo(out: Path, *options: str) -> tuple[int, dict[str, Any], str]:
 
 
 @pytest.mark.long
-def test_a_short_run_is_recorded_judged_and_reported(tmp_path: Path) -> None:
+def test_a_short_run_is_recorded_checked_and_reported(tmp_path: Path) -> None:
     code, record, words = demo(tmp_path, "--seed", "1", "--duration", "4")
     # A busy machine may do too little for "valid"; it never makes the history wrong.
     assert record["history_verdict"] == "valid", record
@@ -56,7 +56,7 @@ def test_a_short_run_is_recorded_judged_and_reported(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_a_planted_bug_is_found_and_named_in_few_operations(tmp_path: Path) -> None:
+def test_a_injected_bug_is_found_and_named_in_few_operations(tmp_path: Path) -> None:
     options = ("--duration", "4", "--bug", "no-dedupe", "--no-report")
 
     def found(seed: int) -> dict[str, Any] | None:
@@ -72,12 +72,12 @@ def test_a_planted_bug_is_found_and_named_in_few_operations(tmp_path: Path) -> N
 
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", [bug for bug in DEMONSTRATED if bug != "lost-vote"])
-def test_each_planted_bug_is_found_within_three_seeds(tmp_path: Path, bug: str) -> None:
+def test_each_injected_bug_is_found_within_three_seeds(tmp_path: Path, bug: str) -> None:
     for seed in (1, 2, 3):
         code, record, _ = demo(tmp_path, "--seed", str(seed), "--duration", "15", "--bug", bug, "--no-report")
         if code == 1:
             words = {"late-log-out": "session [0-9]+ was used", "kept-chat": "node [0-9] showed chat [0-9]+"}
-            expected = words.get(bug, "was told of message [0-9]+ of chat [0-9]+")
+            expected = words.get(bug, "received message [0-9]+ of chat [0-9]+")
             assert 1 <= len(record["core"]) <= 4 or re.search(expected, record["reason"])
             return
     pytest.fail(f"{bug} was not found: {record}")

@@ -1,4 +1,4 @@
-"""The page learns of the faults of a run from the harness, whatever has become of the node that has served it."""
+"""The web UI gets a run's faults from the harness, even if the node that served it is down."""
 
 import contextlib
 import json
@@ -17,7 +17,7 @@ from harness.cluster.links import Links, dedicated_routes
 PATH = "/page/faults.json"
 
 
-def test_a_fault_is_told_from_its_beginning_and_the_latest_ones_alone(monkeypatch):
+def test_a_fault_is_listed_from_its_start_and_only_the_latest_are_kept(monkeypatch):
     monkeypatch.setattr(web_access, "MAX_FAULTS", 2)
     now_s = iter(range(1, 99))
     told = FaultFeed(lambda: next(now_s))
@@ -74,7 +74,7 @@ async def test_the_harness_answers_in_place_of_a_node_that_is_cut_off_or_down():
 
 
 @pytest.mark.long
-def test_a_run_names_the_page_and_tells_it_the_faults(tmp_path):
+def test_a_run_prints_the_web_ui_url_and_serves_the_faults(tmp_path):
     with chatting(tmp_path) as (process, _), httpx2.Client(trust_env=False, follow_redirects=True) as http:
 
         def found(url):

@@ -1,4 +1,4 @@
-"""People come to a node that is up, whatever is down or cut off."""
+"""The redirect server leads to a reachable node, whichever others are down or partitioned."""
 
 from types import SimpleNamespace
 
@@ -11,7 +11,7 @@ from harness.cluster.links import Links, dedicated_routes
 from harness.run.node_status import NodeView
 
 
-async def test_a_browser_is_sent_to_a_node_that_is_up_and_programs_are_carried_there():
+async def test_a_browser_is_sent_to_a_node_that_is_up_and_other_clients_are_proxied():
     with served(lambda asked: answer(body=b"one")) as one, served(lambda asked: answer(body=b"two")) as two:
         nodes = {1: SimpleNamespace(state="up", http=one), 2: SimpleNamespace(state="up", http=two)}
         links = Links(dedicated_routes({1: one, 2: two}, {1: one, 2: two}))

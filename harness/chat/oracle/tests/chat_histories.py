@@ -269,7 +269,7 @@ def changed(op: Operation, **fields: Any) -> Operation:
 
 
 def logged(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """What the engines are given: the other answers are judged beside them, see ``test_side_checks``."""
+    """Return the operations that remain after the side checks; see ``test_side_checks``."""
     while (rest := list(run_side_checks(operations)[1])) != list(operations):
         operations = rest
     return operations

@@ -1,4 +1,4 @@
-"""Histories of a chat for the tests of its model: written by hand, or tiny, and how they are judged."""
+"""Hand-written and tiny chat histories for the oracle's tests, and a helper that checks them."""
 
 from __future__ import annotations
 

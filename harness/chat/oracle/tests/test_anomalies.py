@@ -89,7 +89,7 @@ def order_across_chats(s: Script) -> set[int]:
 
 
 def chat_older_than_one_whose_transaction_was_found_used(s: Script) -> set[int]:
-    """The refusal proves that the first use was carried out by then, though it is answered last of all."""
+    """The rejection proves that the first use was applied by then, although its response comes last."""
     made = {"type": "chat_created", "as_of": 1}
     asked = {"actor": str(ANN), "txn_id": "c2"}
     refusal = {"type": "rejected", "reason": "transaction-reused", "as_of": 2}

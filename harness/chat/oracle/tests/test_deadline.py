@@ -1,4 +1,4 @@
-"""The deadline of a check is kept whatever a long chat history is like: where it is odd, and where it is wrong."""
+"""A check of a long chat history keeps its deadline, also if the history is unusual or invalid."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ def posted(seq: int, message_id: int) -> dict[str, Any]:
 
 
 def length(index: int, call: int, as_of: int) -> Operation:
-    """A read that tells the length of the chat, and shows no message."""
+    """A read that reports the length of the chat, and shows no message."""
     asked = {"actor": ANN, "chat": TEA, "after": 0, "limit": 0}
     return Operation(index, 0, call, call + 1, ("read", asked), {"type": "messages", "items": [], "as_of": as_of})
 
 
-def founded() -> list[Operation]:
+def user_and_chats() -> list[Operation]:
     """A user and two chats."""
     ann = {"type": "user_created", "user_id": ANN, "as_of": 1}
     made = [{"type": "chat_created", "chat_id": chat, "as_of": 1} for chat in (TEA, BEER)]
@@ -51,7 +51,7 @@ def founded() -> list[Operation]:
 
 
 def one_transaction() -> list[Operation]:
-    """All use one transaction, each for another text, and are told that it is used up."""
+    """All calls use one transaction id with different texts, and are rejected for reusing it."""
     reused = {"type": "rejected", "reason": "transaction-reused", "as_of": 1}
     return [send(n, 4 * n, reused, txn="t") for n in range(3, MANY)]
 
@@ -66,22 +66,22 @@ def strangers_first() -> list[Operation]:
     return [*strangers, *(send(n, 11) for n in range(MANY, 2 * MANY)), length(2 * MANY, 20, MANY)]
 
 
-def beside_another_chat() -> list[Operation]:
+def with_another_chat() -> list[Operation]:
     """The messages of one chat are not shown, and those of another are acknowledged."""
     seen = [send(n, 4 * n, posted(n - MANY + 2, 1000 + 5 * n), chat=BEER) for n in range(MANY, 2 * MANY)]
     return [*(send(n, 6) for n in range(3, MANY)), *seen, length(2 * MANY, 8 * MANY, MANY - 2)]
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("odd", [one_transaction, no_message_shown, strangers_first, beside_another_chat])
+@pytest.mark.parametrize("odd", [one_transaction, no_message_shown, strangers_first, with_another_chat])
 def test_the_deadline_is_kept(odd: Callable[[], list[Operation]]) -> None:
-    operations = founded() + odd()
+    operations = user_and_chats() + odd()
     began = time.process_time()
     check(chat_model(), operations, deadline_s=DEADLINE_S, clock=time.process_time)
     assert time.process_time() - began < AT_MOST_S
 
 
-def test_the_clock_is_read_all_the_while_that_a_history_is_split() -> None:
+def test_the_clock_is_read_while_a_history_is_split() -> None:
     """A history with a violation is split into partitions, and everything that is known of it is gathered first."""
     readings = 0
 
@@ -91,7 +91,7 @@ def test_the_clock_is_read_all_the_while_that_a_history_is_split() -> None:
         return 0.0
 
     few = MANY // 4
-    operations = founded() + [send(n, 4 * n, posted(n - 1, 100 + n)) for n in range(3, few)]
+    operations = user_and_chats() + [send(n, 4 * n, posted(n - 1, 100 + n)) for n in range(3, few)]
     limits = Limits(clock, deadline_s=1.0)
     readings = 0
     partitions(limits.interruptible(operations))

@@ -1,7 +1,7 @@
-"""The chat model: valid histories are valid, invalid ones are not, and the reason given is one.
+"""The chat model accepts valid histories, rejects invalid ones, and reports a real contradiction.
 
-Three judges are compared: the model in the checker, brute force over ``spec.chat`` (``chat_brute_force``), and the
-open-world variant, which must call each reported core impossible and each part of it possible.
+Three checkers are compared: the model, brute force over ``spec.chat`` (``chat_brute_force``), and the open-world model,
+which must reject each reported core and accept each proper subset of it.
 """
 
 from __future__ import annotations
@@ -116,13 +116,13 @@ BUSY = Mix(
 )
 
 
-def test_queries_are_told_from_the_recording() -> None:
+def test_queries_are_recognized_in_the_history() -> None:
     """Reports leave them out when they look for a small history."""
     asks = {op.input[0] for op in simulate(1) if chat_model().only_reads(op.input, op.output)}
     assert asks == {"read", "list_members", "list_chats"}
 
 
-def test_two_checks_say_the_same() -> None:
+def test_two_checks_agree() -> None:
     operations = perturbed(simulate(5, replace(WIDE, operations=200)), random.Random(5), replies=2, times=2)
     one, other = judged(operations), judged(operations)
     assert one.verdict is Verdict.INVALID
@@ -137,11 +137,11 @@ def test_two_checks_say_the_same() -> None:
 
 
 def disagreements(histories: Iterator[list[Operation]]) -> Counter[tuple[bool, str]]:
-    """How often (brute force, model) said what, of the operations whose answers tell a length."""
+    """Count the pairs of verdicts (brute force, model) on the operations whose replies report a length."""
     return Counter((is_linearizable(h), judged(h, explain=False).verdict.value) for h in map(logged, histories))
 
 
-def murky_histories(start: int, stop: int, chats: int) -> Iterator[list[Operation]]:
+def ambiguous_histories(start: int, stop: int, chats: int) -> Iterator[list[Operation]]:
     for seed in range(start, stop):
         yield tiny(seed, replace(MURKY, chats=chats, users=1 + chats % 2), (0, 0, 0, 1), (0, 0, 1, 2))
 
@@ -151,7 +151,7 @@ def private_histories(start: int, stop: int, chats: int) -> Iterator[list[Operat
         yield tiny(seed, replace(PRIVATE, chats=chats), (0, 0, 1, 1, 2), (0, 1, 2, 3))
 
 
-@pytest.mark.parametrize("histories", [clear_histories, murky_histories, private_histories])
+@pytest.mark.parametrize("histories", [clear_histories, ambiguous_histories, private_histories])
 def test_one_chat_agrees_with_brute_force(histories: Callable[..., Any]) -> None:
     said = disagreements(histories(0, 250, 1))
     assert set(said) == {(True, "valid"), (False, "invalid")}, said
@@ -159,8 +159,8 @@ def test_one_chat_agrees_with_brute_force(histories: Callable[..., Any]) -> None
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("histories", [clear_histories, murky_histories])
-def test_two_chats_are_never_accused_wrongly_and_rarely_acquitted_wrongly(histories: Callable[..., Any]) -> None:
+@pytest.mark.parametrize("histories", [clear_histories, ambiguous_histories])
+def test_two_chats_are_never_wrongly_invalid_and_rarely_wrongly_valid(histories: Callable[..., Any]) -> None:
     said = disagreements(histories(0, 250, 2))
     assert said[True, "valid"] > 40
     assert said[False, "invalid"] > 40
@@ -173,7 +173,7 @@ def test_two_chats_are_never_accused_wrongly_and_rarely_acquitted_wrongly(histor
 @pytest.mark.slow
 @pytest.mark.parametrize("start", range(10_000, 50_000, 5_000))
 def test_one_chat_agrees_with_brute_force_at_length(start: int) -> None:
-    for histories in (clear_histories, murky_histories):
+    for histories in (clear_histories, ambiguous_histories):
         said = disagreements(histories(start, start + 5_000, 1))
         acquitted = said.pop((False, "valid"), 0)
         assert set(said) == {(True, "valid"), (False, "invalid")}, said
@@ -271,7 +271,7 @@ def over_a_day(*, again_after_h: int, elsewhere: bool) -> list[Operation]:
 
 @pytest.mark.parametrize("elsewhere", [False, True])
 @pytest.mark.parametrize("fast", [False, True])
-def test_an_answer_that_has_expired_is_not_asked_for(elsewhere: bool, fast: bool) -> None:
+def test_an_expired_stored_response_is_not_required(elsewhere: bool, fast: bool) -> None:
     for again_after_h in (2, 30):
         operations = over_a_day(again_after_h=again_after_h, elsewhere=elsewhere)
         assert judged(operations, fast=fast).verdict is Verdict.VALID
@@ -323,7 +323,7 @@ def test_damage_is_named(given: Any, reply: Any, named: str) -> None:
     assert caught.value.advice
 
 
-def test_an_unanswered_query_says_nothing() -> None:
+def test_an_unanswered_query_makes_no_claim() -> None:
     script = Script()
     script.lost(20, "list_chats", {"actor": "12345"})
     assert judged(script.operations).verdict is Verdict.VALID

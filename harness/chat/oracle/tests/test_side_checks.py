@@ -1,4 +1,4 @@
-"""Refusals of callers that may not read a chat: they tell no length, and are judged beside the logs."""
+"""Rejections of callers who may not read a chat report no length, and are verified by the side checks."""
 
 from dataclasses import replace
 
@@ -30,7 +30,7 @@ def test_what_the_specification_refuses_is_valid(hides_lengths: bool):
     assert hidden > 100
 
 
-def test_an_answer_that_tells_a_length_is_left_to_the_engines():
+def test_an_answer_that_reports_a_length_is_left_to_the_engines():
     operations = simulate(3, replace(MANY_LEAVES, hides_lengths=False, stranger=0))
     found = opaque_rejections(operations)
     told = [
@@ -43,11 +43,11 @@ def test_an_answer_that_tells_a_length_is_left_to_the_engines():
 
 
 ANN, BEN, TEA = 1 << 22, 2 << 22, 3 << 22
-REFUSED = spec.Rejected("not-a-member", 0)
+CLIENT_ERRORS = spec.Rejected("not-a-member", 0)
 
 
-def told_in_turn(*last: tuple[spec.Command, spec.Reply]) -> list[Operation]:
-    """Ann and Ben are created, Ann founds a chat and Ben joins it; then come these commands, answered like this."""
+def sequential_history(*last: tuple[spec.Command, spec.Reply]) -> list[Operation]:
+    """Create Ann, Ben and a chat of both, and then append these commands with these replies."""
     state, answers = spec.initial(), []
     for command in (
         spec.CreateUser("a", "ann", ANN),
@@ -69,8 +69,8 @@ LEFT = (spec.Leave(BEN, TEA, "l"), spec.Posted(3, TEA + 2, 3))
 @pytest.mark.parametrize(
     ("last", "verdict", "shown"),
     [
-        ([(spec.Send(BEN, TEA, "s", "hello"), REFUSED)], "invalid", {3, 4}),
-        ([(spec.ReadMessages(ANN, TEA, 0, 10), REFUSED)], "invalid", {2, 4}),
+        ([(spec.Send(BEN, TEA, "s", "hello"), CLIENT_ERRORS)], "invalid", {3, 4}),
+        ([(spec.ReadMessages(ANN, TEA, 0, 10), CLIENT_ERRORS)], "invalid", {2, 4}),
         ([(spec.Leave(BEN, TEA, "l"), spec.Unchanged(0))], "invalid", {3, 4}),
         ([(spec.Leave(BEN, TEA, "l"), spec.Rejected("unknown-user", 0))], "invalid", {1, 4}),
         ([LEFT, (spec.Send(BEN, TEA, "s", "hello"), spec.Rejected("not-a-member", 3))], "valid", set()),
@@ -78,8 +78,8 @@ LEFT = (spec.Leave(BEN, TEA, "l"), spec.Posted(3, TEA + 2, 3))
         ([(spec.Join(99, TEA, "n"), spec.Rejected("unknown-user", 0))], "valid", set()),
     ],
 )
-def test_a_refusal_is_held_against_what_the_caller_was_told_before(last, verdict: str, shown: set[int]):
-    operations = told_in_turn(*last)
+def test_a_rejection_is_checked_against_earlier_replies(last, verdict: str, shown: set[int]):
+    operations = sequential_history(*last)
     result = judged(operations)
     assert result.verdict.value == verdict, result.reason
     assert {op.index for op in result.core} == shown

@@ -1,7 +1,7 @@
-"""The check of one chat at a time: what it finds is a violation, explained as the partitions explain it.
+"""The single-chat check finds only real violations, and explains them as the partitions do.
 
-What it finds is compared with brute force and with the partitions. So that it looks for reasons in many places, it is
-told that no chat by itself has an order.
+Its results are compared with brute force and with the partitions. ``total_order`` is patched to find no order, so that
+the rules run on every chat.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The check of the whole service at once: what it says is so, and it says it of nearly all that is valid.
+"""The total-order fast path is sound, and decides nearly all valid histories.
 
-It only returns ``valid``, with an order that the specification has executed. ``test_model`` compares what it
-says with brute force; here it is compared with the partitions (``fast=False``).
+It only returns ``valid``, with an order that the specification has executed. ``test_model`` compares it with brute
+force; here it is compared with the partitions (``fast=False``).
 """
 
 from __future__ import annotations
@@ -40,15 +40,15 @@ AT_LEAST = {"many replies lost": 0.8}
 SHARE = 0.95
 
 
-def said(operations: Sequence[Operation]) -> bool:
+def has_order(operations: Sequence[Operation]) -> bool:
     """Whether the check found an order."""
     return check_total_order(sorted(operations, key=lambda op: (op.call, op.index)), lambda: None) is not None
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", MIXES)
-def test_nearly_every_valid_history_is_decided_at_once(name: str) -> None:
-    found = [said(simulate(seed, MIXES[name])) for seed in range(20)]
+def test_nearly_every_valid_history_is_decided_by_the_fast_path(name: str) -> None:
+    found = [has_order(simulate(seed, MIXES[name])) for seed in range(20)]
     assert sum(found) >= AT_LEAST.get(name, SHARE) * len(found), sum(found)
 
 
@@ -83,11 +83,11 @@ def test_a_number_out_of_all_proportion_costs_nothing() -> None:
     operations = simulate(3)
     at = next(n for n, op in enumerate(operations) if op.ret is not None and op.output["type"] == "messages")
     operations[at] = replace(operations[at], output={**operations[at].output, "as_of": 10**15})
-    assert not said(operations)
+    assert not has_order(operations)
 
 
-def test_a_place_that_there_is_not_hides_no_gap() -> None:
-    """The first user was told that there is none, and of a chat's two messages one is nowhere."""
+def test_a_nonexistent_position_hides_no_gap() -> None:
+    """The first user's reply reports an empty directory, and one of a chat's two messages is never shown."""
     asked = {"actor": "10", "chat": "20"}
     ann, tea = ("create_user", {"username": "ann", "txn_id": "u1"}), {"actor": "10", "txn_id": "c1", "name": "tea"}
     told = [
@@ -103,7 +103,7 @@ def test_a_place_that_there_is_not_hides_no_gap() -> None:
 
 
 def replayed(change: Callable[[list[Operation]], list[Operation]]) -> str | None:
-    """What the replay says of a right order that was changed, as were perhaps the instants of its operations."""
+    """Return the replay's error for a correct order after changing it, and optionally the operations' times."""
     operations = simulate(7)
     found, result = Evidence(operations, lambda: None, raw=True), check_total_order(operations, lambda: None)
     log = GlobalLog(found)
@@ -143,7 +143,7 @@ BAD_ORDERS = {
 
 
 @pytest.mark.parametrize("name", BAD_ORDERS)
-def test_the_replay_refuses_what_is_no_order(name: str) -> None:
+def test_the_replay_rejects_an_invalid_order(name: str) -> None:
     change, words = BAD_ORDERS[name]
     told = replayed(change)
     assert told is None if words is None else told is not None and words in told

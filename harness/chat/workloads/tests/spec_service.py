@@ -17,7 +17,7 @@ from spec import chat as spec
 
 
 class SpecifiedService:
-    """Carries out each call at one instant inside its interval; loses replies, and breaks the rules if told to."""
+    """Applies each call at one instant inside its interval; can lose replies and break the rules."""
 
     def __init__(self, seed: int = 0, *, lost_share: float = 0.0, forgets_answers: bool = False) -> None:
         self.state = spec.initial()

@@ -41,8 +41,8 @@ async def recorded(service: Any, params: RunParams = PARAMS) -> tuple[Recorder, 
 
 
 async def contradiction(folder: Path, params: RunParams, bug: Bug | None = None, **service: Any) -> list[int]:
-    """The operations that contradict each other in the first run that shows the service to be wrong. The bug is one of
-    the specification, so it is gone when the history is judged."""
+    """Return the core of the first run that exposes the bug. The bug is injected into the specification, and removed
+    before the check."""
     path = folder / "history.jsonl"
     for seed in seeds_from(params.seed):
         with nullcontext() if bug is None else injected(bug):
@@ -86,7 +86,7 @@ async def test_clients_keep_the_pace(autojump_clock: trio.testing.MockClock) -> 
     assert 0.6 * paced < recorder.operations_completed < 1.3 * paced
 
 
-async def test_repeated_sends_get_the_first_answer(autojump_clock: trio.testing.MockClock) -> None:
+async def test_repeated_sends_get_the_stored_response(autojump_clock: trio.testing.MockClock) -> None:
     _, history, _ = await recorded(SpecifiedService())
     answers: dict[str, list[dict[str, Any]]] = {}
     for record in records(history):
@@ -114,9 +114,7 @@ async def test_the_history_ends_with_every_chat_read_to_its_end(autojump_clock: 
 
 
 @pytest.mark.long
-async def test_what_the_specification_answers_is_judged_valid(
-    autojump_clock: trio.testing.MockClock, tmp_path: Path
-) -> None:
+async def test_what_the_specification_answers_is_valid(autojump_clock: trio.testing.MockClock, tmp_path: Path) -> None:
     _, history, _ = await recorded(SpecifiedService(lost_share=0.02))
     path = tmp_path / "history.jsonl"
     path.write_bytes(history)
@@ -125,7 +123,7 @@ async def test_what_the_specification_answers_is_judged_valid(
 
 
 @pytest.mark.long
-async def test_a_service_that_forgets_its_answers_is_found_out(
+async def test_a_service_that_forgets_its_stored_responses_is_detected(
     autojump_clock: trio.testing.MockClock, tmp_path: Path
 ) -> None:
     assert 1 <= len(await contradiction(tmp_path, PARAMS, forgets_answers=True)) <= 4
@@ -133,20 +131,20 @@ async def test_a_service_that_forgets_its_answers_is_found_out(
 
 @pytest.mark.long
 @pytest.mark.parametrize("bug", [KEPT_SEAT, MUTINY, KEPT_TEXT], ids=lambda bug: bug.name)
-async def test_a_service_that_lets_people_do_what_they_may_not_is_found_out(
+async def test_a_service_that_ignores_permissions_is_detected(
     autojump_clock: trio.testing.MockClock, tmp_path: Path, bug: Bug
 ) -> None:
     core = await contradiction(tmp_path, RunParams(seed=0, duration_s=40, clients=4), bug)
     assert 1 <= len(core) <= 10
 
 
-class Deaf:
+class Unresponsive:
     """A service that never answers, or that answers nothing but a refusal."""
 
     def __init__(self, answer: Completion | None = None) -> None:
         self._answer = answer
 
-    def caller_of(self, lane: int) -> Deaf:
+    def caller_of(self, lane: int) -> Unresponsive:
         return self
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
@@ -160,25 +158,25 @@ class Deaf:
 async def test_set_up_gives_up_in_time(autojump_clock: trio.testing.MockClock) -> None:
     began = trio.current_time()
     with pytest.raises(SetUpFailed, match="within 30 s"):
-        await recorded(Deaf(Completion("fail", {"error": "no-leader"})))
+        await recorded(Unresponsive(Completion("fail", {"error": "no-leader"})))
     assert trio.current_time() - began <= chat.SET_UP_TIMEOUT_S + 1
 
 
-async def test_a_refused_set_up_is_said_at_once(autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_refused_set_up_is_reported_at_once(autojump_clock: trio.testing.MockClock) -> None:
     refusal = Completion("ok", {"reply": {"type": "rejected", "reason": "username-taken", "as_of": 1}})
     with pytest.raises(ExceptionGroup) as caught:
-        await recorded(Deaf(refusal))
+        await recorded(Unresponsive(refusal))
     assert caught.group_contains(SetUpFailed, match="username-taken", depth=None)
 
 
-async def test_a_cluster_without_progress_is_said_in_words(autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_cluster_without_progress_is_reported(autojump_clock: trio.testing.MockClock) -> None:
     service = SpecifiedService()
     stream = io.BytesIO()
     recorder = Recorder(stream, lanes=4, clock_ns=lambda: round(trio.current_time() * 1e9))
     lanes: list[Any] = [service] * 4
     workload = ChatWorkload(PARAMS, recorder, lambda lane: Switch(lanes, lane))
     await workload.set_up()
-    lanes[:] = [Deaf()] * 4
+    lanes[:] = [Unresponsive()] * 4
     began = trio.current_time()
     complaint = await workload.wait_for_progress()
     assert complaint == "no write through node 1 succeeded within 15 s after all faults healed"

@@ -21,10 +21,10 @@ class Nodes:
         transport = httpx2.ASGITransport(create_app(service))
         self.clients = {node: Client([f"http://{node}"], transport=transport) for node in (1, 2)}
 
-    def through_any(self, rng, token=""):
-        return self.through_one(rng.choice((1, 2)))
+    def random_node(self, rng, token=""):
+        return self.pinned_to(rng.choice((1, 2)))
 
-    def through_one(self, node):
+    def pinned_to(self, node):
         return node, self.clients[node]
 
 
@@ -60,7 +60,7 @@ async def deleted(service):
     node = Node()
     await Deletions(nodes, logs[1], random.Random(1)).close_account("bob", nodes.clients[1], node)
     assert node.moves == ["paused", "resumed"]
-    assert [log.looks for log in logs] == [PROBES, PROBES]
+    assert [log.probes for log in logs] == [PROBES, PROBES]
     return logs
 
 

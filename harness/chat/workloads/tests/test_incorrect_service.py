@@ -23,7 +23,7 @@ from impl.client.client import Client
 from impl.http import wire
 
 DENIED = (503, {"type": wire.NOT_DONE, "reason": "no-leader", "detail": "there is no leader"})
-REFUSED = (400, {"type": "about:blank", "detail": "the text is too long"})
+CLIENT_ERRORS = (400, {"type": "about:blank", "detail": "the text is too long"})
 UNKNOWN = (504, {"type": wire.OUTCOME_UNKNOWN, "detail": "no majority answered in time"})
 
 
@@ -49,12 +49,12 @@ class Lying(httpx2.AsyncBaseTransport):
     [
         (DENIED, True, "fail", "invalid"),
         (DENIED, False, "fail", "valid"),
-        (REFUSED, True, "fail", "invalid"),
+        (CLIENT_ERRORS, True, "fail", "invalid"),
         (UNKNOWN, True, "info", "valid"),
         (UNKNOWN, False, "info", "valid"),
     ],
 )
-async def test_a_service_that_denies_what_it_did_is_found_out(
+async def test_a_service_that_denies_what_it_did_is_detected(
     said: tuple[int, dict[str, Any]],
     does_it: bool,
     recorded: str,

@@ -19,7 +19,7 @@ class Service:
         self.markers = {}
         self.user_id = 0
 
-    def through_any(self, rng):
+    def random_node(self, rng):
         return 1, self
 
     def as_user(self, user_id):

@@ -39,7 +39,7 @@ class Server:
         self.token = ""
         self.believes_ended = believes_ended
 
-    def through_any(self, rng, token=""):
+    def random_node(self, rng, token=""):
         return 1, self.with_token(token)
 
     def with_token(self, token):
@@ -88,7 +88,7 @@ class Server:
 @pytest.mark.parametrize("believes_ended", [False, True])
 async def test_ended_sessions_are_tried_at_all_nodes(believes_ended, monkeypatch, autojump_clock):
     monkeypatch.setattr(sessions, "CHANGED_ONE_IN", 2)
-    monkeypatch.setattr(sessions, "REFUSED", (trio.TooSlowError,))
+    monkeypatch.setattr(sessions, "CLIENT_ERRORS", (trio.TooSlowError,))
     log = SessionLog()
     server = Server(believes_ended)
     lane = SessionCaller(server, log, random.Random(1))

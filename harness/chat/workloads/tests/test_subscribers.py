@@ -1,4 +1,4 @@
-"""Subscribers at whole nodes that crash, are cut off and take snapshots; and bugs that the comparison has to find."""
+"""Subscribers on nodes that crash, are partitioned and take snapshots; and injected bugs that the comparison must find."""
 
 import re
 from contextlib import suppress
@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from harness.chat.workloads.revoked_subscribers import SessionSubscriber
-from harness.chat.workloads.subscribers import Subscriber, fault, lacks
+from harness.chat.workloads.subscribers import Subscriber, delivery_error, missing_delivery
 from harness.simulation.memory_cluster import ask
 from harness.simulation.seed_search import seeds_from
 from impl.chat.commands import (
@@ -65,33 +65,35 @@ LOG = [
         ([1], "not a member"),
     ],
 )
-def test_what_a_listener_was_told_is_compared_with_the_log(seqs, wrong):
-    found = fault([Event(9, LOG[seq - 1]) for seq in seqs], 2, {9: LOG})
+def test_what_a_subscriber_received_is_compared_with_the_log(seqs, wrong):
+    found = delivery_error([Event(9, LOG[seq - 1]) for seq in seqs], 2, {9: LOG})
     assert wrong in found if wrong else not found
 
 
 def test_a_message_that_was_never_posted_is_found():
-    assert "does not match the log" in fault([Event(9, Message(2, 11, "join", 2, "t", "x"))], 2, {9: LOG})
-    assert "does not match the log" in fault([Event(8, LOG[1])], 2, {9: LOG})
+    assert "does not match the log" in delivery_error([Event(9, Message(2, 11, "join", 2, "t", "x"))], 2, {9: LOG})
+    assert "does not match the log" in delivery_error([Event(8, LOG[1])], 2, {9: LOG})
 
 
-def test_a_listener_has_to_come_to_the_end():
-    assert lacks([Event(9, LOG[6])], 2, {9: LOG}) == "user 2 was not told of message 8 of chat 9"
-    assert not lacks([Event(9, LOG[7])], 2, {9: LOG})
+def test_a_subscriber_must_catch_up():
+    assert missing_delivery([Event(9, LOG[6])], 2, {9: LOG}) == "user 2 did not receive message 8 of chat 9"
+    assert not missing_delivery([Event(9, LOG[7])], 2, {9: LOG})
 
 
 # --- whole nodes -----------------------------------------------------------------------------------------------------
 
 
-async def follow(cluster, user, told, random):
+async def follow(cluster, user, received, random):
     """As a client does it: at any node that is up, with nothing but the position."""
     while True:
         node_id = random.choice(sorted(cluster.nodes))
-        subscriber = cluster.nodes[node_id].feed.listen(user, position=told[-1].message.message_id if told else 0)
+        subscriber = cluster.nodes[node_id].feed.listen(
+            user, position=received[-1].message.message_id if received else 0
+        )
 
         async def read(subscriber=subscriber):
             while True:
-                told.extend(Event(event.chat_id, event.message) for event in await subscriber.read())
+                received.extend(Event(event.chat_id, event.message) for event in await subscriber.read())
                 await subscriber.wait()
 
         with trio.move_on_after(random.uniform(0.1, 2.0)):
@@ -118,7 +120,7 @@ async def disturb(cluster, random):
         await trio.sleep(random.uniform(0.1, 2.0))
 
 
-async def kill_before_telling(cluster, random):
+async def kill_before_delivery(cluster, random):
     """Nodes are killed when they have applied a message, and before any subscriber gets it."""
     while True:
         victim = random.randint(1, 3)
@@ -167,13 +169,13 @@ async def talk(chat, guest, random, move):
 
 
 async def wrong_streams(folder, seed, disturb=disturb, move=in_public):
-    """What is wrong with what two users were told."""
+    """Return the delivery errors of two users."""
     async with chatting(folder, seed=seed, **OFTEN) as chat:
         cluster, random = chat.cluster, Random(seed)
         guest = (await ask(chat.leader, CreateUser("t", "bob"))).user_id
-        told = {chat.user: [], guest: []}
+        received = {chat.user: [], guest: []}
         async with trio.open_nursery() as nursery:
-            for user, events in told.items():
+            for user, events in received.items():
                 nursery.start_soon(follow, cluster, user, events, random)
             async with trio.open_nursery() as disturbed:
                 disturbed.start_soon(disturb, cluster, random)
@@ -186,30 +188,32 @@ async def wrong_streams(folder, seed, disturb=disturb, move=in_public):
             log = (await ask(await cluster.leader(), ReadMessages(chat.user, chat.chat, 0, 10_000))).items
             logs = {chat.chat: log}
             with trio.move_on_after(20):
-                while any(lacks(events, user, logs) for user, events in told.items()):
+                while any(missing_delivery(events, user, logs) for user, events in received.items()):
                     await trio.sleep(0.1)
             nursery.cancel_scope.cancel()
         assert len(log) > 50
         return [
-            found for user, events in told.items() if (found := fault(events, user, logs) or lacks(events, user, logs))
+            found
+            for user, events in received.items()
+            if (found := delivery_error(events, user, logs) or missing_delivery(events, user, logs))
         ]
 
 
 @pytest.fixture
-def small_bounds(monkeypatch):
+def small_limits(monkeypatch):
     """Subscribers fall behind all the time."""
     monkeypatch.setattr(listener_module, "QUEUE_EVENTS", 3)
     monkeypatch.setattr(listener_module, "READ_EVENTS", 5)
 
 
-async def test_nobody_misses_a_message_whatever_happens_to_the_nodes(tmp_path, small_bounds, autojump_clock):
+async def test_nobody_misses_a_message_whatever_happens_to_the_nodes(tmp_path, small_limits, autojump_clock):
     assert await wrong_streams(tmp_path, 1) == []
 
 
-async def test_a_node_that_dies_before_it_tells_its_listeners_takes_no_message_with_it(
-    tmp_path, small_bounds, autojump_clock
+async def test_a_node_that_dies_before_notifying_its_subscribers_takes_no_message_with_it(
+    tmp_path, small_limits, autojump_clock
 ):
-    assert await wrong_streams(tmp_path, 1, kill_before_telling, in_private) == []
+    assert await wrong_streams(tmp_path, 1, kill_before_delivery, in_private) == []
 
 
 def _hasty(catch_up):
@@ -241,7 +245,7 @@ ANSWERS_FROM_THE_PAST = Bug(
     ],
     ids=["lost-at-reconnect", "doubled-after-snapshot", "shown-after-removal", "answers-from-the-past"],
 )
-async def test_a_planted_bug_is_found_and_named(bug, what, tmp_path, small_bounds, autojump_clock):
+async def test_a_injected_bug_is_found_and_named(bug, what, tmp_path, small_limits, autojump_clock):
     found = []
     with injected(bug):
         for seed in range(1, MOST_SEEDS + 1):
@@ -252,7 +256,7 @@ async def test_a_planted_bug_is_found_and_named(bug, what, tmp_path, small_bound
 
 
 async def on_a_socket(seconds):
-    """What a subscriber heard on a WebSocket, and what was wrong with the credits."""
+    """Return what a subscriber received on a WebSocket, and any violation of its credits."""
     async with talking() as (service, connect):
 
         async def connect_to(url):
@@ -263,7 +267,7 @@ async def on_a_socket(seconds):
         listening = Subscriber(client, Random(1), ["http://node"], connect=connect_to)
         with trio.move_on_after(seconds):
             await listening.listen("socket")
-        return [event.message.text for event in listening.told], listening.violation
+        return [event.message.text for event in listening.received], listening.violation
 
 
 async def test_a_web_socket_brings_no_message_without_a_credit(autojump_clock):
@@ -271,7 +275,7 @@ async def test_a_web_socket_brings_no_message_without_a_credit(autojump_clock):
     assert (texts[1:], wrong) == ([str(number) for number in range(30)], "")
     with injected(BUGS["credits-ignored"]):
         _, wrong = await on_a_socket(60)
-    assert re.fullmatch("user [0-9]+ was told of message [0-9]+ of chat [0-9]+ without a credit for it", wrong)
+    assert re.fullmatch("user [0-9]+ received message [0-9]+ of chat [0-9]+ without a credit for it", wrong)
 
 
 class SessionsOfBob:
@@ -313,7 +317,9 @@ async def in_sessions(seed):
             nursery.cancel_scope.cancel()
         logs = {service.chat: await service.log()}
         assert listening.sessions_ended > 1
-        return listening.violation, fault(listening.told, service.bob, logs) or lacks(listening.told, service.bob, logs)
+        return listening.violation, delivery_error(listening.received, service.bob, logs) or missing_delivery(
+            listening.received, service.bob, logs
+        )
 
 
 async def test_a_session_that_has_ended_brings_no_later_message(monkeypatch, autojump_clock):
@@ -324,21 +330,20 @@ async def test_a_session_that_has_ended_brings_no_later_message(monkeypatch, aut
             violation, _ = await in_sessions(seed)
             if violation:
                 break
-    told = "user [0-9]+ was told of message [0-9]+ of chat [0-9]+"
-    assert re.fullmatch(f"{told} in a session that had ended before the message was posted", violation)
+    received = "user [0-9]+ received message [0-9]+ of chat [0-9]+"
+    assert re.fullmatch(f"{received} in a session that had ended before the message was posted", violation)
 
 
 async def wrong_after_a_snapshot(folder):
-    """What is wrong with what a subscriber was told whose node got a snapshot instead of the entries, and which has
-    come back since."""
+    """Return the delivery error of a subscriber whose node caught up by snapshot, after it has reconnected."""
     async with chatting(folder, snapshot_entries=100_000, snapshot_bytes=20_000, keep_entries=5) as chat:
         behind = chat.followers[0]
-        node, told = chat.cluster.nodes[behind], []
+        node, received = chat.cluster.nodes[behind], []
 
         async def read():
-            subscriber = node.feed.listen(chat.user, position=told[-1].message.message_id if told else 0)
+            subscriber = node.feed.listen(chat.user, position=received[-1].message.message_id if received else 0)
             while True:
-                told.extend(Event(event.chat_id, event.message) for event in await subscriber.read())
+                received.extend(Event(event.chat_id, event.message) for event in await subscriber.read())
                 await subscriber.wait()
 
         async with trio.open_nursery() as nursery:
@@ -358,13 +363,13 @@ async def wrong_after_a_snapshot(folder):
             await read()
         assert node.statistics().applying.restored
         logs = {chat.chat: (await ask(chat.leader, ReadMessages(chat.user, chat.chat, 0, 100))).items}
-        return fault(told, chat.user, logs) or lacks(told, chat.user, logs)
+        return delivery_error(received, chat.user, logs) or missing_delivery(received, chat.user, logs)
 
 
-async def test_a_snapshot_takes_no_message_from_a_listener(tmp_path, autojump_clock):
+async def test_a_snapshot_takes_no_message_from_a_subscriber(tmp_path, autojump_clock):
     assert not await wrong_after_a_snapshot(tmp_path)
 
 
-async def test_a_listener_that_overlooks_a_snapshot_is_found(tmp_path, monkeypatch, autojump_clock):
+async def test_a_subscriber_that_overlooks_a_snapshot_is_found(tmp_path, monkeypatch, autojump_clock):
     monkeypatch.setattr(Feed, "begin_anew", lambda self: None)
     assert "those in between were lost" in await wrong_after_a_snapshot(tmp_path)

@@ -1,4 +1,4 @@
-"""Fills chats with large messages to build a large state, and verifies that none is lost.
+"""Writes large messages in bulk to build a large state, and verifies that none is lost.
 
 Each lane is a user with its own chat who sends maximum-size messages, retrying each under its transaction id until it
 is acknowledged. The lane records every message's sequence number and hash.
@@ -36,14 +36,13 @@ READ_LIMIT = 50
 CALL_TIMEOUT_S = 30.0
 
 
-class FillingFailed(RuntimeError):
+class BulkWriteFailed(RuntimeError):
     """The chats could not be filled or read back."""
 
 
 @dataclass
 class _Lane:
     number: int
-    client: Client
     user_id: int
     chat_id: int
     base: str
@@ -54,12 +53,12 @@ class _Lane:
         return f"{self.number:04d}-{number:011d}"[:PREFIX_CHARACTERS] + self.base
 
 
-class Filling:
+class BulkWriter:
     """Fills chats and audits them. ``bytes`` and ``messages`` count what was acknowledged."""
 
     def __init__(self, client: Client, caller: RecordedCaller, seed: int) -> None:
         """Users and chats are created through ``caller`` and thus recorded, because other clients can see them."""
-        self._client = client
+        self.client = client
         self._caller = caller
         self._seed = seed
         self._lanes: list[_Lane] = []
@@ -67,63 +66,61 @@ class Filling:
         self.messages = 0
         self.audited = 0  # messages that passed the audit
 
-    def through(self, client: Client) -> None:
-        """Switch to another client."""
-        self._client = client
-
     async def fill(self, target_bytes: int) -> None:
-        """Send messages until ``target_bytes`` of text are acknowledged. Raises ``FillingFailed``."""
+        """Send messages until ``target_bytes`` of text are acknowledged. Raises ``BulkWriteFailed``."""
         for number in range(len(self._lanes), LANES):
-            self._lanes.append(await self._lane(number))
+            self._lanes.append(await self._new_lane(number))
         async with trio.open_nursery() as nursery:
             for lane in self._lanes:
                 nursery.start_soon(self._fill_lane, lane, target_bytes)
 
-    async def _lane(self, number: int) -> _Lane:
+    async def _new_lane(self, number: int) -> _Lane:
         rng = substream(self._seed, "filling", number)
         base = "".join(rng.choices(CHARACTERS, k=TEXT_MAX_CHARACTERS - PREFIX_CHARACTERS))
-        user = await self._make("create_user", {"username": f"filler-{number}", "txn_id": f"fill-{number}"}, "user_id")
-        founding = {"actor": user, "txn_id": f"found-{number}", "name": f"filling-{number}"}
-        chat = await self._make("create_chat", founding, "chat_id")
-        return _Lane(number, self._client, int(user), int(chat), base)
+        user = await self._create(
+            "create_user", {"username": f"filler-{number}", "txn_id": f"fill-{number}"}, "user_id"
+        )
+        creation = {"actor": user, "txn_id": f"found-{number}", "name": f"filling-{number}"}
+        chat = await self._create("create_chat", creation, "chat_id")
+        return _Lane(number, int(user), int(chat), base)
 
-    async def _make(self, f: str, request: Value, wanted: str) -> str:
-        """Create a user or chat and return its id. Raises ``FillingFailed``."""
+    async def _create(self, f: str, request: Value, id_field: str) -> str:
+        """Create a user or chat and return its id. Raises ``BulkWriteFailed``."""
         deadline = trio.current_time() + CALL_TIMEOUT_S
         while trio.current_time() < deadline:
             completion = await self._caller.call(f, request, timeout_s=CALL_TIMEOUT_S / 3)
             if completion.outcome == "ok":
-                if wanted not in completion.reply:
+                if id_field not in completion.reply:
                     break
-                return str(completion.reply[wanted])
-        raise FillingFailed(f"{f} {request} was answered {completion.value}")
+                return str(completion.reply[id_field])
+        raise BulkWriteFailed(f"{f} {request} failed: {completion.value}")
 
     async def _fill_lane(self, lane: _Lane, target_bytes: int) -> None:
         while self.bytes < target_bytes:
             text, txn_id = lane.text(lane.sent), f"fill-{lane.sent}"
             reply = await self._retry(commands.Send(lane.user_id, lane.chat_id, txn_id, text))
             if not isinstance(reply, commands.Posted):
-                raise FillingFailed(f"unexpected response to a bulk message: {reply}")
+                raise BulkWriteFailed(f"unexpected response to a bulk message: {reply}")
             if reply.seq in lane.acknowledged:
-                raise FillingFailed(f"two messages of chat {lane.chat_id} were acknowledged as number {reply.seq}")
+                raise BulkWriteFailed(f"two messages of chat {lane.chat_id} were acknowledged as number {reply.seq}")
             lane.acknowledged[reply.seq] = fingerprint(txn_id, text)
             self.bytes += len(text.encode())
             self.messages += 1
             lane.sent += 1
 
     async def _retry(self, command: commands.ChatCommand) -> commands.Reply:
-        """Retry a command under the same transaction id until it gets a response. Raises ``FillingFailed``."""
+        """Retry a command under the same transaction id until it gets a response. Raises ``BulkWriteFailed``."""
         deadline = trio.current_time() + CALL_TIMEOUT_S
         while True:
             try:
-                return await self._client.execute(command, timeout_s=CALL_TIMEOUT_S / 3)
+                return await self.client.execute(command, timeout_s=CALL_TIMEOUT_S / 3)
             except (NotDone, OutcomeUnknown) as error:
                 if trio.current_time() > deadline:
-                    raise FillingFailed(f"no answer within {CALL_TIMEOUT_S:g} s: {error}") from error
+                    raise BulkWriteFailed(f"no response within {CALL_TIMEOUT_S:g} s: {error}") from error
 
     async def audit(self) -> list[str]:
         """Read all messages back and return the errors, at most one per chat."""
-        return [wrong for lane in self._lanes if (wrong := await self._audit_lane(lane))]
+        return [error for lane in self._lanes if (error := await self._audit_lane(lane))]
 
     async def _audit_lane(self, lane: _Lane) -> str:
         missing = dict(lane.acknowledged)
@@ -131,12 +128,12 @@ class Filling:
         while True:
             page = await self._retry(commands.ReadMessages(lane.user_id, lane.chat_id, after, READ_LIMIT))
             if not isinstance(page, commands.Messages):
-                raise FillingFailed(f"a page of chat {lane.chat_id} was answered {page}")
+                raise BulkWriteFailed(f"unexpected response to a read of chat {lane.chat_id}: {page}")
             if not page.items:
                 break
             for message in page.items:
                 if message.seq <= after:
-                    return f"chat {lane.chat_id} gives message {message.seq} after message {after}"
+                    return f"chat {lane.chat_id} returned message {message.seq} after message {after}"
                 after = message.seq
                 if message.kind != "text":
                     continue
@@ -146,7 +143,7 @@ class Filling:
                 if expected is None:
                     return f"chat {lane.chat_id} has a message {message.seq} that was never acknowledged"
                 if expected != fingerprint(message.txn_id, message.text):
-                    return f"message {message.seq} of chat {lane.chat_id} is not the one that was acknowledged"
+                    return f"message {message.seq} of chat {lane.chat_id} differs from the acknowledged one"
                 self.audited += 1
         if missing:
             return f"{len(missing)} acknowledged messages of chat {lane.chat_id} are lost, the first is {min(missing)}"

@@ -1,7 +1,7 @@
-"""Plain operations are compared as they were recorded: that this says no more than decoding them would.
+"""The raw scan accepts no more than decoding the operations would.
 
-What plain operations were told is not looked at again when an order is replayed, only when. So a mistake here, unlike
-one in the steps that only propose an order, can make the check say ``valid`` where nothing explains the history.
+The replay checks only the timing of raw operations, not their replies. So a bug here, unlike one in the stages that
+only propose an order, can cause a wrong ``valid``.
 """
 
 from __future__ import annotations

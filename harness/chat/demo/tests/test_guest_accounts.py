@@ -1,10 +1,10 @@
-"""People may chat at the nodes of a run, and their accounts do not change the verdict."""
+"""Guests may chat on the nodes of a run, and their accounts do not change the verdict."""
 
 import msgspec
 import pytest
 
-from harness.chat.demo import guests
-from harness.chat.demo.guests import MAX_ACCOUNTS, TooManyAccounts, add_accounts
+from harness.chat.demo import guest_accounts
+from harness.chat.demo.guest_accounts import MAX_ACCOUNTS, TooManyAccounts, add_accounts
 from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from impl.chat.commands import CreateUser, encode_command, stamped
@@ -33,7 +33,7 @@ def recorded(folder, usernames, clients):
     return folder / "history.jsonl", [folder / "1.data", folder / "2.data"]
 
 
-def test_accounts_of_people_explain_the_length_of_the_directory(tmp_path):
+def test_guest_accounts_explain_the_length_of_the_directory(tmp_path):
     history, data = recorded(tmp_path, ["user-0", "ann", "bob", "user-1"], {"user-0": "ok", "user-1": "ok"})
     assert check_history(history, 10).verdict == "invalid"
     assert add_accounts(history, data) == 2
@@ -42,7 +42,7 @@ def test_accounts_of_people_explain_the_length_of_the_directory(tmp_path):
     assert [(record["index"], record["value"]["username"]) for record in added] == [(0, "ann"), (1, "bob")]
 
 
-def test_a_user_that_a_client_knows_of_is_no_person(tmp_path):
+def test_a_user_that_a_client_knows_of_is_not_a_guest(tmp_path):
     history, data = recorded(
         tmp_path, ["user-0", "user-1", "user-2"], {"user-0": "ok", "user-1": "fail", "user-2": "ok"}
     )
@@ -50,8 +50,8 @@ def test_a_user_that_a_client_knows_of_is_no_person(tmp_path):
     assert check_history(history, 10).verdict == "invalid"  # user-1 was certainly not created, and counts
 
 
-def test_more_people_than_the_history_has_room_for_are_reported(tmp_path, monkeypatch):
-    monkeypatch.setattr(guests, "MAX_ACCOUNTS", 1)
+def test_more_guests_than_the_history_has_room_for_are_reported(tmp_path, monkeypatch):
+    monkeypatch.setattr(guest_accounts, "MAX_ACCOUNTS", 1)
     history, data = recorded(tmp_path, ["user-0", "ann", "bob"], {"user-0": "ok"})
     before = history.read_bytes()
     with pytest.raises(TooManyAccounts, match="2 accounts"):

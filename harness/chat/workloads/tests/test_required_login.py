@@ -1,4 +1,4 @@
-"""Clients in a group where everybody has to log in: what they do is in sessions, and nothing else is let in."""
+"""Clients of a cluster that requires login use sessions, and all other requests are rejected."""
 
 import io
 import random
@@ -12,11 +12,10 @@ import trio
 
 from harness.chat.system import prepare
 from harness.chat.workloads import sessions
-from harness.chat.workloads.accounts import IDLE_USERS, Accounts, ask_for_sessions
 from harness.chat.workloads.client_calls import ServiceCaller
 from harness.chat.workloads.deletions import DeletionLog
-from harness.chat.workloads.sessions import SessionCaller, SessionLog
-from harness.chat.workloads.subscribers import connecting
+from harness.chat.workloads.sessions import IDLE_USERS, Accounts, SessionCaller, SessionLog, require_login
+from harness.chat.workloads.subscribers import connect_to
 from harness.recorder import Recorder
 from harness.run.params import RunParams
 from harness.run.recorded_calls import RecordedCaller, SetUpFailed
@@ -68,20 +67,20 @@ class Lane:
         await self.call("create_chat", actor=ann, txn_id="t2", name="tea")
         return ann
 
-    async def ask_for_sessions(self):
-        self.deleted.idle_users += await ask_for_sessions(self.caller, self.nodes[1], self.nodes, self.accounts)
+    async def require_login(self):
+        self.deleted.idle_users += await require_login(self.caller, self.nodes[1], self.nodes, self.accounts)
 
 
 async def chatted():
     lane = Lane()
     ann = await lane.log_in()
-    await lane.ask_for_sessions()
+    await lane.require_login()
     assert len(lane.deleted.idle_users) == len(IDLE_USERS)
     await lane.call("create_user", username="bob", txn_id="t3")  # never logs in
     for _ in range(40):
         assert (await lane.call("list_chats", actor=ann)).outcome == "ok"
         assert (await lane.call("find_user", username="bob")).reply["items"]
-    assert min(lane.log.probes, lane.log.without_token, lane.deleted.looks) > 5
+    assert min(lane.log.probes, lane.log.without_token, lane.deleted.probes) > 5
     return lane
 
 
@@ -103,7 +102,7 @@ async def test_no_probe_without_a_token_is_sent_before_logins_are_required(quick
 async def test_the_first_operation_after_logins_are_required_probes_without_a_token(quick, autojump_clock):
     lane = Lane()
     ann = await lane.log_in()
-    await lane.ask_for_sessions()
+    await lane.require_login()
     await lane.call("list_chats", actor=ann)
     assert (lane.log.without_token, lane.log.violation()) == (1, "")
 
@@ -114,12 +113,12 @@ async def test_a_node_that_takes_a_request_without_a_token_is_named(quick, monke
     assert re.fullmatch("node [12] accepted a request without a token as user [0-9]+", lane.log.violation())
 
 
-async def test_a_group_that_cannot_be_secured_is_said(quick, autojump_clock):
+async def test_a_cluster_that_cannot_be_secured_is_reported(quick, autojump_clock):
     lane = Lane()
     ann = int(await lane.log_in())
     await lane.nodes[1].as_user(ann).set_administrator(ann)  # from now on, only ann makes others
     with pytest.raises(SetUpFailed, match="not-an-administrator"):
-        await lane.ask_for_sessions()
+        await lane.require_login()
 
 
 async def test_secured_nodes_have_certificates_and_keep_them(tmp_path):
@@ -138,7 +137,7 @@ async def test_secured_nodes_have_certificates_and_keep_them(tmp_path):
     assert certificates[0] == certificates[1]
 
 
-async def test_listeners_open_web_sockets_over_tls(tmp_path):
+async def test_subscribers_open_web_sockets_over_tls(tmp_path):
     made = files(tmp_path, "127.0.0.1")
     own = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     own.load_cert_chain(made.certificate, made.key)
@@ -149,7 +148,7 @@ async def test_listeners_open_web_sockets_over_tls(tmp_path):
     async with trio.open_nursery() as nursery:
         (listener,) = await nursery.start(partial(trio.serve_ssl_over_tcp, echo, 0, own, host="127.0.0.1"))
         port = listener.transport_listener.socket.getsockname()[1]
-        connect = connecting(ssl.create_default_context(cafile=made.ca))
+        connect = partial(connect_to, tls=ssl.create_default_context(cafile=made.ca))
         with trio.fail_after(60):
             async with await connect(f"https://127.0.0.1:{port}") as stream:
                 await stream.send_all(b"hello")

@@ -1,4 +1,4 @@
-"""The cost of reasons, the delay of --follow, and the comparison with PolyLin: a wrong verdict is no figure."""
+"""The benchmarks of explanations, parsing, --follow and PolyLin; a wrong verdict is an error."""
 
 import json
 
@@ -7,9 +7,9 @@ from typer.testing import CliRunner
 
 from harness.bench.checker import polylin, violation_latency
 from harness.bench.cli import bench_app
+from harness.bench.framework import BenchmarkError
 from harness.bench.histories.simulation import Shape
 from harness.bench.histories.violations import MODELS, with_violation
-from harness.bench.measurement import BenchmarkError
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
 
@@ -27,16 +27,16 @@ def test_only_the_last_call_is_wrong(model):
     assert check(find(model), valid + last).verdict is Verdict.INVALID
 
 
-def test_reasons_are_measured_beside_their_bound():
+def test_explanations_are_measured_against_their_target():
     assert figures("--only", "reasons")["queue, 300 calls, explanation / check"]["bound"] == 3
 
 
-def test_reading_is_measured_beside_its_bound():
+def test_parsing_is_measured_against_its_target():
     assert figures("--only", "reading")["cas-register, parsing EDN / JSON Lines"]["bound"] == 1.5
 
 
 @pytest.mark.long
-def test_following_is_measured_beside_its_bound():
+def test_following_is_measured_against_its_target():
     found = figures("--only", "follow")
     assert found["counter, time from violation to exit"]["bound"] == 1
     assert all(figure["value"] < violation_latency.FOLLOW_TIMEOUT_S for figure in found.values())
@@ -46,7 +46,7 @@ def test_following_is_measured_beside_its_bound():
     "bench",
     [violation_latency.explanation_figures, pytest.param(violation_latency.follow_figures, marks=pytest.mark.long)],
 )
-def test_a_violation_that_is_not_the_planted_one_is_no_figure(bench, monkeypatch):
+def test_a_violation_that_is_not_the_injected_one_is_an_error(bench, monkeypatch):
     def earlier(model, shape):
         valid, last = with_violation(model, shape)
         wrong = Operation(-1, 10**6, -5, -4, ("dequeue", None), -7)

@@ -1,15 +1,15 @@
-"""The nodes of a run that is over go on, without the proxies that made its faults."""
+"""The nodes of a finished run are restarted without their proxies."""
 
 import httpx2
 import pytest
 import trio
 
-from harness.chat.demo.restart_after_verdict import look_on
+from harness.chat.demo.guest_chat import restart_for_guests
 from harness.chat.system import prepare
 
 
 @pytest.mark.long
-async def test_one_can_talk_to_the_nodes_of_a_run(tmp_path):
+async def test_guests_can_use_the_nodes_of_a_run(tmp_path):
     cluster = await prepare(tmp_path, nodes=3, name="demo")
     async with trio.open_nursery() as links:
         links.start_soon(cluster.links.serve)
@@ -28,7 +28,7 @@ async def test_one_can_talk_to_the_nodes_of_a_run(tmp_path):
             said.append(text)
             told.set()
 
-        nursery.start_soon(look_on, tmp_path / "nodes", say)
+        nursery.start_soon(restart_for_guests, tmp_path / "nodes", say)
         await told.wait()
         url = next(word.partition("/#")[0] for word in said[0].split() if word.startswith("http"))
         async with httpx2.AsyncClient(trust_env=False, timeout=30) as http:

@@ -7,23 +7,30 @@ sets a deadline and reads the most recent error from ``last_error``.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+import tomllib
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
 import httpx2
+import tomli_w
 import trio
 
-from harness.chat.day.cluster import INITIAL_MEMBERS, DayCluster
-from harness.chat.day.filling import Filling
+from harness.chat.cluster import Cluster, Node, prepare_direct
+from harness.chat.day.bulk_writer import BulkWriter
 from harness.chat.day.params import DayParams
 from harness.cluster.disk_control import DiskState
 from impl.cli.members import Group, member_of
 from impl.client.operator import NodeApi, OperatorError
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 
-PAUSE_S = 0.2
+INITIAL_MEMBERS = (1, 2, 3)
+SPARES = (4, 5)
 
+OPTIONS: dict[str, Any] = {"snapshot_entries": 2_000, "keep_entries": 200}
+"""Frequent snapshots and a short log, so that a joining node needs a snapshot."""
+
+PAUSE_S = 0.2
 Result = TypeVar("Result")
 
 
@@ -32,15 +39,53 @@ POLL_S = 0.1
 LAG_ENTRIES = 200
 """The maximum replication lag in a healthy cluster; it is rarely zero under constant load."""
 
-ROOM_BYTES = 40_000_000
+DISK_FILL_BYTES = 40_000_000
 """More than two log segments, so that writing this much forces an allocation on the full disk."""
 
 FULL_MAX_S = 10.0
-"""Shorter than the filling's timeout for one message."""
+"""How long the disk stays full: less than the timeout for one bulk message."""
+
+
+class DayCluster(Cluster):
+    """A cluster with changing membership. Nodes outside ``members`` have not joined yet or have been removed."""
+
+    def __init__(self, nodes: dict[int, Node]) -> None:
+        super().__init__(nodes)
+        self.members = set(INITIAL_MEMBERS)
+        self._incarnations = dict.fromkeys(nodes, 1)
+
+    async def start(self, node_ids: Iterable[int] | None = None) -> None:
+        await super().start(sorted(self.members) if node_ids is None else node_ids)
+
+    def running_urls(self) -> list[str]:
+        """Return the client URLs of the running members."""
+        urls = self.client_urls()
+        return [urls[node] for node in sorted(self.members) if self.nodes[node].state == "up"]
+
+    def reset_data_dir(self, node: int) -> None:
+        """Give a stopped node a new data directory, so that it joins as a new node at its next start."""
+        self._incarnations[node] += 1
+        process = self.nodes[node]
+        process.data_dir = process.data_dir.with_name(f"{node}.data-{self._incarnations[node]}")
+        process.joins = True
+        self.set_option(node, "data_dir", str(process.data_dir.resolve()))
+
+    def set_option(self, node: int, key: str, value: Any) -> None:
+        """Set a key in a node's config file; it takes effect at the next start."""
+        path = self.nodes[node].config_path
+        path.write_text(tomli_w.dumps({**tomllib.loads(path.read_text()), key: value}))
+
+
+def prepare_day(directory: Path, name: str, options: dict[str, Any] | None = None) -> DayCluster:
+    """Choose ports and write all config files, with the extra keys in ``options``, without starting the nodes."""
+    options = OPTIONS | (options or {})
+    return DayCluster(
+        prepare_direct(directory, nodes=len(INITIAL_MEMBERS), spares=len(SPARES), name=name, options=options).nodes
+    )
 
 
 class Operator:
-    """Runs ``telegraft member`` and ``telegraft transfer`` on any node in ``urls()``, retrying until cancelled."""
+    """Runs ``telegraft member`` and ``telegraft transfer`` on any node in ``urls()``, retrying until canceled."""
 
     def __init__(self, http: httpx2.AsyncClient, urls: Callable[[], Sequence[str]]) -> None:
         self._http = http
@@ -74,7 +119,7 @@ class Operator:
         while True:
             for url in self._urls():
                 try:
-                    return await command(Group(NodeApi(url, self._http), lambda words: None))
+                    return await command(Group(NodeApi(url, self._http), lambda message: None))
                 except OperatorError as error:
                     self.last_error = str(error)
             await trio.sleep(PAUSE_S)
@@ -83,90 +128,71 @@ class Operator:
 class Maintenance:
     """Performs maintenance tasks on one cluster."""
 
-    def __init__(self, cluster: DayCluster, operator: Operator, filling: Filling, params: DayParams) -> None:
-        self.filling = filling
-        self._cluster = cluster
-        self._operator = operator
-        self._params = params
-
-    @property
-    def last_error(self) -> str:
-        """The most recent operator error."""
-        return self._operator.last_error
-
-    async def fill(self) -> None:
-        """Write the day's amount of data into the chats."""
-        await self.filling.fill(self._params.fill_bytes)
+    def __init__(self, cluster: DayCluster, operator: Operator, bulk_writer: BulkWriter, params: DayParams) -> None:
+        self.bulk_writer = bulk_writer
+        self.cluster = cluster
+        self.operator = operator
+        self.params = params
 
     async def pause(self) -> None:
-        await trio.sleep(self._params.pause_s)
-
-    async def group(self) -> dict[str, Any]:
-        """Return the leader's view of the cluster, waiting for a leader if needed."""
-        return await self._operator.group()
+        await trio.sleep(self.params.pause_s)
 
     async def members(self) -> list[int]:
-        return sorted(member["node_id"] for member in (await self.group())["members"])
+        return sorted(member["node_id"] for member in (await self.operator.group())["members"])
 
     async def leader(self) -> int:
-        return int((await self.group())["leader_id"])
+        return int((await self.operator.group())["leader_id"])
 
     async def follower(self) -> int:
         leader = await self.leader()
         return next(node for node in reversed(INITIAL_MEMBERS) if node != leader)
 
-    async def whole(self) -> None:
+    async def wait_until_healthy(self) -> None:
         """Wait until the cluster has the intended voters, no change is in progress, and no member lags."""
         while True:
-            group = await self.group()
+            group = await self.operator.group()
             voters = {member["node_id"] for member in group["members"] if member["role"] == "voter"}
             behind = max(member["behind"] for member in group["members"])
-            if voters == self._cluster.members and not group["changing"] and behind <= LAG_ENTRIES:
+            if voters == self.cluster.members and not group["changing"] and behind <= LAG_ENTRIES:
                 return
             await trio.sleep(POLL_S)
 
     async def add(self, node: int) -> dict[str, Any]:
         """Start a new node, add it as a learner, and promote it once it has caught up."""
-        process = self._cluster.nodes[node]
+        process = self.cluster.nodes[node]
         process.joins = True
         await process.start()
-        await self._operator.add(self._cluster.client_urls()[node])
-        self._cluster.members.add(node)
+        await self.operator.add(self.cluster.client_urls()[node])
+        self.cluster.members.add(node)
         snapshots = [path.stat().st_size for path in (process.data_dir / SNAPSHOTS_FOLDER).glob("*") if path.is_file()]
         return {"snapshot_bytes": max(snapshots, default=0)}
 
     async def remove(self, node: int) -> None:
         """Remove a member and stop its process."""
-        self._cluster.members.discard(node)
-        await self._operator.remove(node)
-        await self._cluster.nodes[node].stop()
-
-    async def transfer(self, node: int) -> None:
-        await self._operator.transfer(node)
+        self.cluster.members.discard(node)
+        await self.operator.remove(node)
+        await self.cluster.nodes[node].stop()
 
     async def replace(self, node: int) -> dict[str, Any]:
         """Kill a node, discard its data, and add it again with an empty directory."""
-        await self._cluster.nodes[node].kill()
-        self._cluster.members.discard(node)
-        await self._operator.remove(node)
-        self._cluster.renew(node)
+        await self.cluster.nodes[node].kill()
+        self.cluster.members.discard(node)
+        await self.operator.remove(node)
+        self.cluster.reset_data_dir(node)
         facts = await self.add(node)
-        await self.whole()
+        await self.wait_until_healthy()
         return facts
 
     async def restart(self, node: int) -> None:
         """Restart a node gracefully and wait until the cluster is healthy."""
-        await self._cluster.nodes[node].stop()
-        await self._cluster.nodes[node].start()
-        await self.whole()
-
-    def set_option(self, node: int, key: str, value: Any) -> None:
-        self._cluster.set_option(node, key, value)
+        await self.cluster.nodes[node].stop()
+        await self.cluster.nodes[node].start()
+        await self.wait_until_healthy()
 
     @contextlib.contextmanager
     def disk(self, node: int, state: DiskState) -> Iterator[None]:
         """Keep the disk of a node in this state until the end of the block."""
-        control = self._cluster.nodes[node].disk
+        control = self.cluster.nodes[node].disk
         control.hold("day", state)
         try:
             yield
@@ -175,13 +201,13 @@ class Maintenance:
 
     async def write_until_disk_full(self, node: int) -> None:
         """Write until the node reports a full disk, and a little longer. Failed messages are resent later."""
-        log = self._cluster.nodes[node].log_path
+        log = self.cluster.nodes[node].log_path
         before = log.stat().st_size
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.filling.fill, self.filling.bytes + ROOM_BYTES)
+            nursery.start_soon(self.bulk_writer.fill, self.bulk_writer.bytes + DISK_FILL_BYTES)
             while not reports_disk_full(log, before):  # noqa: ASYNC110 - a log file has no event
                 await trio.sleep(POLL_S)
-            await trio.sleep(min(self._params.pause_s, FULL_MAX_S))
+            await trio.sleep(min(self.params.pause_s, FULL_MAX_S))
             nursery.cancel_scope.cancel()
 
 
