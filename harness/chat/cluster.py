@@ -19,7 +19,7 @@ import trio
 
 from harness.cluster.interface import NodeFailed
 from harness.cluster.links import Links
-from harness.cluster.node import HOST, NodeFailed, SupervisedCluster, SupervisedNode, node_environment
+from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode, node_environment
 from harness.cluster.ports import free_ports
 from harness.cluster.proxy import Address
 from impl.cli.init import format_node

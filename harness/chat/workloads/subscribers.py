@@ -117,7 +117,7 @@ class Subscriber:
             await self.subscribe(transport)
 
     async def subscribe(self, transport: str) -> None:
-        """Receive messages over one of ``TRANSPORTS`` until the node disconnects. Raises one of ``CONNECTION_ERRORS``."""
+        """Receive messages over one of ``TRANSPORTS`` until disconnected. Raises one of ``CONNECTION_ERRORS``."""
         await {"events": self._stream, "sync": self._poll, "socket": self._socket}[transport]()
 
     async def _stream(self) -> None:

@@ -1,4 +1,4 @@
-"""Subscribers on nodes that crash, are partitioned and take snapshots; and injected bugs that the comparison must find."""
+"""Subscribers on nodes that crash, are partitioned and take snapshots, with and without injected bugs."""
 
 import re
 from contextlib import suppress
