@@ -20,7 +20,8 @@ from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder, Tally
 from harness.run.checker_process import Judgement, check_history
 from harness.run.keyed_workload import MIXES, KeyedWorkload
-from harness.run.params import CustomParams, create, load_params
+from harness.run.params import CustomParams
+from harness.run.run_folder import create, load_params
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
 from harness.simulation.seed_search import seeds_from
 from impl.api.app import create_app
