@@ -60,16 +60,11 @@ def explore(contract: Contract, budget_s: float, bug: str = "") -> Exploration:
     (wrong,) = (one for one in contract.bugs if one.name == bug)
     with injected(wrong):
         exploration = _explore(contract.predicate, budget_s)
-    return exploration if exploration.counterexample is None else _confirm_without_bug(contract, exploration)
-
-
-def _confirm_without_bug(contract: Contract, exploration: Exploration) -> Exploration:
-    """Downgrade a bug's counterexample to unknown if it also fails without the bug."""
-    assert exploration.counterexample is not None
-    holds, answer = _call_concretely(contract.predicate, exploration.counterexample)
-    if holds:
-        return exploration
-    return exploration._replace(outcome=UNKNOWN, reason=f"without the bug, too, the contract {answer}")
+    if exploration.counterexample is not None:
+        holds, answer = _call_concretely(contract.predicate, exploration.counterexample)
+        if not holds:
+            return exploration._replace(outcome=UNKNOWN, reason=f"even without the bug, the contract {answer}")
+    return exploration
 
 
 def _explore(predicate: Callable[..., bool], budget_s: float) -> Exploration:
@@ -138,13 +133,15 @@ def _explore(predicate: Callable[..., bool], budget_s: float) -> Exploration:
             "no path within the bounds was completed: the bounds may exclude everything, or the budget is too small"
         )
         return Exploration(UNKNOWN, 0, reason=reason)
-    complete = bool(statistics["exhaustion"]) and _status(root) is VerificationStatus.CONFIRMED
+    status = root.child.get_result().verification_status if statistics["exhaustion"] else None
+    complete = status is VerificationStatus.CONFIRMED
     return Exploration(CONFIRMED if complete else NO_COUNTEREXAMPLE, followed)
 
 
 def _conditions(predicate: Callable[..., bool]) -> tuple[Conditions | None, str]:
     """Return the parsed contract, or None and the reason."""
-    if any(kind not in PARAMETER_TYPES for kind in _parameter_types(predicate)):
+    parameters = inspect.signature(predicate, eval_str=True).parameters.values()
+    if any(parameter.annotation not in PARAMETER_TYPES for parameter in parameters):
         return None, "its parameters are not all ints, bools or lists of ints"
     with condition_parser([AnalysisKind.PEP316]) as parser:
         conditions = parser.get_fn_conditions(FunctionInfo.from_fn(predicate))
@@ -155,15 +152,6 @@ def _conditions(predicate: Callable[..., bool]) -> tuple[Conditions | None, str]
     if [condition.expr_source for condition in conditions.post] != ["_"]:
         return None, "no contract found: its docstring must have the line `post: _`, and no other `post:`"
     return conditions, ""
-
-
-def _parameter_types(predicate: Callable[..., bool]) -> list[object]:
-    return [parameter.annotation for parameter in inspect.signature(predicate, eval_str=True).parameters.values()]
-
-
-def _status(root: RootNode) -> VerificationStatus | None:
-    status: VerificationStatus | None = root.child.get_result().verification_status
-    return status
 
 
 def _call_concretely(predicate: Callable[..., bool], arguments: Arguments) -> tuple[bool, str]:

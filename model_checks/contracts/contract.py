@@ -67,17 +67,17 @@ def format_arguments(arguments: Arguments) -> str:
 def contract(source: str, *bugs: Bug) -> Callable[[Predicate], Predicate]:
     """Return a decorator that marks a predicate as a contract. ``source`` cites the rule's origin."""
 
-    def make(predicate: Predicate) -> Predicate:
+    def decorate(predicate: Predicate) -> Predicate:
         setattr(predicate, ATTRIBUTE, Contract(predicate, source, bugs))
         return predicate
 
-    return make
+    return decorate
 
 
 def contracts_of(module: str) -> tuple[Contract, ...]:
     """Import a module and return its contracts in source order."""
-    made = [getattr(value, ATTRIBUTE) for value in vars(import_module(module)).values() if hasattr(value, ATTRIBUTE)]
-    return tuple(one for one in made if one.predicate.__module__ == module)
+    found = [getattr(value, ATTRIBUTE) for value in vars(import_module(module)).values() if hasattr(value, ATTRIBUTE)]
+    return tuple(one for one in found if one.predicate.__module__ == module)
 
 
 MODULES = tuple(
@@ -104,13 +104,13 @@ class NoSuchContract(LookupError):
     """No contract has the requested name."""
 
 
-def all_contracts(modules: tuple[str, ...] = MODULES) -> tuple[Contract, ...]:
-    return tuple(contract for module in modules for contract in contracts_of(module))
+def all_contracts() -> tuple[Contract, ...]:
+    return tuple(contract for module in MODULES for contract in contracts_of(module))
 
 
-def find_contract(name: str, modules: tuple[str, ...] = MODULES) -> Contract:
+def find_contract(name: str) -> Contract:
     """Return the contract with this name, or raise ``NoSuchContract``."""
-    contracts = {contract.name: contract for contract in all_contracts(modules)}
+    contracts = {contract.name: contract for contract in all_contracts()}
     if name not in contracts:
         raise NoSuchContract(f"unknown contract {name!r}; expected one of {', '.join(contracts)}")
     return contracts[name]

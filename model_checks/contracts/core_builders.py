@@ -16,16 +16,16 @@ from spec.raft import state
 
 GROUP = 0
 VOTERS = (1, 2, 3)
-OWN = b"own"
-THEIRS = b"theirs"
+OWN_PAYLOAD = b"own"
+LEADER_PAYLOAD = b"theirs"
 
 
-def entries(terms: Sequence[int], first: int = 1, payload: bytes = OWN) -> tuple[Entry, ...]:
+def entries(terms: Sequence[int], first: int = 1, payload: bytes = OWN_PAYLOAD) -> tuple[Entry, ...]:
     """Return entries with these terms, starting at index ``first``."""
     return tuple(Entry(first + offset, term, payload) for offset, term in enumerate(terms))
 
 
-def spec_log(terms: Sequence[int], payload: bytes = OWN) -> state.Log:
+def spec_log(terms: Sequence[int], payload: bytes = OWN_PAYLOAD) -> state.Log:
     """Return a specification log with these terms."""
     return tuple(state.Entry(term, payload) for term in terms)
 
@@ -45,17 +45,17 @@ def follower(
     terms: Sequence[int] = (),
     *,
     commit_index: int = 0,
-    beginning: Base | None = None,
+    log_base: Base | None = None,
 ) -> Core:
-    """Return server 1 of three, just started, with entries of these terms after the base ``beginning``."""
-    beginning = beginning or base(0, 0)
+    """Return server 1 of three, just started, with entries of these terms after the base ``log_base``."""
+    log_base = log_base or base(0, 0)
     return Core(
         Settings(node_id=1, voters=VOTERS, election_ticks=3, heartbeat_ticks=1),
         HardState(term, voted_for),
-        entries(terms, beginning.index + 1),
-        commit_index if commit_index > beginning.index else beginning.index,
-        beginning,
-        beginning if beginning.index else None,
+        entries(terms, log_base.index + 1),
+        commit_index if commit_index > log_base.index else log_base.index,
+        log_base,
+        log_base if log_base.index else None,
     )
 
 

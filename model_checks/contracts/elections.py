@@ -15,7 +15,7 @@ from spec.raft import rules
 CANDIDATE = 2
 
 
-def answers_to(core: Core, message: RequestVote) -> list[bool]:
+def vote_responses(core: Core, message: RequestVote) -> list[bool]:
     return [one.granted for one in step(core, Receive(message)) if isinstance(one, RequestVoteResponse)]
 
 
@@ -61,14 +61,14 @@ def vote(term: int, voted_for: int, asked: int, last_term: int, last_index: int,
     pre: 0 <= own_term <= term and 0 <= own_index
     post: _
     """
-    core = follower(term, voted_for, beginning=base(own_index, own_term))
+    core = follower(term, voted_for, log_base=base(own_index, own_term))
     message = RequestVote(GROUP, CANDIDATE, 1, asked, last_index, last_term, transfer=True)
-    granted = answers_to(core, message)
+    granted = vote_responses(core, message)
     now = asked if asked > term else term
-    free = 0 if asked > term else voted_for
+    vote_in_term = 0 if asked > term else voted_for
     up_to_date = rules.is_up_to_date(last_term, last_index, own_term, own_index)
-    expected = rules.grants_vote(asked, CANDIDATE, now, free, up_to_date)
-    return granted == [expected] and core.term == now and core.voted_for == (CANDIDATE if expected else free)
+    expected = rules.grants_vote(asked, CANDIDATE, now, vote_in_term, up_to_date)
+    return granted == [expected] and core.term == now and core.voted_for == (CANDIDATE if expected else vote_in_term)
 
 
 @contract(
@@ -84,9 +84,9 @@ def pre_vote(
     pre: 0 <= own_term <= term and 0 <= own_index
     post: _
     """
-    core = follower(term, voted_for, beginning=base(own_index, own_term))
+    core = follower(term, voted_for, log_base=base(own_index, own_term))
     message = RequestVote(GROUP, CANDIDATE, 1, asked, last_index, last_term, pre_vote=True, transfer=True)
-    granted = answers_to(core, message)
+    granted = vote_responses(core, message)
     expected = asked > term and rules.is_up_to_date(last_term, last_index, own_term, own_index)
     return granted == [expected] and core.term == term and core.voted_for == voted_for
 

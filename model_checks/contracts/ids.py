@@ -10,13 +10,13 @@ from impl.chat.rules import accounts, dispatch, idempotency
 from impl.chat.snowflake import EPOCH_MS, ID_MAX, SEQUENCE_MAX, TIME_SHIFT, Snowflakes
 from impl.chat.store.logical_state import Progress
 from model_checks.contracts.contract import bug, contract
-from model_checks.mutants.injection import Bug, Replacement, injected
+from model_checks.mutants import Bug, Replacement, injected
 from spec import chat
 
 
 @contract(
     "Twitter's Snowflake, 2010",
-    bug("sequence-lost", snowflake, "decode", lambda original: lambda made: original(made)._replace(sequence=0)),
+    bug("sequence-lost", snowflake, "decode", lambda original: lambda new_id: original(new_id)._replace(sequence=0)),
 )
 def id_taken_apart(time_ms: int, group: int, sequence: int) -> bool:
     """Every id decodes to the parts that it was encoded from, and fits in 63 bits.
@@ -24,8 +24,8 @@ def id_taken_apart(time_ms: int, group: int, sequence: int) -> bool:
     pre: 0 <= time_ms <= snowflake.TIME_MAX_MS and 0 <= group <= snowflake.GROUP_MAX and 0 <= sequence <= SEQUENCE_MAX
     post: _
     """
-    made = snowflake.encode(time_ms, group, sequence)
-    return snowflake.decode(made) == (time_ms, group, sequence) and 0 <= made <= ID_MAX
+    new_id = snowflake.encode(time_ms, group, sequence)
+    return snowflake.decode(new_id) == (time_ms, group, sequence) and 0 <= new_id <= ID_MAX
 
 
 @contract(
@@ -66,8 +66,8 @@ def ids_follow(clock: int, group: int, after_ms: int, after_group: int, after_se
     post: _
     """
     after = snowflake.encode(after_ms, after_group, after_seq)
-    made = Snowflakes(lambda: clock + EPOCH_MS, group).next(after)
-    return after < made and snowflake.decode(made).group == group
+    new_id = Snowflakes(lambda: clock + EPOCH_MS, group).next(after)
+    return after < new_id and snowflake.decode(new_id).group == group
 
 
 @contract(

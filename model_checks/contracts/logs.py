@@ -13,7 +13,17 @@ from impl.raft.events import Receive
 from impl.raft.log import RaftLog
 from impl.raft.messages import CONFIGURATION, AppendEntries, AppendEntriesResponse, Configuration, Entry
 from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.core_builders import GROUP, OWN, THEIRS, base, contents, entries, follower, spec_log, step
+from model_checks.contracts.core_builders import (
+    GROUP,
+    LEADER_PAYLOAD,
+    OWN_PAYLOAD,
+    base,
+    contents,
+    entries,
+    follower,
+    spec_log,
+    step,
+)
 from spec.raft import rules, state
 
 INITIAL = state.Configuration((1, 2, 3))
@@ -88,15 +98,16 @@ def append(t1: int, t2: int, t3: int, prev_index: int, prev_term: int, u1: int, 
     terms, new = (t1, t2, t3), (u1, u2)[:count]
     term = t3 + u2
     core = follower(term, 0, terms)
-    message = AppendEntries(GROUP, 2, 1, term, prev_index, prev_term, entries(new, prev_index + 1, THEIRS), 0, 1)
+    message = AppendEntries(
+        GROUP, 2, 1, term, prev_index, prev_term, entries(new, prev_index + 1, LEADER_PAYLOAD), 0, 1
+    )
     responses = [one for one in step(core, Receive(message)) if isinstance(one, AppendEntriesResponse)]
     log = spec_log(terms)
     if not rules.log_is_ok(log, prev_index, prev_term):
         return [one.success for one in responses] == [False] and contents(core.log) == log
-    after = rules.with_entries(log, prev_index, spec_log(new, THEIRS))
-    return [(one.success, one.index) for one in responses] == [(True, prev_index + count)] and contents(
-        core.log
-    ) == after
+    after = rules.with_entries(log, prev_index, spec_log(new, LEADER_PAYLOAD))
+    acknowledged = [(one.success, one.index) for one in responses]
+    return acknowledged == [(True, prev_index + count)] and contents(core.log) == after
 
 
 @contract(
@@ -110,7 +121,7 @@ def follower_commit(commit: int, leader_commit: int, prev_index: int, count: int
     post: _
     """
     core = follower(1, 0, (1, 1, 1), commit_index=commit)
-    new = entries((1, 1)[:count], prev_index + 1, OWN)
+    new = entries((1, 1)[:count], prev_index + 1, OWN_PAYLOAD)
     prev_term = 1 if prev_index else 0
     core.step(Receive(AppendEntries(GROUP, 2, 1, 1, prev_index, prev_term, new, leader_commit, 1)))
     return core.commit_index == max(commit, min(leader_commit, prev_index + count))
@@ -159,9 +170,9 @@ def configuration_in_force(c1: bool, c2: bool, c3: bool, first: int, new: bool) 
 
 
 def entry(index: int, term: int, configures: bool) -> Entry:
-    payload = encode_configuration(Configuration((), (term,))) if configures else OWN
+    payload = encode_configuration(Configuration((), (term,))) if configures else OWN_PAYLOAD
     return Entry(index, term, payload, CONFIGURATION if configures else 0)
 
 
 def spec_entry(term: int, configures: bool) -> state.Entry:
-    return state.Entry(term, state.Configuration((term,)) if configures else OWN)
+    return state.Entry(term, state.Configuration((term,)) if configures else OWN_PAYLOAD)

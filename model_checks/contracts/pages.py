@@ -12,7 +12,7 @@ from model_checks.contracts.contract import bug, contract
 from spec import chat
 
 LENGTH = 3
-FAR = 2**62
+HUGE = 2**62
 
 
 class FakeStateMachine:
@@ -30,21 +30,21 @@ class FakeStateMachine:
         return [row for position, row in enumerate(rows) if position < limit]
 
 
-def begins_one_earlier(original: Any) -> Any:
+def starts_one_message_earlier(original: Any) -> Any:
     def read_messages(machine: FakeStateMachine, query: commands.ReadMessages, membership: Membership) -> Any:
         return original(machine, commands.ReadMessages(1, 1, query.after - 1, query.limit), membership)
 
     return read_messages
 
 
-@contract("spec.chat, ReadMessages", bug("one-message-too-many", chats, "read_messages", begins_one_earlier))
+@contract("spec.chat, ReadMessages", bug("one-message-too-many", chats, "read_messages", starts_one_message_earlier))
 def page(after: int, limit: int, far_after: bool, far_limit: bool) -> bool:
     """Any ``after`` and ``limit``, even negative or huge, select the same messages as the specification.
 
     pre: -2 <= after <= 5 and -2 <= limit <= 5
     post: _
     """
-    after, limit = after + FAR * far_after, limit + FAR * far_limit
+    after, limit = after + HUGE * far_after, limit + HUGE * far_limit
     machine: Any = FakeStateMachine()
     found = chats.read_messages(machine, commands.ReadMessages(1, 1, after, limit), Membership(True, LENGTH, True))
     messages = tuple(chat.Message(seq, seq, "text", 1, "txn", "") for seq in range(1, LENGTH + 1))

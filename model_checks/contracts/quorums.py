@@ -27,15 +27,15 @@ def to_spec(configuration: Configuration) -> SpecConfiguration:
     return SpecConfiguration(configuration.voters, configuration.outgoing)
 
 
-def by_the_new_voters(original: Any) -> Any:
+def ignores_outgoing_voters(original: Any) -> Any:
     return lambda configuration, answers: original(Configuration((), configuration.voters), answers)
 
 
-NEW_VOTERS_DECIDE = bug("the-new-voters-decide", quorum, "has_quorum", by_the_new_voters)
+NEW_VOTERS_DECIDE = bug("the-new-voters-decide", quorum, "has_quorum", ignores_outgoing_voters)
 ONE_TOO_FEW = bug("one-too-few", quorum, "majority", lambda original: lambda voters: original(voters) - 1)
 
 
-@contract("paper 5.2", bug("one-too-few", quorum, "majority", lambda original: lambda voters: original(voters) - 1))
+@contract("paper 5.2", ONE_TOO_FEW)
 def majority(voters: int, a: bool, b: bool, c: bool, d: bool, e: bool) -> bool:
     """Core and specification find the same majorities of 0 to 5 voters, ignoring non-voters.
 
@@ -109,7 +109,7 @@ def quorum_index_of_five(a: int, b: int, c: int, d: int, e: int) -> bool:
     return rules.is_quorum(group, agreeing_servers(*here)) and not rules.is_quorum(group, agreeing_servers(*beyond))
 
 
-@contract("paper section 6", bug("the-new-voters-decide", quorum, "quorum_index", by_the_new_voters))
+@contract("paper section 6", bug("the-new-voters-decide", quorum, "quorum_index", ignores_outgoing_voters))
 def joint_quorum_index(a: int, b: int, c: int, d: int) -> bool:
     """In a joint configuration, the lower of the two majority indexes equals the index found by counting.
 

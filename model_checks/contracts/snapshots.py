@@ -9,11 +9,11 @@ from impl.raft.follower import Follower
 from impl.raft.log import RaftLog
 from impl.raft.messages import AppendEntries, InstallSnapshot
 from model_checks.contracts.contract import bug, contract
-from model_checks.contracts.core_builders import GROUP, THEIRS, base, contents, entries, follower, spec_log
+from model_checks.contracts.core_builders import GROUP, LEADER_PAYLOAD, base, contents, entries, follower, spec_log
 from spec.raft import rules
 
 
-def forgets_what_is_committed(original: Any) -> Any:
+def forgets_commit_index(original: Any) -> Any:
     def install_snapshot(follower: Follower, message: InstallSnapshot) -> None:
         follower._core.commit_index = 0
         original(follower, message)
@@ -46,7 +46,7 @@ def snapshot_installed(t1: int, t2: int, t3: int, commit: int, index: int, term:
 
 @contract(
     "paper section 7, figure 13 rule 5",
-    bug("stores-what-it-has", Follower, "install_snapshot", forgets_what_is_committed),
+    bug("stores-what-it-has", Follower, "install_snapshot", forgets_commit_index),
 )
 def snapshot_wanted(term: int, commit: int, asked: int, index: int) -> bool:
     """A chunk is stored exactly if its term is not stale and its snapshot is beyond the commit index.
@@ -76,11 +76,13 @@ def append_before_the_base(t1: int, t2: int, t3: int, t4: int, u3: int, u4: int,
     """
     own, theirs = (t1, t2, t3, t4), (t1, t2, u3, u4)
     term = t4 + u4
-    core = follower(term, 0, own[2:], beginning=base(2, t2))
+    core = follower(term, 0, own[2:], log_base=base(2, t2))
     new = theirs[prev_index : prev_index + count]
     prev_term = rules.term_at(spec_log(theirs), prev_index)
     core.step(
-        Receive(AppendEntries(GROUP, 2, 1, term, prev_index, prev_term, entries(new, prev_index + 1, THEIRS), 0, 1))
+        Receive(
+            AppendEntries(GROUP, 2, 1, term, prev_index, prev_term, entries(new, prev_index + 1, LEADER_PAYLOAD), 0, 1)
+        )
     )
-    after = rules.with_entries(spec_log(own), 2, spec_log(new, THEIRS)[2 - prev_index :])
+    after = rules.with_entries(spec_log(own), 2, spec_log(new, LEADER_PAYLOAD)[2 - prev_index :])
     return contents(core.log) == after[2:] and core.log.base.index == 2

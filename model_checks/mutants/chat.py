@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
-from model_checks.mutants.injection import Bug, Replacement
+from model_checks.mutants import Bug, Replacement
 from spec import chat as spec
 
 Advance: TypeAlias = Callable[[spec.State, int], spec.State]
 
 
-def _without_answers(original: Advance) -> Advance:
+def _without_stored_responses(original: Advance) -> Advance:
     return lambda state, stamp_ms: original(state, stamp_ms)._replace(answers=())
 
 
@@ -27,14 +27,14 @@ def _moderators_first(original: Callable[[spec.Chat, int], int]) -> Callable[[sp
     return lambda chat, user_id: 3 if user_id in chat.moderators else original(chat, user_id)
 
 
-ANSWERS_LOST = Bug(
+RESPONSES_LOST = Bug(
     "answers-lost",
     "Stored responses are lost, as after a restore without them, so a retry is executed again.",
     source="C8",
-    replaces=(Replacement(spec, "advance", _without_answers),),
+    replaces=(Replacement(spec, "advance", _without_stored_responses),),
 )
 
-CLOCK_EXPIRES_ANSWERS = Bug(
+CLOCK_EXPIRES_RESPONSES = Bug(
     "clock-expires-answers",
     "One command from a leader whose clock is a day ahead expires every stored response.",
     replaces=(Replacement(spec, "LOG_TIME_STEP_MS", lambda original: 1 << 62),),
@@ -58,4 +58,4 @@ KEPT_TEXT = Bug(
     replaces=(Replacement(spec, "empty", lambda _: lambda state, chat_id, seq: state),),
 )
 
-CHAT_BUGS = (ANSWERS_LOST, CLOCK_EXPIRES_ANSWERS, KEPT_SEAT, MUTINY, KEPT_TEXT)
+CHAT_BUGS = (RESPONSES_LOST, CLOCK_EXPIRES_RESPONSES, KEPT_SEAT, MUTINY, KEPT_TEXT)

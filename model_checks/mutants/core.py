@@ -39,12 +39,15 @@ from impl.raft.messages import (
 from impl.raft.progress import Progress
 from impl.raft.read_index_requests import Questions
 from impl.raft.reads import PendingReads
-from model_checks.mutants.injection import Bug, Replacement
+from model_checks.mutants import Bug, Replacement
 
 Original: TypeAlias = Callable[..., Any]
 
 BUGS: dict[str, Bug] = {}
 """Keyed by function name, with dashes for underscores."""
+
+RESPONSE_BUGS: dict[str, Bug] = {}
+"""Wrong responses to clients, which other nodes cannot detect."""
 
 
 def bug(source: str, *targets: tuple[object, str]) -> Callable[[Original], Original]:
@@ -76,16 +79,16 @@ def vote_not_persisted(original: Original, self: Durability, hard_state: HardSta
 @bug("V1", (Core, "send_gated"))
 def vote_before_fsync(original: Original, self: Core, message: Message) -> None:
     """A vote is sent before it is durable."""
-    _send_at_once(RequestVoteResponse, original, self, message)
+    _send_before_fsync(RequestVoteResponse, original, self, message)
 
 
 @bug("V10", (Core, "send_gated"))
 def candidate_asks_before_fsync(original: Original, self: Core, message: Message) -> None:
     """A candidate asks for votes before its own is durable."""
-    _send_at_once(RequestVote, original, self, message)
+    _send_before_fsync(RequestVote, original, self, message)
 
 
-def _send_at_once(kind: type[Message], original: Original, self: Core, message: Message) -> None:
+def _send_before_fsync(kind: type[Message], original: Original, self: Core, message: Message) -> None:
     if isinstance(message, kind):
         self.effects.send.append(message)
     else:
@@ -300,7 +303,7 @@ def conflict_with_committed_entry_ignored(original: Original, self: Follower, en
 @bug("R11", (Core, "send_gated"))
 def follower_acknowledges_before_fsync(original: Original, self: Core, message: Message) -> None:
     """A follower acknowledges entries that its disk lacks."""
-    _send_at_once(AppendEntriesResponse, original, self, message)
+    _send_before_fsync(AppendEntriesResponse, original, self, message)
 
 
 @bug("R13", (Progress, "probe"))
@@ -452,7 +455,7 @@ def configuration_index_of_the_snapshot(original: Original, self: RaftLog, index
 
 # --- membership ------------------------------------------------------------------------------------------------------
 
-COUNTING = ((core, "has_quorum"), (leader, "has_quorum"), (leader, "quorum_index"))
+QUORUM_FUNCTIONS = ((core, "has_quorum"), (leader, "has_quorum"), (leader, "quorum_index"))
 """The functions that count votes, acknowledgments and read confirmations."""
 
 
@@ -490,14 +493,14 @@ def removed_leader_leads_on(original: Original, self: Leader) -> None:
         original(self)
 
 
-@bug("M6", *COUNTING)
+@bug("M6", *QUORUM_FUNCTIONS)
 def majority_of_the_union(original: Original, configuration: Configuration, counted: Any) -> Any:
     """A joint configuration needs one majority of old and new voters together."""
     union = tuple({*configuration.voters, *configuration.outgoing})
     return original(replace(configuration, voters=union, outgoing=()), counted)
 
 
-@bug("M7", *COUNTING)
+@bug("M7", *QUORUM_FUNCTIONS)
 def leaving_voters_not_asked(original: Original, configuration: Configuration, counted: Any) -> Any:
     """Outgoing voters are ignored as soon as a change starts."""
     return original(replace(configuration, outgoing=()), counted)
@@ -559,7 +562,7 @@ def restarted_node_votes_at_once(original: Original, self: Core, *args: Any, **k
     self._hears_leader_ticks = 0
 
 
-@bug("C5", *COUNTING)
+@bug("C5", *QUORUM_FUNCTIONS)
 def learners_counted(original: Original, configuration: Configuration, counted: Any) -> Any:
     """Learners count towards a majority."""
     members = tuple(member.node_id for member in configuration.members)
@@ -574,43 +577,43 @@ def refused_but_done(original: Original, self: Core, event: Event) -> Any:
     return effects
 
 
-# --- responses to clients, which other nodes cannot detect ------------------------------------------------------------
+# --- responses to clients --------------------------------------------------------------------------------------------
 
 
-def _effects_bug(name: str, effect: str, change: Callable[[Effects], None]) -> Bug:
-    def wrong(original: Callable[..., Effects]) -> Callable[..., Effects]:
-        def step(self: Core, event: Any) -> Effects:
-            effects = original(self, event)
+def response_bug(change: Callable[[Effects], None]) -> None:
+    """Register a bug that applies ``change`` to the effects of every step."""
+
+    def wrong(original: Original) -> Original:
+        def step(self: Core, event: Event) -> Effects:
+            effects: Effects = original(self, event)
             change(effects)
             return effects
 
         return step
 
-    return Bug(name, effect, (Replacement(Core, "step", wrong),))
+    name = change.__name__.replace("_", "-")
+    RESPONSE_BUGS[name] = Bug(name, change.__doc__ or "", (Replacement(Core, "step", wrong),))
 
 
-def _read_at_0(effects: Effects) -> None:
+@response_bug
+def read_at_0(effects: Effects) -> None:
+    """A read may be served before anything is applied."""
     effects.reads = [replace(ready, index=0) for ready in effects.reads]
 
 
-def _accepted_at_1(effects: Effects) -> None:
-    effects.accepted = [replace(accepted, index=1) for accepted in effects.accepted]
-
-
-def _completed_without_index(effects: Effects) -> None:
-    effects.completed = [replace(completed, index=0) for completed in effects.completed]
-
-
-def _drop_last_read(effects: Effects) -> None:
+@response_bug
+def read_not_told(effects: Effects) -> None:
+    """The last of several reads gets no response."""
     del effects.reads[-1:]
 
 
-RESPONSE_BUGS: dict[str, Bug] = {
-    bug.name: bug
-    for bug in (
-        _effects_bug("read-at-0", "A read may be served before anything is applied.", _read_at_0),
-        _effects_bug("read-not-told", "The last of several reads gets no answer.", _drop_last_read),
-        _effects_bug("accepted-at-1", "Every proposal is reported at index 1.", _accepted_at_1),
-        _effects_bug("completed-without-index", "A completed change is reported at index 0.", _completed_without_index),
-    )
-}
+@response_bug
+def accepted_at_1(effects: Effects) -> None:
+    """Every proposal is reported at index 1."""
+    effects.accepted = [replace(accepted, index=1) for accepted in effects.accepted]
+
+
+@response_bug
+def completed_without_index(effects: Effects) -> None:
+    """A completed change is reported at index 0."""
+    effects.completed = [replace(completed, index=0) for completed in effects.completed]

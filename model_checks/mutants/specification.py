@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any
 
-from model_checks.mutants.injection import Bug, Replacement
+from model_checks.mutants import Bug, Replacement
 from spec.raft import commitment, correctness_properties, elections, reads, replication, rules, server, snapshots
 from spec.raft.constants import Features
 from spec.raft.rules import final
@@ -55,11 +55,11 @@ Mutation = Callable[[Any], Any]
 
 
 def change_after(change: Change) -> Mutation:
-    def wrong(right: Callable[..., Any]) -> Callable[..., Any]:
+    def wrong(original: Callable[..., Any]) -> Callable[..., Any]:
         def rule(step: Step, *arguments: Any, **named: Any) -> Any:
-            answer = right(step, *arguments, **named)
+            result = original(step, *arguments, **named)
             step.become(**change(step, *arguments))
-            return answer
+            return result
 
         return rule
 
@@ -67,10 +67,10 @@ def change_after(change: Change) -> Mutation:
 
 
 def change_before(change: Change) -> Mutation:
-    def wrong(right: Callable[..., Any]) -> Callable[..., Any]:
+    def wrong(original: Callable[..., Any]) -> Callable[..., Any]:
         def rule(step: Step, *arguments: Any, **named: Any) -> Any:
             step.become(**change(step, *arguments))
-            return right(step, *arguments, **named)
+            return original(step, *arguments, **named)
 
         return rule
 
@@ -85,7 +85,7 @@ def receiver(kind: type, wrong: Mutation) -> Replacement:
     return Replacement(server, "RECEIVERS", lambda receivers: {**receivers, kind: wrong(receivers[kind])})
 
 
-# --- wrong rules that take more than a line --------------------------------------------------------------------------
+# --- faulty rules that need more than a line--------------------------------------------------------------------------
 
 
 def commits_too_early(step: Step, message: Any) -> dict[str, object]:
@@ -95,46 +95,46 @@ def commits_too_early(step: Step, message: Any) -> dict[str, object]:
 
 
 def copies_commit_index(step: Step, message: AppendEntriesRequest) -> dict[str, object]:
-    answer = step.gated[-1]
-    if not isinstance(answer, AppendEntriesResponse) or not answer.success:
+    response = step.gated[-1]
+    if not isinstance(response, AppendEntriesResponse) or not response.success:
         return {}
-    return {"commit_index": min(message.commit_index, answer.match_index)}
+    return {"commit_index": min(message.commit_index, response.match_index)}
 
 
-def on_response(answer: Callable[[Step, AppendEntriesResponse], dict[str, object]], *, success: bool) -> Change:
+def on_response(handle: Callable[[Step, AppendEntriesResponse], dict[str, object]], *, success: bool) -> Change:
     """Return a change that a leader applies on successful, or failed, responses of its own term."""
 
     def change(step: Step, message: AppendEntriesResponse) -> dict[str, object]:
-        heard = step.server.role == LEADER and message.term == step.server.current_term
-        return answer(step, message) if heard and message.success is success else {}
+        is_current = step.server.role == LEADER and message.term == step.server.current_term
+        return handle(step, message) if is_current and message.success is success else {}
 
     return change
 
 
-def acknowledges_unsynced_entries(right: Callable[..., None]) -> Callable[..., None]:
+def acknowledges_unsynced_entries(original: Callable[..., None]) -> Callable[..., None]:
     def answer_append(step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int) -> None:
         count = len(step.sent)
-        right(step, message, success=success, match_index=match_index)
+        original(step, message, success=success, match_index=match_index)
         step.sent[count:] = [one._replace(match_index=match_index) for one in step.sent[count:]]  # type: ignore[call-arg]
 
     return answer_append
 
 
-def sends_at_once(right: Callable[[Step], Any]) -> Callable[[Step], Any]:
+def sends_before_fsync(original: Callable[[Step], Any]) -> Callable[[Step], Any]:
     def outcome(step: Step) -> Any:
         step.sent += step.gated
         step.gated = []
-        return right(step)
+        return original(step)
 
     return outcome
 
 
-def counts_any_vote(right: Callable[..., None]) -> Callable[..., None]:
+def counts_any_vote(original: Callable[..., None]) -> Callable[..., None]:
     def receive(step: Step, message: RequestVoteResponse) -> None:
         term = step.server.current_term
         if step.server.role == CANDIDATE and message.term <= term:
             message = message._replace(term=term, round=term)
-        right(step, message)
+        original(step, message)
 
     return receive
 
@@ -144,17 +144,17 @@ def long_lease(step: Step) -> dict[str, object]:
     return {"lease": step.constants.election_timeout + 1} if begins else {}
 
 
-def campaigns_once(right: Callable[[Step], None]) -> Callable[[Step], None]:
+def campaigns_once(original: Callable[[Step], None]) -> Callable[[Step], None]:
     def timeout(step: Step) -> None:
         require(step.server.role == FOLLOWER, "a leader does not wait for another one")
-        right(step)
+        original(step)
 
     return timeout
 
 
-def reads_one_entry_less(right: Callable[[Step], None]) -> Callable[[Step], None]:
+def reads_one_entry_less(original: Callable[[Step], None]) -> Callable[[Step], None]:
     def lease_read(step: Step) -> None:
-        right(step)
+        original(step)
         step.served[-1] = step.served[-1]._replace(read_index=step.server.commit_index - 1)
 
     return lease_read
@@ -170,8 +170,8 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         Replacement(
             elections,
             "grants_vote",
-            lambda right: (
-                lambda term, candidate, now, voted_for, up_to_date: right(term, candidate, now, NOBODY, up_to_date)
+            lambda original: (
+                lambda term, candidate, now, voted_for, up_to_date: original(term, candidate, now, NOBODY, up_to_date)
             ),
         ),
     ),
@@ -182,7 +182,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         Replacement(
             rules,
             "is_majority",
-            lambda right: lambda voters, agreeing: len(set(voters) & set(agreeing)) >= len(voters) // 2,
+            lambda original: lambda voters, agreeing: len(set(voters) & set(agreeing)) >= len(voters) // 2,
         ),
     ),
     mutant(
@@ -196,7 +196,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "entries are taken wherever they follow anything",
         "replication",
         "log matching",
-        Replacement(replication, "log_is_ok", lambda right: lambda log, index, term: index <= len(log)),
+        Replacement(replication, "log_is_ok", lambda original: lambda log, index, term: index <= len(log)),
         max_term=4,
         in_turn=True,
         features=Features(),
@@ -208,7 +208,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         Replacement(
             replication,
             "with_entries",
-            lambda right: lambda log, index, entries: log + entries[max(len(log) - index, 0) :],
+            lambda original: lambda log, index, entries: log + entries[max(len(log) - index, 0) :],
         ),
     ),
     mutant(
@@ -218,7 +218,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         Replacement(
             elections,
             "is_up_to_date",
-            lambda right: lambda term, index, own_term, own_index: right(term, own_index, own_term, own_index),
+            lambda original: lambda term, index, own_term, own_index: original(term, own_index, own_term, own_index),
         ),
     ),
     mutant(
@@ -228,7 +228,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         Replacement(
             commitment,
             "commits",
-            lambda right: lambda commit_index, agreed, term, now: right(commit_index, agreed, now, now),
+            lambda original: lambda commit_index, agreed, term, now: original(commit_index, agreed, now, now),
         ),
         max_term=5,
         in_turn=True,
@@ -249,17 +249,20 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         Replacement(
             replication,
             "set_commit_index",
-            lambda right: lambda step, index: step.become(commit_index=step.server.commit_index + 1),
+            lambda original: lambda step, index: step.become(commit_index=step.server.commit_index + 1),
         ),
     ),
     mutant(
         "leader counts itself before its fsync",
         "crash-fsync",
         "committed is durable",
-        Replacement(Step, "stable", lambda right: property(lambda step: len(step.server.log))),
+        Replacement(Step, "stable", lambda original: property(lambda step: len(step.server.log))),
     ),
     mutant(
-        "answers before the fsync", "crash-fsync", "committed is durable", Replacement(Step, "outcome", sends_at_once)
+        "answers before the fsync",
+        "crash-fsync",
+        "committed is durable",
+        Replacement(Step, "outcome", sends_before_fsync),
     ),
     mutant(
         "answers when an earlier write is durable",
@@ -366,13 +369,13 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "reads without an entry of its term",
         "reads",
         "linearizable reads",
-        Replacement(reads, "has_committed", lambda right: lambda step: True),
+        Replacement(reads, "has_committed", lambda original: lambda step: True),
     ),
     mutant(
         "reads without asking a quorum",
         "reads",
         "linearizable reads",
-        Replacement(reads, "greatest_agreed", lambda right: lambda configuration, reached: max(reached)),
+        Replacement(reads, "greatest_agreed", lambda original: lambda configuration, reached: max(reached)),
     ),
     mutant(
         "a lease as long as the election timeout",
@@ -385,7 +388,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "votes against a lease",
         "leases",
         "leases exclude other leaders",
-        Replacement(elections, "hears_from_leader", lambda right: lambda step: step.server.role == LEADER),
+        Replacement(elections, "hears_from_leader", lambda original: lambda step: step.server.role == LEADER),
     ),
     mutant(
         "a lease survives handing over",
@@ -407,13 +410,13 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "applies a command again",
         "sessions",
         "exactly once",
-        Replacement(rules, "is_news", lambda right: lambda last_number, number: True),
+        Replacement(rules, "is_news", lambda original: lambda last_number, number: True),
     ),
     mutant(
         "takes every command for a repeated one",
         "sessions",
         "exactly once",
-        Replacement(rules, "is_news", lambda right: lambda last_number, number: False),
+        Replacement(rules, "is_news", lambda original: lambda last_number, number: False),
     ),
     mutant(
         "a snapshot without sessions",
@@ -434,7 +437,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "changes the voters at once",
         "membership",
         "leader completeness",
-        Replacement(commitment, "joint", lambda right: lambda *change: final(right(*change))),
+        Replacement(commitment, "joint", lambda original: lambda *change: final(original(*change))),
     ),
     mutant(
         "the new voters decide alone",
@@ -442,7 +445,9 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "leader completeness",
         *(
             Replacement(
-                module, "is_quorum", lambda right: lambda configuration, agreeing: right(final(configuration), agreeing)
+                module,
+                "is_quorum",
+                lambda original: lambda configuration, agreeing: original(final(configuration), agreeing),
             )
             for module in (rules, elections, correctness_properties)
         ),
@@ -459,13 +464,13 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "a snapshot drops what follows from it",
         "snapshot",
         "committed is durable",
-        Replacement(snapshots, "log_is_ok", lambda right: lambda log, index, term: False),
+        Replacement(snapshots, "log_is_ok", lambda original: lambda log, index, term: False),
     ),
     mutant(
         "a snapshot keeps what does not follow from it",
         "snapshot",
         "terms ascend along a log",
-        Replacement(snapshots, "log_is_ok", lambda right: lambda log, index, term: True),
+        Replacement(snapshots, "log_is_ok", lambda original: lambda log, index, term: True),
         standing=(1, 2),
         in_turn=True,
         max_term=3,
@@ -507,8 +512,8 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         Replacement(
             elections,
             "answer_vote",
-            lambda right: (
-                lambda step, message, *, granted: right(step, message, granted=granted and not message.pre_vote)
+            lambda original: (
+                lambda step, message, *, granted: original(step, message, granted=granted and not message.pre_vote)
             ),
         ),
     ),
@@ -516,7 +521,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "the commit index stays",
         "liveness",
         "what is accepted commits",
-        Replacement(commitment, "commits", lambda right: lambda commit_index, *agreed: commit_index),
+        Replacement(commitment, "commits", lambda original: lambda commit_index, *agreed: commit_index),
         values=0,
     ),
     mutant(
@@ -526,7 +531,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         Replacement(
             commitment,
             "configuration_committed",
-            lambda right: lambda step: None if step.configuration.outgoing else right(step),
+            lambda original: lambda step: None if step.configuration.outgoing else original(step),
         ),
     ),
 )

@@ -19,14 +19,14 @@ from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import Recovery
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.wal import Wal
-from model_checks.mutants.injection import Bug, Replacement
+from model_checks.mutants import Bug, Replacement
 
 
-def _nothing(_original: object) -> Callable[..., None]:
+def _no_op(_original: object) -> Callable[..., None]:
     return lambda *_arguments: None
 
 
-def _synced_again(sync: Callable[[Wal], None]) -> Callable[[Wal], None]:
+def _retrying_sync(sync: Callable[[Wal], None]) -> Callable[[Wal], None]:
     def wrong(self: Wal) -> None:
         try:
             sync(self)
@@ -53,7 +53,7 @@ def _without_hard_state(segment_header: Callable[..., SegmentHeader]) -> Callabl
     return wrong
 
 
-def _damage_ignored(check_torn: Callable[..., None]) -> Callable[..., None]:
+def _ignoring_corruption(check_torn: Callable[..., None]) -> Callable[..., None]:
     def wrong(self: Recovery, *arguments: Any) -> None:
         with suppress(LogDamaged):
             check_torn(self, *arguments)
@@ -78,13 +78,13 @@ def _index_saved_after(apply: Callable[..., Any]) -> Callable[..., Any]:
 NEVER_SYNCED = Bug(
     "log-never-synced",
     "Acknowledged writes are only in the page cache.",
-    (Replacement(Wal, "sync", _nothing),),
+    (Replacement(Wal, "sync", _no_op),),
     source="D3, D10",
 )
-SYNCED_AGAIN = Bug(
+SYNC_RETRIED = Bug(
     "failed-sync-tried-again",
     "A sync that succeeds after one that failed is trusted, although the system has dropped the pages.",
-    (Replacement(Wal, "sync", _synced_again),),
+    (Replacement(Wal, "sync", _retrying_sync),),
     source="PostgreSQL's fsyncgate, 2018",
 )
 IN_TWO_FRAMES = Bug(
@@ -93,25 +93,25 @@ IN_TWO_FRAMES = Bug(
     (Replacement(Wal, "append", _in_two_frames),),
     source="V2",
 )
-VOTE_GOES_WITH_SEGMENTS = Bug(
+VOTE_LOST_WITH_COMPACTION = Bug(
     "vote-lost-with-compaction",
     "When old segments are removed, the term and vote are lost.",
     (Replacement(wal, "segment_header", _without_hard_state),),
     source="V4",
 )
-DAMAGE_IS_THE_END = Bug(
+CORRUPTION_IGNORED = Bug(
     "damage-taken-for-the-end",
     "A log that is damaged in the middle is read as a shorter one.",
-    (Replacement(Recovery, "_check_torn", _damage_ignored),),
+    (Replacement(Recovery, "_check_torn", _ignoring_corruption),),
     source="D7",
 )
 SNAPSHOT_NOT_CHECKED = Bug(
     "snapshot-not-checked",
     "A damaged snapshot is sent to other nodes.",
-    (Replacement(SnapshotStore, "_verify", _nothing),),
+    (Replacement(SnapshotStore, "_verify", _no_op),),
     source="D8",
 )
-INDEX_APART = Bug(
+INDEX_NOT_ATOMIC = Bug(
     "applied-index-apart",
     "The applied index is committed after the effects: after a crash in between, entries are applied twice.",
     (Replacement(ChatStateMachine, "apply", _index_saved_after),),

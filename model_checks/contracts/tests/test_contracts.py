@@ -96,7 +96,7 @@ def test_a_counterexample_that_is_none_in_plain_python_is_not_reported(name: str
         ("unreadable", "cannot be parsed"),
         ("of_text", "not all ints"),
         ("excludes_everything", "no path within the bounds"),
-        ("ends_its_process", "ended by signal 9"),
+        ("ends_its_process", "killed by signal 9"),
     ],
 )
 def test_what_could_not_be_explored_is_unknown(name: str, reason: str) -> None:

@@ -19,10 +19,10 @@ def power_losses():
     ("bug", "check"),
     [
         (storage.NEVER_SYNCED, power_losses),
-        (storage.SYNCED_AGAIN, lambda: check_recovery(after_failures(BASE_SCRIPT, "sync"))),
+        (storage.SYNC_RETRIED, lambda: check_recovery(after_failures(BASE_SCRIPT, "sync"))),
         (storage.IN_TWO_FRAMES, power_losses),
-        (storage.VOTE_GOES_WITH_SEGMENTS, power_losses),
-        (storage.DAMAGE_IS_THE_END, test_damage.test_zeros_where_frames_were_are_damage),
+        (storage.VOTE_LOST_WITH_COMPACTION, power_losses),
+        (storage.CORRUPTION_IGNORED, test_damage.test_zeros_where_frames_were_are_damage),
         (storage.SNAPSHOT_NOT_CHECKED, test_snapshots.test_every_flipped_byte_is_found_and_named),
     ],
     ids=lambda value: value.name if isinstance(value, Bug) else "",
@@ -33,5 +33,5 @@ def test_a_bug_of_log_or_snapshots_is_found(bug, check):
 
 
 def test_an_applied_index_apart_from_the_effects_is_found(tmp_path: Path):
-    with injected(storage.INDEX_APART), pytest.raises(AssertionError):
+    with injected(storage.INDEX_NOT_ATOMIC), pytest.raises(AssertionError):
         check_every_transaction(tmp_path)
