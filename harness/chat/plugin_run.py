@@ -99,7 +99,7 @@ class Digests:
         while not is_last:
             after = next(reversed(self._known[node]), 0)
             path = f"/v1/state-machine/digests?after={after}&limit={PAGE_MAX_ITEMS}"
-            page = await api.ask("GET", path, None)
+            page = await api.request("GET", path, None)
             self.add(node, {one["index"]: (one["digest"], one["command"]) for one in page["items"]})
             is_last = page["next"] is None
 

@@ -107,7 +107,7 @@ class Link:
                 elif self._admitted == (sender, receiver):
                     links = self._network.port(self._ends[1]).links
                     if links.to(self._ends[0]) is None:
-                        links.turned_up(self._ends[0], ADDRESS)
+                        links.add_stranger(self._ends[0], ADDRESS)
                     for message in FrameReader().feed(frame):
                         assert not isinstance(message, Hello)
                         await receiver.raft.deliver(message)
@@ -125,7 +125,7 @@ class Link:
             self._admitted = sender, receiver
             links = self._network.port(self._ends[1]).links
             if not links.is_peer(self._ends[0]):
-                links.turned_up(self._ends[0], ADDRESS)
+                links.add_stranger(self._ends[0], ADDRESS)
 
     def source_left(self) -> None:
         """Notify the source, if connected, that it is no longer a peer of the target."""
@@ -182,7 +182,7 @@ class Port:
 
     async def _let_go(self, peer: int, link: Link) -> None:
         await trio.sleep(self._network.linger_s)
-        self.links.let_go(peer, link)
+        self.links.end_linger(peer, link)
 
     def set_peers(self, peers: Mapping[int, Address]) -> None:
         self.links.set_peers(dict.fromkeys(peers, ADDRESS))

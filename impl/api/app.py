@@ -20,8 +20,7 @@ from starlette.routing import Route
 
 from impl.api import error_mapping, openapi
 from impl.api.auth import loopback_guard
-from impl.api.auth.identity import CALLER
-from impl.api.auth.sessions import Caller, Callers
+from impl.api.auth.sessions import Authenticator, Caller
 from impl.api.endpoints.accounts import AccountEndpoints, Guards
 from impl.api.endpoints.chats import Endpoints
 from impl.api.endpoints.cluster import ClusterEndpoints
@@ -30,13 +29,13 @@ from impl.api.endpoints.plugin import PluginEndpoints
 from impl.api.endpoints.subscriptions import SubscriptionEndpoints
 from impl.api.endpoints.user_views import UserViewEndpoints
 from impl.api.middleware import Edge, urls_of
-from impl.api.parameters import only_parameters
-from impl.api.rate_limiter import Attempts, user_write_limiter
+from impl.api.parameters import CALLER, only_parameters
+from impl.api.rate_limiter import RateLimiter, user_write_limiter
 from impl.api.request_body import no_body, parse_body
 from impl.api.routing import Operation
 from impl.chat.service import ChatService
 from impl.http import problems
-from impl.http.etags import IF_NONE_MATCH, etag_of, is_known
+from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
 from impl.http.limits import MADE_ID_BYTES, REQUEST_TIMEOUT_S
 from impl.http.problems import Problem
 from impl.node.service import ClusterService, NotDone, OutcomeUnknown
@@ -57,22 +56,22 @@ def create_app(
     request_timeout_s: float = REQUEST_TIMEOUT_S,
     make_id: Callable[[], str] = make_random_id,
     allowed_origins: Collection[str] = (),
-    callers: Callers | None = None,
-    writes: Attempts | None = None,
+    authenticator: Authenticator | None = None,
+    writes: RateLimiter | None = None,
     proxies: Collection[str] = (),
 ) -> Starlette:
     """Create the ASGI application.
 
     Without ``cluster`` or ``metrics`` (Prometheus text), their paths return 404. ``request_timeout_s`` is the timeout
     per command. ``make_id`` generates missing request and transaction ids; simulations pass a deterministic one.
-    ``allowed_origins`` lists additional browser origins that may write. The token cache ``callers`` and the per-user
-    rate limiter ``writes`` (default: unlimited) are shared with the fast path. ``proxies`` lists the addresses whose
-    ``X-Forwarded-For`` header is trusted.
+    ``allowed_origins`` lists additional browser origins that may write. The token cache ``authenticator`` and the
+    per-user rate limiter ``writes`` (default: unlimited) are shared with the fast path. ``proxies`` lists the addresses
+    whose ``X-Forwarded-For`` header is trusted.
     """
     guards = Guards.new()
     writes = writes or user_write_limiter(0)
     feed = getattr(service, "feed", None)
-    callers = callers or Callers(service, request_timeout_s=request_timeout_s)
+    authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
     others = (
         ClusterEndpoints(cluster, request_timeout_s=request_timeout_s),
         NodeEndpoints(service, metrics),
@@ -94,7 +93,7 @@ def create_app(
 
     by_path: dict[str, dict[str, Endpoint]] = {}
     for operation in openapi.OPERATIONS:
-        by_path.setdefault(operation.path, {})[operation.method] = _endpoint(operation, service, callers, rooms)
+        by_path.setdefault(operation.path, {})[operation.method] = _endpoint(operation, service, authenticator, rooms)
 
     app = Starlette(
         routes=[
@@ -135,7 +134,7 @@ def _by_method(methods: dict[str, Endpoint]) -> Endpoint:
 def _endpoint(
     operation: Operation,
     service: ChatService,
-    callers: Callers,
+    authenticator: Authenticator,
     rooms: Callable[[Caller | None], tuple[object, ...]],
 ) -> Endpoint:
     """Build an operation's handler, which authenticates, validates the request and encodes the response."""
@@ -151,11 +150,11 @@ def _endpoint(
         if not operation.is_public:
             loopback_guard.check(service, [name for name, _ in request.scope["headers"]])
         authorization = _values(request, b"authorization")
-        caller = await callers.find(authorization) if authorization and not operation.is_public else None
+        caller = await authenticator.find(authorization) if authorization and not operation.is_public else None
         if caller is not None:
             request.scope[CALLER] = caller.user_id
         if operation.admin_only:
-            await callers.check_operator(caller, changes=operation.method != "GET")
+            await authenticator.check_operator(caller, changes=operation.method != "GET")
         only_parameters(request, operation.query_names)
         if operation.request is None:
             await no_body(request)
@@ -170,7 +169,7 @@ def _endpoint(
         if operation.has_etag:
             etag = etag_of(encoded)
             headers["ETag"] = etag.decode("ascii")
-            if is_known(etag, b",".join(_values(request, IF_NONE_MATCH))):
+            if etag_matches(etag, b",".join(_values(request, IF_NONE_MATCH))):
                 return Response(status_code=304, headers=headers)
         return Response(encoded, status_code=operation.status, headers=headers, media_type=operation.media_type)
 

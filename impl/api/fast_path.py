@@ -26,22 +26,21 @@ from pydantic import BaseModel, ValidationError
 
 from impl.api import error_mapping, schemas
 from impl.api.auth.loopback_guard import is_forwarded
-from impl.api.auth.sessions import Callers
+from impl.api.auth.sessions import Authenticator
 from impl.api.common_headers import CommonHeaders, client_request_id
 from impl.api.endpoints.chats import Endpoints, expect
 from impl.api.parameters import CONSISTENCIES
-from impl.api.rate_limiter import Attempts, user_write_limiter
+from impl.api.rate_limiter import RateLimiter, user_write_limiter
 from impl.api.routing import Operation, operations_of
 from impl.chat import commands
 from impl.chat.commands import Posted
 from impl.chat.service import ChatService, overload, users_refused_by
 from impl.http import wire
-from impl.http.etags import IF_NONE_MATCH, etag_of, is_known
-from impl.http.exchange import Answer
+from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
 from impl.http.limits import MADE_ID_BYTES, PAGE_DEFAULT_ITEMS, PAGE_MAX_ITEMS, REQUEST_TIMEOUT_S, TEXT_MAX_CHARACTERS
 from impl.http.parser import Fields, Head
 from impl.http.problems import Problem
-from impl.http.responses import encoded, header_lines
+from impl.http.responses import Answer, encoded, header_lines
 from impl.node.service import NotDone, OutcomeUnknown
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -100,8 +99,8 @@ class ParsedHeaders:
         self.if_none_match = headers.get(IF_NONE_MATCH, b"")
 
 
-class QuickWay:
-    """Handles the plain form of ``send``, ``send_many`` and ``read``. See ``impl.http.exchange``."""
+class FastPath:
+    """Handles the plain form of ``send``, ``send_many`` and ``read``. Implements ``FastPathHandler``."""
 
     def __init__(
         self,
@@ -109,11 +108,11 @@ class QuickWay:
         *,
         request_timeout_s: float = REQUEST_TIMEOUT_S,
         make_id: Callable[[], str] = make_request_id,
-        callers: Callers | None = None,
-        writes: Attempts | None = None,
+        authenticator: Authenticator | None = None,
+        writes: RateLimiter | None = None,
     ) -> None:
         """Take the same arguments as ``create_app``, except that ``make_id`` generates only request ids."""
-        self._callers = callers or Callers(service, request_timeout_s=request_timeout_s)
+        self._authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
         self._writes = writes = writes or user_write_limiter(0)
         self._endpoints = Endpoints(service, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes)
         self._timeout_s = request_timeout_s
@@ -141,7 +140,7 @@ class QuickWay:
             return None  # the application sends the error
         actor, service = stated.user, self._service
         if stated.authorization is not None:
-            caller = self._callers.known(stated.authorization)
+            caller = self._authenticator.known(stated.authorization)
             if caller is None:
                 return None  # the application looks up the token
             actor, service = caller
@@ -166,7 +165,7 @@ class QuickWay:
         if operation.has_etag:
             etag = etag_of(content)
             lines += b"etag: %b\r\n" % etag
-            if is_known(etag, stated.if_none_match):
+            if etag_matches(etag, stated.if_none_match):
                 return Answer(304, lines, b"")
         return Answer(operation.status, _JSON + lines, content)
 

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, get_args
 
-from impl.api.auth.identity import CALLER, identify
 from impl.api.request_body import FORMS
 from impl.api.routing import Part
 from impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
@@ -27,7 +26,7 @@ from impl.http.limits import (
     USERNAME_MAX_CHARACTERS,
     USERNAME_PATTERN,
 )
-from impl.http.problems import INVALID_REQUEST, Problem, invalid
+from impl.http.problems import INVALID_REQUEST, Problem, invalid, unauthenticated
 from impl.node.service import Consistency
 
 if TYPE_CHECKING:
@@ -52,6 +51,37 @@ _USER = _parameter(
 )
 
 # --- the caller --------------------------------------------------------------------------------------------------
+
+CALLER = "telegraft.caller"
+"""The ASGI scope key that holds the user id of a request with a token."""
+
+
+def identify(request: Request) -> int:
+    """Return the caller's user id. Raises ``Problem`` (401) if the request does not identify a user.
+
+    The user of a token has already been looked up (``impl.api.auth.sessions``). Without a token, the ``Telegraft-User``
+    header is trusted; a cluster with an administrator then rejects the command.
+    """
+    if CALLER in request.scope:
+        caller: int = request.scope[CALLER]
+        return caller
+    values = request.headers.getlist(wire.USER_HEADER)
+    if not values:
+        raise unauthenticated(
+            "Send the header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token. If login is "
+            f"not required, '{wire.USER_HEADER}: <user id>' also works. Create a user with POST /v1/users."
+        )
+    if len(values) > 1:
+        raise unauthenticated(f"The header {wire.USER_HEADER} appears {len(values)} times: send it once.")
+    value = values[0]
+    user_id = parse_id(value)
+    if user_id is None:
+        raise unauthenticated(
+            f"The header {wire.USER_HEADER} holds {value[:64]!r}, which is not a valid user id: send the decimal "
+            "number returned by POST /v1/users."
+        )
+    return user_id
+
 
 _CALLER_PROBLEMS = (problems.UNAUTHENTICATED, problems.UNKNOWN_USER)
 

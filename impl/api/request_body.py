@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import trio
 from pydantic import BaseModel, ValidationError
 
-from impl.api.body_encodings import encoding_fault
 from impl.api.schemas import ID_PATTERN, TXN_PATTERN
 from impl.http import problems
 from impl.http.limits import (
@@ -31,6 +30,7 @@ from impl.http.problems import Problem, invalid
 
 if TYPE_CHECKING:
     from pydantic_core import ErrorDetails
+    from starlette.datastructures import Headers
     from starlette.requests import Request
 
 Body = TypeVar("Body", bound=BaseModel)
@@ -52,6 +52,16 @@ FORMS = {
     TXN_PATTERN: "a transaction id has 1 to 128 visible ASCII characters",
 }
 """Field pattern -> error message for a mismatch."""
+
+COMPRESSIONS = {
+    b"\x1f\x8b": "gzip",
+    b"\x78\x01": "deflate",
+    b"\x78\x5e": "deflate",
+    b"\x78\x9c": "deflate",
+    b"\x78\xda": "deflate",
+    b"\x28\xb5\x2f\xfd": "zstd",
+}
+"""Magic bytes -> ``Content-Encoding``. No JSON text starts with any of them."""
 
 
 class Disconnected(Exception):
@@ -207,3 +217,25 @@ def _lone_surrogates(value: Any, field: str = "", levels: int = BODY_LEVELS) -> 
     elif levels and isinstance(value, list) and field:
         for at, item in enumerate(value):
             yield from _lone_surrogates(item, f"{field}.{at}", levels - 1)
+
+
+def encoding_fault(body: bytes, headers: Headers) -> str | None:
+    """Describe the encoding error in an unparsable body, or return None if it is valid UTF-8.
+
+    The bytes take precedence over the headers: ``charset`` has no meaning for JSON (RFC 8259, section 8.1), and many
+    clients send a wrong one.
+    """
+    named = headers.get("Content-Encoding", "identity").strip().lower()
+    compression = next((name for start, name in COMPRESSIONS.items() if body.startswith(start)), named)
+    if compression != "identity":
+        return f"it is compressed ({compression[:64]}): send it as it is, without Content-Encoding"
+    encoding = json.detect_encoding(body)
+    if not encoding.startswith("utf-8"):
+        return f"it is in {encoding[:6].upper()}: send it in UTF-8"
+    try:
+        body.decode("utf-8")
+    except UnicodeDecodeError as error:
+        media_type = headers.get("Content-Type", "")
+        said = f" (Content-Type: {media_type[:64]})" if "charset" in media_type.lower() else ""
+        return f"its byte {error.start + 1:,}, 0x{body[error.start]:02X}, is not UTF-8{said}: send it in UTF-8"
+    return None

@@ -44,14 +44,14 @@ def register(
 def close_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
     """Allow only administrators to register users, with `telegraft auth register USERNAME --other`."""
     _need_administrator()
-    operate(cluster, lambda api: api.ask("PUT", "/v1/registration/closed", None))
+    operate(cluster, lambda api: api.request("PUT", "/v1/registration/closed", None))
 
 
 @app.command("open-registration")
 def open_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
     """Allow anyone to register again."""
     _need_administrator()
-    operate(cluster, lambda api: api.ask("DELETE", "/v1/registration/closed", None))
+    operate(cluster, lambda api: api.request("DELETE", "/v1/registration/closed", None))
 
 
 @app.command("log-in")
@@ -65,7 +65,7 @@ def log_in(
 
     async def work(api: NodeApi) -> None:
         body = {"username": username, "password": password, "label": label}
-        print((await api.ask("POST", "/v1/sessions", body))["token"])
+        print((await api.request("POST", "/v1/sessions", body))["token"])
 
     operate(cluster, work, in_session=False)
 
@@ -112,7 +112,7 @@ def log_out(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
         session_id = session_of(token())
     except ValueError as error:
         raise typer.BadParameter(f"{TOKEN_VARIABLE} holds no token of a session") from error
-    operate(cluster, lambda api: api.ask("DELETE", f"/v1/sessions/{session_id}", None))
+    operate(cluster, lambda api: api.request("DELETE", f"/v1/sessions/{session_id}", None))
 
 
 @app.command("token")
@@ -129,7 +129,7 @@ def make_token(
     body |= {} if days is None else {"lasts_s": days * 24 * 60 * 60}
 
     async def work(api: NodeApi) -> None:
-        print((await api.ask("POST", "/v1/tokens", body))["token"])
+        print((await api.request("POST", "/v1/tokens", body))["token"])
 
     operate(cluster, work)
 
@@ -139,7 +139,7 @@ def sessions(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
     """List the sessions and API tokens of the user of TELEGRAFT_TOKEN."""
 
     async def work(api: NodeApi) -> None:
-        for item in (await api.ask("GET", "/v1/sessions", None))["items"]:
+        for item in (await api.request("GET", "/v1/sessions", None))["items"]:
             where = f" in chat {item['chat_id']}" if item["chat_id"] else ""
             is_this = " (this one)" if item["is_this"] else ""
             idle_days = item["idle_s"] // (24 * 60 * 60)
@@ -156,8 +156,8 @@ def end_session(
     """End a session or revoke an API token of the user of TELEGRAFT_TOKEN."""
 
     async def work(api: NodeApi) -> None:
-        listed = (await api.ask("GET", "/v1/sessions", None))["items"]
-        await api.ask("DELETE", f"/v1/sessions/{session_id}", None)
+        listed = (await api.request("GET", "/v1/sessions", None))["items"]
+        await api.request("DELETE", f"/v1/sessions/{session_id}", None)
         if str(session_id) not in [item["session_id"] for item in listed]:  # not an error: it may have ended
             print(f"you have no open session {session_id}: `telegraft auth sessions` lists yours", file=sys.stderr)
 
@@ -175,7 +175,7 @@ def demote(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> None
     """Revoke a user's administrator role. The last administrator cannot be demoted."""
 
     async def work(api: NodeApi) -> None:
-        await api.ask("DELETE", f"/v1/administrators/{await _id_of(api, username)}", None)
+        await api.request("DELETE", f"/v1/administrators/{await _id_of(api, username)}", None)
 
     operate(cluster, work)
 
@@ -192,7 +192,7 @@ def claim(
         secret = file.read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as error:
         raise typer.BadParameter(f"{file} cannot be read: {error}") from error
-    operate(cluster, lambda api: api.ask("POST", "/v1/administrators", {"claim": secret}))
+    operate(cluster, lambda api: api.request("POST", "/v1/administrators", {"claim": secret}))
 
 
 def _need_administrator() -> None:
@@ -206,39 +206,39 @@ def _need_administrator() -> None:
 
 async def _promote(api: NodeApi, username: str) -> None:
     user_id = await _id_of(api, username)
-    await api.ask("PUT", f"/v1/administrators/{user_id}", None, {USER_HEADER: user_id})
+    await api.request("PUT", f"/v1/administrators/{user_id}", None, {USER_HEADER: user_id})
 
 
 async def _close_own(api: NodeApi, username: str, password: str, *, messages: bool) -> None:
-    opened = await api.ask("POST", "/v1/sessions", {"username": username, "password": password})
+    opened = await api.request("POST", "/v1/sessions", {"username": username, "password": password})
     caller = {"Authorization": f"Bearer {opened['token']}"}
     if messages:
-        await api.ask("DELETE", "/v1/users/me/messages", None, caller)
-    await api.ask("PUT", "/v1/users/me/closed", {"password": password}, caller)
+        await api.request("DELETE", "/v1/users/me/messages", None, caller)
+    await api.request("PUT", "/v1/users/me/closed", {"password": password}, caller)
 
 
 async def _close_other(api: NodeApi, username: str, *, messages: bool) -> None:
     user_id = await _id_of(api, username)
     if messages:
-        await api.ask("DELETE", f"/v1/users/{user_id}/messages", None)
-    await api.ask("PUT", f"/v1/users/{user_id}/closed", None)
+        await api.request("DELETE", f"/v1/users/{user_id}/messages", None)
+    await api.request("PUT", f"/v1/users/{user_id}/closed", None)
 
 
 async def _change_password(api: NodeApi, username: str, old: str, new: str) -> None:
     """Change a password in a temporary session. A user without a password cannot log in, so send the user header
     instead, which a cluster without administrators trusts."""
     if old:
-        opened = await api.ask("POST", "/v1/sessions", {"username": username, "password": old})
+        opened = await api.request("POST", "/v1/sessions", {"username": username, "password": old})
         caller = {"Authorization": f"Bearer {opened['token']}"}
     else:
         caller = {USER_HEADER: await _id_of(api, username)}
-    await api.ask("PUT", "/v1/users/me/password", {"old": old, "new": new}, caller)
+    await api.request("PUT", "/v1/users/me/password", {"old": old, "new": new}, caller)
     if old:
-        await api.ask("DELETE", f"/v1/sessions/{opened['session_id']}", None, caller)
+        await api.request("DELETE", f"/v1/sessions/{opened['session_id']}", None, caller)
 
 
 async def _reset_password(api: NodeApi, username: str, new: str) -> None:
-    await api.ask("PUT", f"/v1/users/{await _id_of(api, username)}/password", {"new": new})
+    await api.request("PUT", f"/v1/users/{await _id_of(api, username)}/password", {"new": new})
 
 
 async def _id_of(api: NodeApi, username: str) -> str:
@@ -246,7 +246,7 @@ async def _id_of(api: NodeApi, username: str) -> str:
 
     from impl.client.operator import OperatorError
 
-    found = (await api.ask("GET", f"/v1/users?username={quote(username, safe='')}", None))["items"]
+    found = (await api.request("GET", f"/v1/users?username={quote(username, safe='')}", None))["items"]
     if not found:
         raise OperatorError(f"there is no user {username!r}: telegraft auth register {username}")
     user_id: str = found[0]["user_id"]

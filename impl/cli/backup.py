@@ -8,7 +8,7 @@ from pathlib import Path
 
 import httpx2
 
-from impl.client.operator import NodeApi, OperatorError, refusal
+from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import wire
 from impl.storage.disk import RealDisk, RealFile
 from impl.storage.errors import FormatTooNew, SnapshotDamaged
@@ -29,7 +29,7 @@ async def download(api: NodeApi, file: Path, *, fresh: bool) -> tuple[int, int]:
             async with api.http.stream("GET", url, timeout=SNAPSHOT_TIMEOUT_S) as response:
                 if not response.is_success:
                     await response.aread()
-                    raise refusal(response)
+                    raise error_from_response(response)
                 size_bytes = 0
                 async for piece in response.aiter_bytes(PIECE_BYTES):
                     draft.write(size_bytes, piece)

@@ -9,7 +9,7 @@ import trio
 
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.node_selection import Nodes
+from impl.client.node_selection import NodeSelector
 from impl.runtime.output import ERROR, explain
 from impl.ui.terminal.tty import CannotTalk, chat
 
@@ -30,7 +30,7 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
         await chat(await all_nodes(urls, patience_s), username, chat_id)
 
     try:
-        Nodes(urls)
+        NodeSelector(urls)
     except ValueError as error:
         return explain(error, (ValueError,), ())
     try:

@@ -45,7 +45,7 @@ class Group:
         self.force = force
 
     async def look(self) -> Json:
-        return await self.api.group()
+        return await self.api.cluster()
 
     async def add(self, url: str, *, learner: bool) -> int:
         """Add the node at ``url``, promote it unless ``learner`` is set, and return its id. An existing member keeps
@@ -237,7 +237,7 @@ class Group:
                 },
             )
         except OperatorError as error:
-            if not error.unclear and error.reason not in RACES:
+            if not error.outcome_unknown and error.reason not in RACES:
                 raise
             try:
                 now = await self._settled()

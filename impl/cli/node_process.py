@@ -23,16 +23,16 @@ from typing import TYPE_CHECKING
 import structlog
 import trio
 
-from impl.api.auth.sessions import Callers
-from impl.api.fast_path import QuickWay
-from impl.api.rate_limiter import Attempts, user_write_limiter
+from impl.api.auth.sessions import Authenticator
+from impl.api.fast_path import FastPath
+from impl.api.rate_limiter import RateLimiter, user_write_limiter
 from impl.chat.node.node import ChatNode
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable
-from impl.http.counters import Traffic
+from impl.http.asgi import LazyApplication
+from impl.http.counters import HttpCounters
 from impl.http.https import Https
-from impl.http.lazy_app import LateApplication
 from impl.http.limits import REQUEST_TIMEOUT_S
 from impl.http.server import CONNECTIONS_MAX, REFUSALS_MAX, STREAMS_MAX, CannotListen, serve
 from impl.raft import ProtocolViolation
@@ -133,7 +133,7 @@ async def watch_certificates(
             task_status.started()
             async for _ in signals:
                 for each in certificates:
-                    await trio.to_thread.run_sync(each.look, abandon_on_cancel=True)
+                    await trio.to_thread.run_sync(each.reload, abandon_on_cancel=True)
 
 
 def days_of_certificates(*secured: PeerSecurity | Https | None) -> int | None:
@@ -157,7 +157,11 @@ def warn_about_plaintext(config: NodeConfig) -> None:
 
 
 def make_application(
-    node: ChatNode, callers: Callers, network: TcpNetwork, traffic: Traffic, writes: Attempts | None = None
+    node: ChatNode,
+    authenticator: Authenticator,
+    network: TcpNetwork,
+    counters: HttpCounters,
+    writes: RateLimiter | None = None,
 ) -> Starlette:
     """Create a node's HTTP application, including metrics."""
     from impl.api.app import create_app  # deferred: these two are a fifth of a node's imports
@@ -165,10 +169,10 @@ def make_application(
 
     return create_app(
         node,
-        callers=callers,
+        authenticator=authenticator,
         writes=writes,
         cluster=node,
-        metrics=metrics_of(node.statistics, network.statistics, node.status, traffic.statistics),
+        metrics=metrics_of(node.statistics, network.statistics, node.status, counters.statistics),
         allowed_origins=node.config.allowed_origins,
         proxies=node.config.proxies,
     )
@@ -181,10 +185,10 @@ async def run_node(config: NodeConfig, node_class: type[ChatNode] = ChatNode) ->
     node = node_class(config, RealDisk(), random, SteadyClock())
     node.certificate_days = partial(days_of_certificates, secure_peers, secure_clients)
     network = node.raft.tcp_network(random, secure_peers)
-    traffic = Traffic()
-    callers = Callers(node, request_timeout_s=REQUEST_TIMEOUT_S)
+    counters = HttpCounters()
+    authenticator = Authenticator(node, request_timeout_s=REQUEST_TIMEOUT_S)
     writes = user_write_limiter(config.user_writes_per_s)
-    app = LateApplication(partial(make_application, node, callers, network, traffic, writes))
+    app = LazyApplication(partial(make_application, node, authenticator, network, counters, writes))
     async with trio.open_nursery() as nursery:
         event_loop.install()
         await nursery.start(node.run, network)
@@ -198,10 +202,10 @@ async def run_node(config: NodeConfig, node_class: type[ChatNode] = ChatNode) ->
                     serve,
                     app,
                     config.http,
-                    quick=QuickWay(node, callers=callers, writes=writes),
+                    fast_path=FastPath(node, authenticator=authenticator, writes=writes),
                     https=secure_clients,
                     shutdown=shutdown,
-                    traffic=traffic,
+                    counters=counters,
                 )
             )
             with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
@@ -226,7 +230,7 @@ def _say_ready(config: NodeConfig) -> None:
     gc.set_threshold(*GARBAGE_THRESHOLDS)
 
 
-async def _complete(app: LateApplication) -> None:
+async def _complete(app: LazyApplication) -> None:
     await app.build()
     gc.freeze()
 

@@ -44,7 +44,7 @@ def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_sessio
     import trio
 
     from impl.client.connections import open_http
-    from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, NoUrl, OperatorError
+    from impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
     from impl.transport.tls.certificates import CertificateUnusable
 
     async def run() -> None:
@@ -53,7 +53,7 @@ def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_sessio
 
     try:
         trio.run(run)
-    except (NoUrl, CertificateUnusable) as error:
+    except (InvalidUrl, CertificateUnusable) as error:
         ERROR.say(f"telegraft: {error}")
         raise typer.Exit(EXIT_USAGE) from error
     except OperatorError as error:

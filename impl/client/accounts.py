@@ -7,8 +7,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from impl.http.tokens import read_token
-from impl.http.wire import USER_HEADER
+from impl.http.wire import USER_HEADER, read_token
 
 
 class OpenSession(msgspec.Struct, frozen=True):

@@ -48,12 +48,12 @@ def _tls_of_environment() -> ssl.SSLContext | None:
     return context
 
 
-def tls_of_clients() -> ssl.SSLContext:
+def client_tls_context() -> ssl.SSLContext:
     """Return the TLS context for connections that bypass this module. Raises ``CertificateUnusable``."""
     return _tls_of_environment() or ssl.create_default_context()
 
 
-def tls_fault(error: BaseException) -> str:
+def describe_tls_failure(error: BaseException) -> str:
     """Describe a TLS failure and how to fix it. Return an empty string if ``error`` has another cause."""
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLError):

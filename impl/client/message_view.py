@@ -19,7 +19,7 @@ TEXTS = ("text", "reply")
 messages."""
 
 
-class Shown(NamedTuple):
+class DisplayedMessage(NamedTuple):
     """A message with its later changes applied."""
 
     message: Message
@@ -64,15 +64,15 @@ class ChatLog:
                 self._about[message.about] = sorted(about, key=lambda one: one.seq)
         return True
 
-    def shown(self) -> list[Shown]:
+    def shown(self) -> list[DisplayedMessage]:
         """Return the messages to display, oldest first."""
         return [self._show(message) for message in self._messages.values() if message.kind not in CHANGES]
 
-    def get(self, seq: int) -> Shown | None:
+    def get(self, seq: int) -> DisplayedMessage | None:
         message = self._messages.get(seq)
         return None if message is None else self._show(message)
 
-    def _show(self, message: Message) -> Shown:
+    def _show(self, message: Message) -> DisplayedMessage:
         text, is_edited, is_deleted = message.remark, False, False
         reactions: dict[str, set[int]] = {}
         for later in self._about.get(message.seq, ()):
@@ -87,4 +87,4 @@ class ChatLog:
                     del reactions[later.remark]
         is_deleted = is_deleted or (message.kind in TEXTS and not text)
         counted = tuple((reaction, len(people)) for reaction, people in reactions.items())
-        return Shown(message, text, is_edited, is_deleted, counted)
+        return DisplayedMessage(message, text, is_edited, is_deleted, counted)

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from urllib.parse import urlsplit
 
 
-class Nodes:
+class NodeSelector:
     """The URLs of a cluster's nodes. ``current`` is the one to try first."""
 
     def __init__(self, nodes: Sequence[str] | Mapping[int, str]) -> None:

@@ -12,7 +12,7 @@ import httpx2
 import msgspec
 import trio
 
-from impl.client.connections import decode_status, tls_fault
+from impl.client.connections import decode_status, describe_tls_failure
 from impl.node.service import NodeStatus
 
 REQUEST_TIMEOUT_S = 15.0
@@ -34,16 +34,16 @@ decode_object = msgspec.json.Decoder(Json).decode
 
 
 class OperatorError(Exception):
-    """An operator request failed. ``reason`` is the node's reason code, if any, and ``unclear`` means that the request
-    may have been applied, or may still be."""
+    """An operator request failed. ``reason`` is the node's reason code, if any, and ``outcome_unknown`` means that the
+    request may have been applied, or may still be."""
 
-    def __init__(self, message: str, *, reason: str = "", unclear: bool = False) -> None:
+    def __init__(self, message: str, *, reason: str = "", outcome_unknown: bool = False) -> None:
         super().__init__(message)
         self.reason = reason
-        self.unclear = unclear
+        self.outcome_unknown = outcome_unknown
 
 
-class NoUrl(OperatorError):
+class InvalidUrl(OperatorError):
     """A usage error: the argument is not a node's URL."""
 
     def __init__(self, url: str) -> None:
@@ -66,7 +66,7 @@ class NodeApi:
     def __init__(self, url: str, http: httpx2.AsyncClient) -> None:
         self.url = url.rstrip("/")
         if not is_url_of_a_node(self.url):
-            raise NoUrl(url)
+            raise InvalidUrl(url)
         self.http = http
 
     def at(self, url: str) -> NodeApi:
@@ -74,18 +74,18 @@ class NodeApi:
         return NodeApi(url, self.http)
 
     async def status(self) -> NodeStatus:
-        return self._decoded(decode_status, await self._ask("GET", "/v1/status", None))
+        return self._decoded(decode_status, await self._send("GET", "/v1/status", None))
 
-    async def group(self) -> Json:
+    async def cluster(self) -> Json:
         """Return the cluster membership as the leader sees it: the ``Cluster`` schema of the API."""
-        return self._decoded(decode_object, await self._ask("GET", "/v1/cluster", None))
+        return self._decoded(decode_object, await self._send("GET", "/v1/cluster", None))
 
     async def post(self, path: str, body: Json) -> None:
-        await self._ask("POST", path, body)
+        await self._send("POST", path, body)
 
-    async def ask(self, method: str, path: str, body: Json | None, headers: dict[str, str] | None = None) -> Json:
+    async def request(self, method: str, path: str, body: Json | None, headers: dict[str, str] | None = None) -> Json:
         """Call any operation that returns a JSON object."""
-        return self._decoded(decode_object, await self._ask(method, path, body, headers))
+        return self._decoded(decode_object, await self._send(method, path, body, headers))
 
     def _decoded(self, decode: Callable[[bytes], Answer], response: httpx2.Response) -> Answer:
         try:
@@ -95,7 +95,7 @@ class NodeApi:
                 f"{self.url} sent an unexpected response ({error}): use the URL of a node of this release"
             ) from error
 
-    async def _ask(
+    async def _send(
         self, method: str, path: str, body: Json | None, headers: dict[str, str] | None = None
     ) -> httpx2.Response:
         deadline = trio.current_time() + LEADER_TIMEOUT_S
@@ -105,26 +105,26 @@ class NodeApi:
                     method, self.url + path, json=body, headers=headers, timeout=REQUEST_TIMEOUT_S
                 )
             except httpx2.RequestError as error:
-                if fault := tls_fault(error):
+                if fault := describe_tls_failure(error):
                     raise OperatorError(f"{self.url}: {fault}") from error
                 if method == "GET" and isinstance(error, httpx2.RemoteProtocolError):  # a change may have been made
                     hint = "use the client port, not the peer port"
                     raise OperatorError(f"{self.url} answers, but not in HTTP ({error}): {hint}") from error
-                unclear = method != "GET" and not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
+                outcome_unknown = method != "GET" and not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
                 more = "; the request may have been applied, or may still be: see `telegraft member list`"
                 raise OperatorError(
                     f"{self.url} does not answer ({type(error).__name__}): start the node there, or use another node "
-                    f"of the cluster{more if unclear else ''}",
-                    unclear=unclear,
+                    f"of the cluster{more if outcome_unknown else ''}",
+                    outcome_unknown=outcome_unknown,
                 ) from error
             if response.is_success:
                 return response
             if response.status_code != 503 or trio.current_time() >= deadline:
-                raise refusal(response)
+                raise error_from_response(response)
             await trio.sleep(POLL_S)
 
 
-def refusal(response: httpx2.Response) -> OperatorError:
+def error_from_response(response: httpx2.Response) -> OperatorError:
     """Convert an error response into an ``OperatorError`` with the node's message."""
     try:
         members = decode_object(response.content)
@@ -135,5 +135,5 @@ def refusal(response: httpx2.Response) -> OperatorError:
     return OperatorError(
         message.removesuffix(".") + (NO_MAJORITY if reason == "no-leader" else ""),
         reason=reason,
-        unclear=response.status_code == 504,
+        outcome_unknown=response.status_code == 504,
     )

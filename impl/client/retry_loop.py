@@ -38,7 +38,7 @@ from impl.chat.commands.replies import masks_stored_response
 from impl.client import outcomes
 from impl.client.accounts import Credentials
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.node_selection import Nodes
+from impl.client.node_selection import NodeSelector
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request, request_of, requests_of_many
 from impl.http import wire
@@ -126,7 +126,7 @@ class CallCounters:
 class Shared(NamedTuple):
     """The state shared by clients derived from each other."""
 
-    nodes: Nodes
+    nodes: NodeSelector
     http: httpx2.AsyncClient
     calls: CallCounters
     rng: random.Random

@@ -21,7 +21,7 @@ from impl.http.responses import WITHOUT_BODY, header_lines, internal_error, leng
 from impl.http.stream import ClientStream
 
 if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Message
+    from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 log = structlog.get_logger("telegraft.http")
 
@@ -199,3 +199,26 @@ class Call:
             if self._bytes_left < 0 or (self._bytes_left and not more):
                 raise BadAnswer("the body length does not match Content-Length")
         return piece
+
+
+class LazyApplication:
+    """An ASGI application that is built in a thread while the node already serves; requests wait for ``build``.
+
+    Starlette, the schemas and the metrics library are a fifth of a node's imports, and the fast path needs none of
+    them.
+    """
+
+    def __init__(self, make: Callable[[], ASGIApp]) -> None:
+        self._make = make
+        self._app: ASGIApp | None = None
+        self._is_built = trio.Event()
+
+    async def build(self) -> None:
+        """Call ``make`` in a worker thread, propagating its exceptions."""
+        self._app = await trio.to_thread.run_sync(self._make)
+        self._is_built.set()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._is_built.wait()
+        assert self._app is not None
+        await self._app(scope, receive, send)

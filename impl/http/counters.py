@@ -29,7 +29,7 @@ class HttpStatistics(msgspec.Struct, frozen=True):
     address_connections_max: int = 0  # the limit per client address
 
 
-class Traffic:
+class HttpCounters:
     """The mutable counters of one server. Use only from the trio thread."""
 
     def __init__(self) -> None:

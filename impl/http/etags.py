@@ -34,7 +34,7 @@ def _tag(body: bytes) -> bytes:
 _known_tag = lru_cache(BODIES_KEPT)(_tag)
 
 
-def is_known(etag: bytes, if_none_match: bytes) -> bool:
+def etag_matches(etag: bytes, if_none_match: bytes) -> bool:
     """Return whether ``If-None-Match`` (empty if absent) matches ``etag``.
 
     A substring search suffices, as tags have no inner quotes, and it also matches tags that a proxy has made weak.

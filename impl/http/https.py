@@ -42,7 +42,7 @@ class _HttpsStream(ClientStream):
     def __init__(self, inner: trio.abc.Stream, https: Https, send_timeout_s: float) -> None:
         super().__init__(inner, send_timeout_s=send_timeout_s)
         self._https = https
-        self._codec: Codec | None = Codec(https.certificates.present)  # None: the client speaks plain HTTP
+        self._codec: Codec | None = Codec(https.certificates.current)  # None: the client speaks plain HTTP
         self._has_begun = False
 
     async def receive(self) -> bytes:

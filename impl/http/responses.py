@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
+from typing import NamedTuple
 
 from impl.http import problems, wire
-from impl.http.exchange import Answer
+from impl.http.parser import Head
 from impl.http.problems import Problem
 
 WITHOUT_BODY = (204, 304)
@@ -19,6 +20,20 @@ Headers = tuple[tuple[bytes, bytes], ...]
 """Names in lower case, and values."""
 
 _PROBLEM_LINES = b"content-type: %b\r\ncache-control: no-store\r\n" % wire.PROBLEM_MEDIA_TYPE.encode("ascii")
+
+
+class Answer(NamedTuple):
+    """A complete response. The server adds ``Content-Length``, ``Date`` and ``Connection``."""
+
+    status: int
+    headers: bytes
+    """Header lines, each ending in CRLF."""
+    body: bytes
+
+
+FastPathHandler = Callable[[Head, bytes], Awaitable[Answer | None]]
+"""Handles frequent requests without ASGI: takes a head and a complete body of at most ``BATCH_MAX_BYTES``, and returns
+a response. If it returns ``None``, the application gets the request, so the handler must then have had no effect."""
 
 
 def encoded(named: Iterable[tuple[str, str]]) -> Headers:

@@ -1,4 +1,4 @@
-"""Constants shared by the HTTP server and its clients. Must not import the web framework, to keep clients light.
+"""Header names and formats shared by the server and its clients. Imports no web framework, to keep clients light.
 
 A problem (RFC 9457) is identified by its ``type``, a URN that never changes; ``title`` and ``detail`` may be reworded.
 A problem with both ``reason`` and ``as_of`` is the state machine's reply ``Rejected(reason, as_of)``.
@@ -6,10 +6,12 @@ A problem with both ``reason`` and ``as_of`` is the state machine's reply ``Reje
 
 from __future__ import annotations
 
+import re
+
 # --- headers -----------------------------------------------------------------------------------------------------
 
 USER_HEADER = "Telegraft-User"
-"""Request: the id of the calling user, in decimal. Stands in for authentication, see ``impl.api.auth.identity``."""
+"""Request: the id of the calling user, in decimal. Trusted only by a cluster that requires no login."""
 
 AUTHENTICATE = f"Bearer, {USER_HEADER}"
 """The ``WWW-Authenticate`` value of a 401: the supported authentication schemes."""
@@ -59,3 +61,18 @@ TXN_ID_PATTERN = r"[\x21-\x7e]{1,128}"
 
 ID_MAX = 2**63 - 1
 """Ids are positive 64-bit signed integers: what SQLite and every client language can hold."""
+
+_TOKEN = re.compile(r"tgs_([1-9][0-9]{0,18})_([A-Za-z0-9_-]{43})")
+"""A session token: ``tgs_<session>_<secret>``. The prefix is for secret scanners."""
+
+
+def token_of(session_id: int, secret: str) -> str:
+    return f"tgs_{session_id}_{secret}"
+
+
+def read_token(token: str) -> tuple[int, str]:
+    """Return a token's session id and secret. Raises ``ValueError`` if it is malformed."""
+    found = _TOKEN.fullmatch(token)
+    if found is None:
+        raise ValueError("this is no token of a session")
+    return int(found[1]), found[2]

@@ -28,7 +28,7 @@ L = TypeVar("L")
 
 class Links(Generic[L]):
     """One node's links. The callbacks ``make`` and ``end`` open and close a link; ``linger`` is called for a removed
-    peer and must call ``let_go`` after ``LINGER_S``."""
+    peer and must call ``end_linger`` after ``LINGER_S``."""
 
     def __init__(
         self, make: Callable[[NodeId, Address], L], end: Callable[[L], None], linger: Callable[[NodeId, L], None]
@@ -57,7 +57,7 @@ class Links(Generic[L]):
                     there = None
                 self._peers[peer] = there or (address, self._make(peer, address))
 
-    def turned_up(self, stranger: NodeId, address: Address) -> None:
+    def add_stranger(self, stranger: NodeId, address: Address) -> None:
         """Open a link to a stranger, replacing any existing one."""
         self.forget(stranger)
         self._put(stranger, address, self._make(stranger, address))
@@ -67,7 +67,7 @@ class Links(Generic[L]):
             self.forget(next(iter(self._others)))
         self._others[node_id] = address, link
 
-    def let_go(self, peer: NodeId, link: L) -> None:
+    def end_linger(self, peer: NodeId, link: L) -> None:
         """End the link to a former peer, unless it was replaced meanwhile."""
         if peer in self._others and self._others[peer][1] is link:
             self.forget(peer)

@@ -60,7 +60,7 @@ class PeerSecurity:
         who = f"a node at {address}"
         return SecureStream(
             stream,
-            self.certificates.present.accepting,
+            self.certificates.current.accepting,
             partial(self._on_fault, who),
             in_clear=partial(self._in_clear, who),
         )
@@ -77,12 +77,12 @@ class PeerSecurity:
     async def _dial_securely(self, peer: NodeId, host: str, port: int) -> SecureStream:
         stream = SecureStream(
             await trio.open_tcp_stream(host, port),
-            self.certificates.present.dialling,
+            self.certificates.current.dialling,
             partial(self._on_fault_of, peer),
             dialled=node_name(self._cluster, peer),
         )
         try:
-            await stream.shake_hands()
+            await stream.handshake()
             self.check(stream, peer)
         except BaseException as error:
             await trio.aclose_forcefully(stream)

@@ -396,7 +396,7 @@ class TcpNetwork:
 
     def _linger(self, peer: NodeId, link: _Link) -> None:
         if self._nursery is None:
-            self._links.let_go(peer, link)
+            self._links.end_linger(peer, link)
         else:
             self._nursery.start_soon(self._let_go, peer, link)
             if peer in self._inbound:
@@ -404,7 +404,7 @@ class TcpNetwork:
 
     async def _let_go(self, peer: NodeId, link: _Link) -> None:
         await trio.sleep(LINGER_S)
-        self._links.let_go(peer, link)
+        self._links.end_linger(peer, link)
 
     def send(self, message: WireMessage) -> bool:
         """Send to ``message.target`` without blocking. Return False if the message was certainly not sent."""
@@ -559,7 +559,7 @@ class TcpNetwork:
 
     def _answer(self, hello: Hello) -> None:
         """Begin a link to a stranger. Raises ``BadFrame`` if it has no address."""
-        self._links.turned_up(hello.source, self._known.get(hello.source) or _parse_address(hello.reply_to))
+        self._links.add_stranger(hello.source, self._known.get(hello.source) or _parse_address(hello.reply_to))
 
 
 def _parse_address(text: str) -> tuple[str, int]:

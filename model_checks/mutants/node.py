@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary, WeakSet
 
 import msgspec
 
-from impl.api.auth.sessions import WithinSession
+from impl.api.auth.sessions import SessionService
 from impl.chat.commands import Command, DeleteChat, Done, Rejected, Reply
 from impl.chat.node.node import ChatNode
 from impl.chat.rules import accounts, chats, dispatch, idempotency
@@ -223,7 +223,7 @@ BUGS: dict[str, Bug] = SUBSCRIPTION_BUGS | {
             "late-log-out",
             DEMONSTRATED["late-log-out"],
             replaces=(
-                Replacement(WithinSession, "_asked", lambda _: lambda self, command: command),
+                Replacement(SessionService, "_wrap", lambda _: lambda self, command: command),
                 Replacement(accounts, "check_caller", _session_optional),
             ),
         ),

@@ -20,7 +20,7 @@ from harness.bench.load.http1 import tls_context
 from harness.chat.cluster import prepare_direct
 from harness.cluster.interface import NodeFailed
 from impl.cli.dev_cluster import node_command
-from impl.client.connections import open_http, status_of, tls_fault, tls_of_clients
+from impl.client.connections import client_tls_context, describe_tls_failure, open_http, status_of
 
 RESPONSE_TIMEOUT_S = 5.0
 
@@ -119,7 +119,7 @@ async def _tls_problem(http: httpx2.AsyncClient, url: str) -> str:
     try:
         await http.get(url)
     except httpx2.RequestError as error:
-        return tls_fault(error)
+        return describe_tls_failure(error)
     return ""
 
 
@@ -134,7 +134,7 @@ def fetch_counters(address: Address, *, use_tls: bool = False) -> Counters:
 def fetch(address: Address, method: str, path: str, body: bytes | None = None, *, use_tls: bool = False) -> bytes:
     """Send one request on a new connection and return the body. Raise ``BenchmarkError`` unless the status is 200."""
     url = f"{'https' if use_tls else 'http'}://{host_header(address)}{path}"
-    trusted = tls_of_clients() if use_tls else False
+    trusted = client_tls_context() if use_tls else False
     try:
         response = httpx2.request(
             method, url, content=body, timeout=RESPONSE_TIMEOUT_S, trust_env=False, verify=trusted

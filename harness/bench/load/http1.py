@@ -7,7 +7,7 @@ import socket
 import ssl
 from typing import Any
 
-from impl.client.connections import tls_of_clients
+from impl.client.connections import client_tls_context
 
 _LENGTH = re.compile(rb"\r\nContent-Length:[ \t]*([0-9]+)", re.IGNORECASE)
 _RETRY_AFTER = re.compile(rb"\r\nRetry-After:[ \t]*([0-9]+)", re.IGNORECASE)
@@ -92,7 +92,7 @@ class NonBlockingTlsSocket(ssl.SSLSocket):
 
 def tls_context() -> ssl.SSLContext:
     """Return the generator's TLS context. Raises ``CertificateUnusable``."""
-    context = tls_of_clients()
+    context = client_tls_context()
     context.sslsocket_class = NonBlockingTlsSocket
     return context
 

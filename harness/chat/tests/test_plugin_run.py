@@ -25,7 +25,7 @@ from harness.run.run_folder import create, load_params
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
 from harness.simulation.seed_search import seeds_from
 from impl.api.app import create_app
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.tests.custom import KV
 from impl.client.client import Client
 from impl.plugin.process import CustomProcess
@@ -49,7 +49,7 @@ BUGS = {
 async def judged(program, seed, folder):
     """Run some clients against this store, and check their history."""
     params = PARAMS.model_copy(update={"seed": seed})
-    service = OneMachine()
+    service = InMemoryService()
     service.machine.custom = CustomProcess(program)
     client = Client(["http://node"], transport=httpx2.ASGITransport(create_app(service)))
     clients = SimpleNamespace(client=lambda lane: client, through={1: client, 2: client})

@@ -12,7 +12,7 @@ from harness.tools.api_fuzzing import command, create_fixtures, environment, reg
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.fake_service import FakeCluster
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.tests.custom import KV
 from impl.http import wire
 from impl.http.server import serve
@@ -32,7 +32,7 @@ def cheap_hashes(monkeypatch):
 
 @pytest.mark.long
 async def test_the_api_does_what_its_description_says(tmp_path, cheap_hashes):
-    service = OneMachine()
+    service = InMemoryService()
     service.machine.custom = CustomProcess(KV)
     app = create_app(service, cluster=FakeCluster(), metrics=lambda: b"")
     async with trio.open_nursery() as nursery:

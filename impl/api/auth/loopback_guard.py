@@ -13,7 +13,7 @@ from typing import Final
 from impl.chat.service import ChatService, refuses_users
 from impl.http.problems import REACHABLE, Problem
 
-OF_PROXIES: Final = frozenset(
+PROXY_HEADERS: Final = frozenset(
     {b"forwarded", b"via", b"x-forwarded-for", b"x-forwarded-host", b"x-forwarded-proto", b"x-real-ip"}
 )
 """Headers that proxies add: those of RFC 7239 and RFC 9110 (section 7.6.3), and their de facto predecessors."""
@@ -27,7 +27,7 @@ DETAIL: Final = (
 
 def is_forwarded(names: Iterable[bytes]) -> bool:
     """Return whether these lowercase header names show that a proxy forwarded the request."""
-    return not OF_PROXIES.isdisjoint(names)
+    return not PROXY_HEADERS.isdisjoint(names)
 
 
 def check(service: ChatService, names: Iterable[bytes]) -> None:

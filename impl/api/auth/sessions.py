@@ -1,10 +1,10 @@
 """Authenticates bearer tokens and executes commands within their sessions.
 
-A token (``impl.http.tokens``) holds a session id and a secret, whose digest is in the replicated state. A node looks up
+A token (``impl.http.wire``) holds a session id and a secret, whose digest is in the replicated state. A node looks up
 a new token with a linearizable read, so that a lagging node accepts a token that was just issued. A session's user
 never changes, so the node caches it for ``TOKEN_CACHE_TTL_S``, then repeats the lookup and records the use.
 
-Every command names its session (``WithinSession``), and the state machine rejects it if the session has ended. Stale
+Every command names its session (``SessionService``), and the state machine rejects it if the session has ended. Stale
 reads could miss the end of a session, so they are upgraded to linearizable reads.
 """
 
@@ -40,7 +40,7 @@ from impl.chat.search_index import Question
 from impl.chat.secrets import digest_of
 from impl.chat.service import ChatService, Outcome, execute_many, search
 from impl.http.problems import Problem, unauthenticated
-from impl.http.tokens import read_token
+from impl.http.wire import read_token
 from impl.node.service import Consistency, NodeStatus
 
 TOKEN_CACHE_TTL_S: Final = 15 * 60.0
@@ -55,10 +55,10 @@ class Caller(NamedTuple):
     """A token's user, and the chat service bound to its session."""
 
     user_id: int
-    service: WithinSession
+    service: SessionService
 
 
-class Callers:
+class Authenticator:
     """A node's cache of authenticated tokens."""
 
     def __init__(self, service: ChatService, *, request_timeout_s: float) -> None:
@@ -112,7 +112,7 @@ class Callers:
         session = await self._session(session_id)
         if session is None or not compare_digest(session.secret, digest_of(secret)):
             raise ended()
-        return Caller(session.user_id, WithinSession(self._service, session.session_id))
+        return Caller(session.user_id, SessionService(self._service, session.session_id))
 
     async def _session(self, session_id: int) -> Session | None:
         reply = await self._service.execute(FindSession(session_id), timeout_s=self._request_timeout_s)
@@ -129,7 +129,7 @@ def ended() -> Problem:
     return rejection(Rejected("session-ended", 0), None)
 
 
-class WithinSession:
+class SessionService:
     """Wraps the chat service so that every command runs in one session."""
 
     def __init__(self, service: ChatService, session_id: int) -> None:
@@ -138,10 +138,12 @@ class WithinSession:
 
     async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
         recent: Consistency = "linearizable" if consistency == "stale" else consistency
-        return await self._service.execute(self._asked(command), timeout_s=timeout_s, consistency=recent)
+        return await self._service.execute(self._wrap(command), timeout_s=timeout_s, consistency=recent)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
-        return await execute_many(self._service, [self._write(command) for command in commands], timeout_s=timeout_s)
+        return await execute_many(
+            self._service, [self._wrap_write(command) for command in commands], timeout_s=timeout_s
+        )
 
     async def search(self, question: Question, *, timeout_s: float) -> FoundMessages:
         return await search(self._service, question, timeout_s=timeout_s)
@@ -149,12 +151,12 @@ class WithinSession:
     def status(self) -> NodeStatus:
         return self._service.status()
 
-    def _asked(self, command: Command) -> Command:
+    def _wrap(self, command: Command) -> Command:
         if is_write(command):
-            return self._write(command)
-        _, asked = in_session(cast("Query", command))
-        return QueryInSession(self.session_id, asked)
+            return self._wrap_write(command)
+        _, inner = in_session(cast("Query", command))
+        return QueryInSession(self.session_id, inner)
 
-    def _write(self, command: Write) -> WriteInSession:
-        _, asked = in_session(command)
-        return WriteInSession(self.session_id, asked)
+    def _wrap_write(self, command: Write) -> WriteInSession:
+        _, inner = in_session(command)
+        return WriteInSession(self.session_id, inner)

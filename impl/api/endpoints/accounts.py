@@ -12,10 +12,10 @@ from typing import NamedTuple
 from impl.api import error_mapping, schemas
 from impl.api.auth.common_passwords import pieces_of
 from impl.api.auth.passwords import Passwords
-from impl.api.auth.sessions import WithinSession
+from impl.api.auth.sessions import SessionService
 from impl.api.pagination import cut
 from impl.api.parameters import Caller, ChatId, ClientAddress, HeaderTxnId, PageOfList, SessionId, UserId
-from impl.api.rate_limiter import Attempts
+from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operation
 from impl.chat import commands
 from impl.chat.secrets import digest_of, new_secret
@@ -23,7 +23,7 @@ from impl.chat.service import ChatService
 from impl.http import problems
 from impl.http.limits import ATTEMPTS_OF_ACCOUNT, ATTEMPTS_OF_ADDRESS
 from impl.http.problems import Problem
-from impl.http.tokens import token_of
+from impl.http.wire import token_of
 from impl.node.service import Consistency
 
 
@@ -31,12 +31,12 @@ class Guards(NamedTuple):
     """A node's password hasher and login rate limiters."""
 
     passwords: Passwords
-    of_account: Attempts
-    of_address: Attempts
+    of_account: RateLimiter
+    of_address: RateLimiter
 
     @classmethod
     def new(cls) -> Guards:
-        return cls(Passwords(), Attempts(*ATTEMPTS_OF_ACCOUNT), Attempts(*ATTEMPTS_OF_ADDRESS))
+        return cls(Passwords(), RateLimiter(*ATTEMPTS_OF_ACCOUNT), RateLimiter(*ATTEMPTS_OF_ADDRESS))
 
 
 class AccountEndpoints:
@@ -120,7 +120,7 @@ class AccountEndpoints:
         reply = await self._execute(commands.ListSessions(actor))
         assert isinstance(reply, commands.Sessions)
         shown, following = cut(reply.items, page, lambda session: session.session_id)
-        this = self._service.session_id if isinstance(self._service, WithinSession) else 0
+        this = self._service.session_id if isinstance(self._service, SessionService) else 0
         items = tuple(
             schemas.SessionItem(
                 session_id=str(session.session_id),

@@ -31,7 +31,7 @@ from impl.api.parameters import (
     Username,
     Writer,
 )
-from impl.api.rate_limiter import Attempts
+from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operation
 from impl.chat import commands
 from impl.chat.service import ChatService, Outcome, execute_many
@@ -51,7 +51,7 @@ class Endpoints:
     """The chat endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
 
     def __init__(
-        self, service: ChatService, *, request_timeout_s: float, make_id: Callable[[], str], writes: Attempts
+        self, service: ChatService, *, request_timeout_s: float, make_id: Callable[[], str], writes: RateLimiter
     ) -> None:
         self._service = service
         self._writes = writes

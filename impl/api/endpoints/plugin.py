@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from impl.api import error_mapping, schemas
 from impl.api.pagination import cut
 from impl.api.parameters import AnyCaller, ConsistencyParameter, HeaderTxnId, PageOfList
-from impl.api.rate_limiter import Attempts
+from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operation
 from impl.chat import commands
 from impl.chat.service import ChatService
@@ -24,7 +24,7 @@ class PluginEndpoints:
     """The plug-in endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
 
     def __init__(
-        self, service: ChatService, *, request_timeout_s: float, make_id: Callable[[], str], writes: Attempts
+        self, service: ChatService, *, request_timeout_s: float, make_id: Callable[[], str], writes: RateLimiter
     ) -> None:
         self._service = service
         self._writes = writes

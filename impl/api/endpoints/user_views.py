@@ -10,7 +10,7 @@ from typing import Annotated
 from impl.api import error_mapping, schemas
 from impl.api.pagination import cut, one_more
 from impl.api.parameters import Caller, ChatId, ConsistencyParameter, NewestFirst, PageOfList, Words, Writer
-from impl.api.rate_limiter import Attempts
+from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operation
 from impl.chat import commands
 from impl.chat.search_index import Question
@@ -22,7 +22,7 @@ from impl.node.service import Consistency
 class UserViewEndpoints:
     """The per-user endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
 
-    def __init__(self, service: ChatService, *, request_timeout_s: float, writes: Attempts) -> None:
+    def __init__(self, service: ChatService, *, request_timeout_s: float, writes: RateLimiter) -> None:
         self._service = service
         self._writes = writes
         self._request_timeout_s = request_timeout_s

@@ -6,10 +6,10 @@ from impl.api import rate_limiter
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.auth.common_passwords import pieces_of
-from impl.api.auth.sessions import TOKEN_CACHE_TTL_S, Callers
-from impl.api.fast_path import QuickWay
+from impl.api.auth.sessions import TOKEN_CACHE_TTL_S, Authenticator
+from impl.api.fast_path import FastPath
 from impl.api.tests.asgi import call, head_of
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.rules import erasure
 from impl.http import limits
 
@@ -19,7 +19,7 @@ PHRASES = "correct horse", "battery staple"
 
 @pytest.fixture
 def service():
-    return OneMachine()
+    return InMemoryService()
 
 
 @pytest.fixture
@@ -115,14 +115,14 @@ async def test_a_session_that_was_ended_elsewhere_is_refused_at_once(app, servic
 
 
 async def test_the_quick_way_knows_the_tokens_that_the_application_has_met(service, ann, app):
-    callers = Callers(service, request_timeout_s=1.0)
-    app, quick = create_app(service, callers=callers), QuickWay(service, callers=callers)
+    authenticator = Authenticator(service, request_timeout_s=1.0)
+    app, fast_path = create_app(service, authenticator=authenticator), FastPath(service, authenticator=authenticator)
     token = await log_in(app)
     chat = (await ask(create_app(service), token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]
 
     def send(txn_id, *more):
         headers = (b"authorization", f"Bearer {token}".encode()), *more
-        return quick(head_of("PUT", f"/v1/chats/{chat}/messages/{txn_id}".encode(), headers), b'{"text":"x"}')
+        return fast_path(head_of("PUT", f"/v1/chats/{chat}/messages/{txn_id}".encode(), headers), b'{"text":"x"}')
 
     assert await send("t") is None
     assert (await ask(app, token, "PUT", f"/v1/chats/{chat}/messages/t", b'{"text":"x"}')).status == 201
@@ -411,7 +411,7 @@ async def test_a_session_in_which_is_only_read_stays_alive(app, service, ann, au
 
 async def test_keys_that_were_not_used_for_longest_are_forgotten(monkeypatch, autojump_clock):
     monkeypatch.setattr(rate_limiter, "MAX_KEYS", 2)
-    counted = rate_limiter.Attempts(1, 1.0)
+    counted = rate_limiter.RateLimiter(1, 1.0)
     for key in "abc":
         counted.count(key)
     counted.count("a")

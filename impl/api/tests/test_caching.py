@@ -9,7 +9,7 @@ from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster, FakeService
-from impl.http.tests.talking import Talking
+from impl.api.tests.subscription_server import SubscribableService
 
 PASSWORD = "correct horse"
 
@@ -128,7 +128,7 @@ async def test_an_answer_says_who_may_keep_it(app, name, path, body, caching, ha
 @pytest.mark.parametrize("name", LISTENING)
 async def test_so_does_an_answer_to_a_listener(name):
     method, path, has_etag = LISTENING[name]
-    service = Talking()
+    service = SubscribableService()
     await service.begin()
     key = {"Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "x"}
     answer = await call(create_app(service), method, path.format(chat=service.chat), user=str(service.ann), headers=key)

@@ -4,7 +4,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from impl.api.app import create_app
-from impl.api.fast_path import QuickWay
+from impl.api.fast_path import FastPath
 from impl.api.parameters import CONSISTENCIES
 from impl.api.tests.asgi import call, head_of
 from impl.api.tests.fake_service import FakeService, default_reply
@@ -43,7 +43,7 @@ class BothWays:
         self._service = service = FakeService(default_reply if reply is None else lambda command: reply)
         if isinstance(reply, Exception):
             service.raises(reply)
-        self._quick = QuickWay(service, make_id=lambda: "made")
+        self._quick = FastPath(service, make_id=lambda: "made")
         self._app = create_app(service, make_id=lambda: "made")
 
     async def ask(self, method, target, headers, body):
@@ -56,13 +56,13 @@ class BothWays:
             return None
         lines = answer.headers.decode("latin-1").removesuffix("\r\n").split("\r\n")
         named = {name.lower(): value for name, value in (line.split(": ", 1) for line in lines)}
-        quick = answer.status, named, answer.body, asked, logged
+        fast_path = answer.status, named, answer.body, asked, logged
 
         as_text = {name.decode(): value.decode("latin-1") for name, value in headers}
         with capture_logs() as logged:
             answer = await call(self._app, method, target.decode("ascii"), body, user=None, headers=as_text)
         del answer.headers["content-length"]  # the server adds it
-        return quick, (answer.status, answer.headers, answer.body, self._asked(), logged)
+        return fast_path, (answer.status, answer.headers, answer.body, self._asked(), logged)
 
     def _asked(self):
         """The commands since the last call, and how recent their replies have to be."""
@@ -77,8 +77,8 @@ class BothWays:
 async def test_the_plain_form_is_answered_as_the_application_answers_it(method, target, body, reply):
     if method == "GET" and isinstance(reply, OutcomeUnknown):
         reply = None  # a query has no effect to be unsure of
-    quick, usual = await BothWays(reply).ask(method, target, [HOST, ANN], body)
-    assert quick == usual
+    fast_path, usual = await BothWays(reply).ask(method, target, [HOST, ANN], body)
+    assert fast_path == usual
 
 
 WAYS = BothWays()
@@ -147,9 +147,9 @@ async def test_the_length_of_a_text_is_counted_in_characters_on_both_ways(charac
     def text_of(length):
         return b'{"text":"%b"}' % (character * length)
 
-    quick, application = await WAYS.ask("PUT", SEND, [HOST, ANN], text_of(TEXT_MAX_CHARACTERS))
-    assert quick == application
-    assert quick[0] == 201
+    fast_path, application = await WAYS.ask("PUT", SEND, [HOST, ANN], text_of(TEXT_MAX_CHARACTERS))
+    assert fast_path == application
+    assert fast_path[0] == 201
     for length in (0, TEXT_MAX_CHARACTERS + 1):
         assert await WAYS.ask("PUT", SEND, [HOST, ANN], text_of(length)) is None
 
@@ -175,7 +175,7 @@ async def test_an_overloaded_service_refuses_many_messages_before_they_are_parse
 
     body = b'{"messages": [%b, %b, and what is no JSON' % (ONE, ONE)
     service = Overloaded()
-    answer = await QuickWay(service)(head_of("POST", SEND_MANY, [HOST, ANN]), body)
+    answer = await FastPath(service)(head_of("POST", SEND_MANY, [HOST, ANN]), body)
     assert answer.status == 503
     assert b"\r\nretry-after: 1\r\n" in answer.headers
     assert b"No room for 2" in answer.body
@@ -192,9 +192,9 @@ async def test_what_the_client_library_sends_is_answered_the_quick_way_with_few_
     """The bounds are a fifth above what is needed."""
     headers = [(name.lower().encode(), value.encode()) for name, value in request_.headers.items()]
     head, body = head_of(request_.method, request_.path.encode(), [HOST, ANN, *headers]), request_.body or b""
-    quick = QuickWay(Together())
-    assert await quick(head, body) is not None  # with what is done only once
+    fast_path = FastPath(Together())
+    assert await fast_path(head, body) is not None  # with what is done only once
 
     with counted_calls() as calls:
-        await quick(head, body)
+        await fast_path(head, body)
     assert calls.total() <= most_calls

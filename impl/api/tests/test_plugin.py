@@ -8,7 +8,7 @@ import pytest
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
 from impl.chat.tests.custom import KV
 from impl.client.client import Client
@@ -67,7 +67,7 @@ async def test_a_group_without_a_state_machine_says_so():
 
 @pytest.fixture
 def service():
-    service = OneMachine()
+    service = InMemoryService()
     service.machine.custom = CustomProcess(KV)
     yield service
     service.machine.close()

@@ -10,20 +10,20 @@ from wsproto.events import CloseConnection, Ping, TextMessage
 
 from harness.chat.workloads.websocket_client import Socket
 from impl.api.app import create_app
+from impl.api.tests.subscription_server import Events, SubscribableService, message, subscription_server
 from impl.chat import commands
 from impl.chat.subscriptions import subscriber
 from impl.http.https import Https
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.server import ServerLimits, parse_bind, serve
 from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.http.tests.talking import Events, Talking, message, talking
 from impl.http.tests.test_https import encrypted
 from impl.transport.tls.tests.authority import files
 
 
 @pytest.mark.parametrize("secure", [False, True])
 async def test_a_client_gets_each_message_once_wherever_it_breaks_off(secure, tmp_path):
-    service = Talking()
+    service = SubscribableService()
     await service.begin()
     https = Https(files(tmp_path, "localhost"), allow_plain=False) if secure else None
 
@@ -63,7 +63,7 @@ async def test_a_client_gets_each_message_once_wherever_it_breaks_off(secure, tm
 
 
 async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         events = Events(connect())
         await events.listen("/v1/events", service.bob)
         assert (await events.next())[0] == "position"
@@ -83,20 +83,20 @@ async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_cloc
 
 
 async def test_a_client_that_stops_reading_holds_up_nobody(autojump_clock):
-    async with talking(ServerLimits(send_timeout_s=7.0)) as (service, connect):
-        slow, quick = Events(connect()), Events(connect())
-        for events in (slow, quick):
+    async with subscription_server(ServerLimits(send_timeout_s=7.0)) as (service, connect):
+        slow, fast_path = Events(connect()), Events(connect())
+        for events in (slow, fast_path):
             await events.listen("/v1/events", service.bob)
         texts = [f"{number} {'x' * 4000}" for number in range(30)]
         await service.say(*texts)
-        assert (await quick.next())[0] == "position"
-        assert await quick.texts(30) == texts
+        assert (await fast_path.next())[0] == "position"
+        assert await fast_path.texts(30) == texts
 
 
 async def test_who_is_far_behind_is_told_of_a_gap(monkeypatch, autojump_clock):
     monkeypatch.setattr(subscriber, "READ_EVENTS", 2)
     monkeypatch.setattr(subscriber, "SKIP_EVENTS", 4)
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         ids = await service.say(*"abcdefgh")
         events = Events(connect())
         await events.listen(f"/v1/events?since={ids[0]}", service.bob)
@@ -108,7 +108,7 @@ async def test_who_is_far_behind_is_told_of_a_gap(monkeypatch, autojump_clock):
 
 
 async def test_what_a_session_or_a_membership_may_see_ends_with_it(autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         await service.do(commands.SetPassword(service.bob, "", "hash"))
         session = (await service.do(commands.LogIn(service.bob, "hash", "secret", ""))).session_id
         of_session = service.feed.listen(service.bob, session_id=session, position=0)
@@ -130,7 +130,7 @@ async def test_what_a_session_or_a_membership_may_see_ends_with_it(autojump_cloc
 
 
 async def test_a_long_poll_waits_for_the_next_message(autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         client = PlainClient(connect())
 
         async def sync(query):
@@ -158,7 +158,7 @@ async def test_a_long_poll_waits_for_the_next_message(autojump_clock):
 
 async def test_streams_have_places_of_their_own(autojump_clock):
     limits = ServerLimits(connections_max=1, address_connections_max=1, streams_max=1, address_streams_max=1)
-    async with talking(limits) as (service, connect):
+    async with subscription_server(limits) as (service, connect):
         events = Events(connect())
         assert await events.listen("/v1/events", service.bob) == 200
         client = PlainClient(connect())
@@ -170,7 +170,7 @@ async def test_streams_have_places_of_their_own(autojump_clock):
 
 @pytest.mark.parametrize("query", ["since=x", "since=-1", f"since={2**63}", "chat=x", "chat=0"])
 async def test_what_is_no_position_and_no_chat_is_refused(query, autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         for path in ("/v1/events", "/v1/sync"):
             assert await Events(connect()).listen(f"{path}?{query}", service.bob) == 422
 
@@ -179,7 +179,7 @@ async def test_what_is_no_position_and_no_chat_is_refused(query, autojump_clock)
 
 
 async def test_members_are_told_who_is_there_and_who_is_typing(autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         ann, bob, client = Events(connect()), Events(connect()), PlainClient(connect())
         cid = (await service.do(commands.CreateUser("t", "cid"))).user_id
 
@@ -217,7 +217,7 @@ async def heard(socket):
 
 
 async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_for(autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann)
         await socket.say({"messages": [message(service.chat, text) for text in "abcd"]})
@@ -241,7 +241,7 @@ async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_f
 
 
 async def test_a_web_socket_tells_who_is_there_if_it_was_asked_to(autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann, "/v1/socket?people=true")
         people = {"chat_id": str(service.chat), "here": [str(service.ann)], "typing": []}
@@ -257,7 +257,7 @@ async def test_a_web_socket_tells_who_is_there_if_it_was_asked_to(autojump_clock
     ],
 )
 async def test_a_frame_that_is_refused_is_told_what_is_wrong_with_it(frame, detail, autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann)
         await socket.say(frame)
@@ -274,7 +274,7 @@ async def test_a_frame_that_is_refused_is_told_what_is_wrong_with_it(frame, deta
     ],
 )
 async def test_a_frame_that_is_refused_leaves_the_web_socket_open(frame, status, autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann)
         await socket.say(frame)
@@ -287,7 +287,7 @@ async def test_a_frame_that_is_refused_leaves_the_web_socket_open(frame, status,
 
 
 async def test_a_frame_without_an_end_and_bytes_that_are_no_frame_end_the_web_socket(autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         for data in (TextMessage("x" * (BATCH_MAX_BYTES + 1), message_finished=False), b"GET / HTTP/1.1\r\n\r\n"):
             stream = connect()
             socket = Socket(stream)
@@ -299,7 +299,7 @@ async def test_a_frame_without_an_end_and_bytes_that_are_no_frame_end_the_web_so
 
 
 async def test_other_requests_and_pages_of_other_sites_open_no_web_socket(autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         ask = {"Telegraft_User": str(service.ann)}
         answer = await PlainClient(connect()).ask(request_bytes("GET", "/v1/socket", **ask))
         assert (answer.status, answer.headers["upgrade"]) == (426, "websocket")

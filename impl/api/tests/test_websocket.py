@@ -8,14 +8,14 @@ import trio
 
 from harness.chat.workloads.websocket_client import Socket, SocketClosed
 from impl.api.app import create_app
+from impl.api.tests.subscription_server import SubscribableService, message, subscription_server
 from impl.chat import commands
 from impl.chat.secrets import digest_of
 from impl.http.https import Https
 from impl.http.server import parse_bind, serve
 from impl.http.tests.memory_net import request_bytes
-from impl.http.tests.talking import Talking, message, talking
 from impl.http.tests.test_https import encrypted
-from impl.http.tokens import token_of
+from impl.http.wire import token_of
 from impl.transport.tls.tests.authority import files
 
 HANDSHAKE = {
@@ -27,7 +27,7 @@ HANDSHAKE = {
 
 
 async def test_a_web_socket_is_encrypted_where_requests_are(tmp_path):
-    service = Talking()
+    service = SubscribableService()
     await service.begin()
     https = Https(files(tmp_path, "localhost"), allow_plain=False)
     async with trio.open_nursery() as nursery:
@@ -56,7 +56,7 @@ async def test_a_web_socket_is_encrypted_where_requests_are(tmp_path):
     ],
 )
 async def test_only_programs_and_pages_of_the_group_open_a_web_socket(headers, status, autojump_clock):
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         stream = connect()
         asked = request_bytes("GET", "/v1/socket", Telegraft_User=str(service.ann), **HANDSHAKE, **headers)
         await stream.send_all(asked)
@@ -65,7 +65,7 @@ async def test_only_programs_and_pages_of_the_group_open_a_web_socket(headers, s
 
 async def test_a_web_socket_needs_a_session_and_ends_with_it(autojump_clock):
     secret = "s" * 43
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         await service.do(commands.Register("t", "cid", "hash"))
         cid = (await service.do(commands.FindAccount("cid"))).user_id
         session = (await service.do(commands.LogIn(cid, "hash", digest_of(secret), ""))).session_id

@@ -10,7 +10,7 @@ import httpx2
 import pytest
 
 from impl.api.app import create_app
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.commands import CustomCommand, CustomError, CustomQuery, CustomReply, encode_command
 from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
@@ -32,7 +32,7 @@ for line in sys.stdin:
 
 
 async def test_the_user_is_a_text_of_digits_or_null(tmp_path):
-    service = OneMachine()
+    service = InMemoryService()
     service.machine.custom = program(tmp_path, TELLS_WHO_ASKS)
     try:
         async with Client(["http://node"], transport=httpx2.ASGITransport(create_app(service))) as client:

@@ -47,9 +47,9 @@ def compare(digests: Mapping[int, Mapping[int, tuple[str, str]]]) -> Comparison:
 async def ask(api: NodeApi) -> Comparison:
     """Fetch and compare the nodes' digests, reporting nodes that fail to respond. Raises ``OperatorError``."""
     digests = {}
-    for member in (await api.group())["members"]:
+    for member in (await api.cluster())["members"]:
         try:
-            found = await api.at(member["url"]).ask("GET", "/v1/state-machine/digests", None)
+            found = await api.at(member["url"]).request("GET", "/v1/state-machine/digests", None)
         except OperatorError as error:
             ERROR.say(f"telegraft: node {member['node_id']} is left out: {error}")
         else:

@@ -15,7 +15,7 @@ from impl.runtime.output import ERROR, EXIT_FAILED, EXIT_USAGE, answer, done
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError
 from impl.storage.quarantine import SetAside, set_aside
-from impl.transport.tls.expiry import HOW_TO_RENEW, WARNED_DAYS, Expiry
+from impl.transport.tls.expiry import HOW_TO_RENEW, WARNING_DAYS, Expiry
 
 EXIT_STATUS: dict[Verdict, int] = {
     "healthy": 0,
@@ -95,7 +95,7 @@ def lines_of(report: Report) -> list[str]:
         if certificate.days is None:
             lines.append(f"  certificate {certificate.file}: cannot be read")
             continue
-        renew = f"; {HOW_TO_RENEW}" if certificate.days < max(WARNED_DAYS) else ""
+        renew = f"; {HOW_TO_RENEW}" if certificate.days < max(WARNING_DAYS) else ""
         lines.append(f"  certificate {certificate.file}: {certificate.days} days until it expires{renew}")
     if report.advice:
         lines.append(report.advice)

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from impl.api.app import create_app
 from impl.api.auth import passwords
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.commands import CreateUser
 from impl.cli.operator_commands import app
 from impl.client import connections
@@ -20,7 +20,7 @@ OLD, NEW = "correct horse\n", "battery staple\n"
 
 @pytest.fixture
 def service():
-    return OneMachine()
+    return InMemoryService()
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import pytest
 from impl.cli import certificates
 from impl.cli.certificates import Authority
 from impl.transport.peer_tls import node_name
-from impl.transport.tls.certificates import CertificateFiles, for_peers, shake_hands
+from impl.transport.tls.certificates import CertificateFiles, for_peers, handshake
 
 
 def mode(file):
@@ -21,7 +21,7 @@ def shown_by(folder, node_id, cluster="chat"):
 
 def accepted(contexts, name):
     try:
-        return bool(shake_hands(contexts, name))
+        return bool(handshake(contexts, name))
     except OSError:
         return False
 

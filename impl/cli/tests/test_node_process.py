@@ -13,13 +13,13 @@ from types import SimpleNamespace
 import pytest
 import structlog
 
-from impl.api.auth.sessions import Callers
+from impl.api.auth.sessions import Authenticator
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService
 from impl.cli import node_process
 from impl.cli.init import format_node
 from impl.cli.node_process import OPERATOR_ERRORS, STOPPING, SteadyClock, raise_open_file_limit
-from impl.http.counters import Traffic
+from impl.http.counters import HttpCounters
 from impl.raft import ProtocolViolation
 from impl.runtime import shutdown
 from impl.runtime.config import ConfigError, NodeConfig
@@ -86,7 +86,7 @@ async def test_pages_of_the_origins_in_the_configuration_may_write():
     node = FakeService()
     node.config, node.statistics = config, None
     app = node_process.make_application(
-        node, Callers(node, request_timeout_s=1.0), SimpleNamespace(statistics=None), Traffic()
+        node, Authenticator(node, request_timeout_s=1.0), SimpleNamespace(statistics=None), HttpCounters()
     )
     for origin, status in ((ours, 422), ("http://elsewhere.example", 403)):
         assert (await call(app, "POST", "/v1/users", b"{}", headers={"Origin": origin})).status == status

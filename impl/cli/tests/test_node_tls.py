@@ -29,8 +29,8 @@ def test_a_node_with_certificates_uses_them_for_peers_and_clients(tmp_path):
     made = files_of_node(tmp_path, 1)
     names = {"peer_certificate": made.certificate, "peer_key": made.key, "peer_ca": made.ca}
     secured = config(**names, http_certificate=made.certificate, http_key=made.key)
-    assert peer_security(secured).certificates.present.accepting.verify_mode.name == "CERT_REQUIRED"
-    assert https(secured).certificates.present.verify_mode.name == "CERT_NONE"
+    assert peer_security(secured).certificates.current.accepting.verify_mode.name == "CERT_REQUIRED"
+    assert https(secured).certificates.current.verify_mode.name == "CERT_NONE"
 
 
 def test_the_certificate_that_expires_first_counts(tmp_path):
@@ -50,12 +50,12 @@ async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):
     """The clock stands still: nobody looks by himself."""
     made = files_of_node(tmp_path, 1)
     clients = https(config(http_certificate=made.certificate, http_key=made.key))
-    first = clients.certificates.present
+    first = clients.certificates.current
     files_of_node(tmp_path, 1)
     async with trio.open_nursery() as nursery:
         await nursery.start(watch_certificates, None, clients)
         os.kill(os.getpid(), signal.SIGHUP)
-        while clients.certificates.present is first:
+        while clients.certificates.current is first:
             await trio.lowlevel.checkpoint()
         nursery.cancel_scope.cancel()
 

@@ -14,7 +14,7 @@ from impl.client import outcomes
 from impl.client.client import Client
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE, open_http
 from impl.client.operator import NodeApi, OperatorError
-from impl.client.tests.deaf import deaf
+from impl.client.tests.addresses import refusing_address
 from impl.http.https import Https
 from impl.http.server import serve
 from impl.transport.tls.certificates import CertificateUnusable
@@ -76,7 +76,7 @@ async def test_a_node_without_a_certificate_is_told_from_one_that_is_down():
 
 async def test_a_file_that_cannot_be_used_is_named(tmp_path, monkeypatch):
     monkeypatch.setenv(CA_VARIABLE, str(tmp_path / "absent.pem"))
-    with deaf() as address:
+    with refusing_address() as address:
         async with open_http(10.0) as http:
             with pytest.raises(CertificateUnusable, match=r"absent\.pem cannot be used for https: No such file"):
                 await NodeApi(f"https://{address}", http).status()

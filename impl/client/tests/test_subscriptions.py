@@ -9,7 +9,7 @@ from impl.chat import commands
 from impl.chat.subscriptions import subscriber
 from impl.client.client import Client, SyncClient
 from impl.client.errors import NotDone, RequestRejected
-from impl.client.tests.deaf import deaf
+from impl.client.tests.addresses import refusing_address
 from impl.client.tests.nodes import serving
 from impl.client.tests.scripted import ScriptedTransport
 
@@ -147,7 +147,7 @@ async def test_a_user_who_may_not_listen_is_told_so():
 
 
 async def test_without_any_node_it_ends():
-    with deaf() as address:
+    with refusing_address() as address:
         async with Client([f"http://{address}"], user_id=1, timeout_s=0.05) as client:
             with pytest.raises(NotDone, match=r"no node opened a stream within 0\.05 s"):
                 await anext(client.events())

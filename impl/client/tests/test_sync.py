@@ -10,7 +10,7 @@ import trio
 
 import telegraft
 from impl.api.app import create_app
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.commands import AskForSessions, Unchanged
 from impl.chat.secrets import digest_of
 from impl.client.client import Client, SyncClient
@@ -21,7 +21,7 @@ PASSWORD = "correct horse"
 
 @pytest.fixture
 def client():
-    with SyncClient(["http://node"], transport=httpx2.ASGITransport(create_app(OneMachine()))) as client:
+    with SyncClient(["http://node"], transport=httpx2.ASGITransport(create_app(InMemoryService()))) as client:
         yield client
 
 
@@ -137,7 +137,7 @@ def test_a_user_logs_in_and_talks(client):
 
 
 def test_the_secret_of_a_new_group_makes_its_first_administrator():
-    service = OneMachine()
+    service = InMemoryService()
     trio.run(partial(service.execute, AskForSessions(digest_of("the secret")), timeout_s=1))
     with SyncClient(["http://node"], transport=httpx2.ASGITransport(create_app(service))) as client:
         created = client.create_user("ann", password=PASSWORD)

@@ -10,9 +10,9 @@ import trio
 from structlog.testing import capture_logs
 
 from impl.http.connection import QUICK_BODY_S
-from impl.http.counters import Traffic
-from impl.http.exchange import Answer
+from impl.http.counters import HttpCounters
 from impl.http.limits import BATCH_MAX_BYTES, BODY_DRAIN_MAX_BYTES
+from impl.http.responses import Answer
 from impl.http.server import serve_on
 from impl.http.stream import LAST_ANSWER_TIMEOUT_S, READ_BYTES
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
@@ -41,7 +41,7 @@ async def echo(scope, receive, send):
 # --- the quick way -----------------------------------------------------------------------------------------------
 
 
-async def quick(head, body):
+async def fast_path(head, body):
     """Answers what it is asked, and leaves the rest to the application."""
     if head.target == b"/slow-way":
         return None
@@ -51,8 +51,8 @@ async def quick(head, body):
 
 
 async def test_the_quick_way_comes_before_the_application(autojump_clock):
-    traffic = Traffic()
-    async with serving(echo, quick=quick, traffic=traffic) as connect:
+    counters = HttpCounters()
+    async with serving(echo, fast_path=fast_path, counters=counters) as connect:
         client = connect()
         answer = await client.ask(request_bytes("PUT", "/", b"hello"))
         assert (answer.status, answer.headers["x-quick"], answer.body) == (201, "test", b"PUThello")
@@ -63,13 +63,13 @@ async def test_the_quick_way_comes_before_the_application(autojump_clock):
         assert (answer.status, answer.headers["content-type"]) == (500, "application/problem+json")
         assert [entry["event"] for entry in logged] == ["request failed"]
         assert (await client.ask(request_bytes("GET", "/"))).status == 201
-    assert traffic.statistics().answers == {201: 2, 200: 1, 500: 1}
+    assert counters.statistics().answers == {201: 2, 200: 1, 500: 1}
 
 
 @pytest.mark.parametrize(("pause_s", "expected"), [(QUICK_BODY_S / 2, b"PUThello"), (QUICK_BODY_S * 2, b"PUT hello")])
 async def test_the_quick_way_waits_a_moment_for_a_body(pause_s, expected, autojump_clock):
     whole = request_bytes("PUT", "/", b"hello")
-    async with serving(echo, quick=quick) as connect:
+    async with serving(echo, fast_path=fast_path) as connect:
         client = connect()
         await client.stream.send_all(whole[:-3])
         await trio.sleep(pause_s)
@@ -77,7 +77,7 @@ async def test_the_quick_way_waits_a_moment_for_a_body(pause_s, expected, autoju
 
 
 async def test_a_body_that_is_too_large_is_nothing_for_the_quick_way(autojump_clock):
-    async with serving(echo, quick=quick) as connect:
+    async with serving(echo, fast_path=fast_path) as connect:
         for coding in ({}, {"Transfer_Encoding": "chunked"}):
             body = b"x" * (BATCH_MAX_BYTES + 1)
             sent = b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body) if coding else body
@@ -94,7 +94,7 @@ async def test_requests_that_do_not_wait_for_answers_get_them_in_order(autojump_
         assert [(await client.answer()).body for _ in range(500)] == [b"PUT %d" % i for i in range(500)]
 
 
-@pytest.mark.parametrize("options", [{}, {"quick": quick}], ids=["application", "quick way"])
+@pytest.mark.parametrize("options", [{}, {"fast_path": fast_path}], ids=["application", "quick way"])
 async def test_each_connection_gets_its_own_answers_however_its_requests_are_cut(options, autojump_clock):
     async def slow_echo(scope, receive, send):
         await trio.sleep(0.01)
@@ -163,7 +163,7 @@ async def test_a_large_body_reaches_an_application_whole(autojump_clock):
 
     body = bytes(range(256)) * 3 * 2048
     assert len(body) > BATCH_MAX_BYTES
-    for options in ({}, {"quick": quick}):
+    for options in ({}, {"fast_path": fast_path}):
         async with serving(reading, **options) as connect:
             client = connect()
             for repeated in (1, 2):
@@ -227,7 +227,7 @@ async def test_each_answer_has_the_date_of_its_second(autojump_clock, monkeypatc
 
 
 async def test_an_answer_to_head_has_no_body(autojump_clock):
-    for options in ({}, {"quick": quick}):
+    for options in ({}, {"fast_path": fast_path}):
         async with serving(echo, **options) as connect:
             stream = connect().stream
             await stream.send_all(request_bytes("HEAD", "/"))

@@ -5,11 +5,11 @@ import json
 import pytest
 
 from impl.api.app import create_app
-from impl.api.fast_path import QuickWay
+from impl.api.fast_path import FastPath
 from impl.api.openapi import OPERATIONS, PATH
 from impl.api.tests.asgi import call, head_of
 from impl.api.tests.fake_service import FakeService
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 
 POLLED = (
     "/v1/users/me/chats",
@@ -29,9 +29,9 @@ class Group:
     """Two users and a chat, over one state machine."""
 
     def __init__(self):
-        service = OneMachine()
+        service = InMemoryService()
         self._app = create_app(service)
-        self._quick = QuickWay(service)
+        self._quick = FastPath(service)
         self.named = {}
 
     async def found(self):
@@ -54,10 +54,10 @@ class Group:
         path = path.format(**self.named)
         answer = await self.ask("GET", path, headers={"If-None-Match": etag} if etag else None)
         headers = [(b"telegraft-user", self.named["ann"].encode()), (b"if-none-match", etag.encode())]
-        quick = await self._quick(head_of("GET", path.encode(), headers), b"")
-        if quick is not None:
-            assert (quick.status, quick.body) == (answer.status, answer.body)
-            assert f"etag: {answer.headers['etag']}\r\n".encode() in quick.headers
+        fast_path = await self._quick(head_of("GET", path.encode(), headers), b"")
+        if fast_path is not None:
+            assert (fast_path.status, fast_path.body) == (answer.status, answer.body)
+            assert f"etag: {answer.headers['etag']}\r\n".encode() in fast_path.headers
         return answer.status, answer.headers["etag"], answer.body
 
 

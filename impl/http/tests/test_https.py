@@ -11,9 +11,9 @@ from structlog.testing import capture_logs
 
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeService
-from impl.http.counters import Traffic
-from impl.http.exchange import Answer
+from impl.http.counters import HttpCounters
 from impl.http.https import Https
+from impl.http.responses import Answer
 from impl.http.server import ServerLimits, parse_bind, serve, serve_on
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.transport.tls.streams import SecureStream
@@ -39,7 +39,7 @@ class Running:
     def __init__(self):
         self.listener = MemoryListener()
         self.shutdown = trio.Event()
-        self.traffic = Traffic()
+        self.counters = HttpCounters()
 
     def connect(self):
         return self.listener.connect()[0]
@@ -52,7 +52,7 @@ async def serving(folder, app=None, **limits):
     how = {
         "shutdown": running.shutdown,
         "limits": replace(LIMITS, **limits),
-        "traffic": running.traffic,
+        "traffic": running.counters,
         "https": https,
     }
     async with trio.open_nursery() as nursery:
@@ -97,7 +97,7 @@ async def test_a_client_that_stops_reading_is_dropped(tmp_path, autojump_clock):
         client = encrypted(carrier)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(client.send_all, STATUS)
-        while not server.traffic.stalled_connections:
+        while not server.counters.stalled_connections:
             await trio.sleep(1)
         assert trio.current_time() <= LIMITS.send_timeout_s + 1
 
@@ -131,13 +131,13 @@ async def test_a_server_stops_in_order(tmp_path, autojump_clock):
 async def test_an_answer_that_the_kernel_has_no_room_for_arrives_whole(tmp_path):
     content = bytes(range(256)) * 16 * 1024
 
-    async def quick(head, body):
+    async def fast_path(head, body):
         return Answer(200, b"", body + content)
 
     https = Https(files(tmp_path, "localhost"), allow_plain=False)
     async with trio.open_nursery() as nursery:
         address = await nursery.start(
-            partial(serve, create_app(FakeService()), "127.0.0.1:0", quick=quick, https=https)
+            partial(serve, create_app(FakeService()), "127.0.0.1:0", fast_path=fast_path, https=https)
         )
         async with encrypted(await trio.open_tcp_stream(*parse_bind(address))) as stream:
             client = PlainClient(stream)
@@ -174,13 +174,13 @@ async def test_what_is_no_tls_ends_a_connection(tmp_path, autojump_clock):
 async def test_plain_http_on_the_port_of_https(tmp_path, allow_plain):
     """Is answered in words, or as any other request if it is allowed."""
 
-    async def quick(head, body):
+    async def fast_path(head, body):
         return Answer(200, b"", b"")
 
     https = Https(files(tmp_path, "localhost"), allow_plain=allow_plain)
     async with trio.open_nursery() as nursery:
         address = await nursery.start(
-            partial(serve, create_app(FakeService()), "127.0.0.1:0", quick=quick, https=https)
+            partial(serve, create_app(FakeService()), "127.0.0.1:0", fast_path=fast_path, https=https)
         )
         async with await trio.open_tcp_stream(*parse_bind(address)) as plain:
             client = PlainClient(plain)

@@ -18,7 +18,7 @@ from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeCluster, FakeService
 from impl.http import limits
 from impl.http.connection_limiter import IDLE_MIN_S, WAIT_S
-from impl.http.counters import HttpStatistics, Traffic
+from impl.http.counters import HttpCounters, HttpStatistics
 from impl.http.server import HEAD_MAX_BYTES, REFUSALS_MAX, ServerLimits, serve_on, within_open_files
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.runtime.file_limit import OWN_FILES
@@ -37,7 +37,7 @@ class Running:
         self.listener = listener
         self.shutdown = trio.Event()
         self.stopped_at = None
-        self.traffic = Traffic()
+        self.counters = HttpCounters()
 
     def connect(self):
         return PlainClient(self.listener.connect()[0])
@@ -58,7 +58,7 @@ async def serving(service=None, server_limits=LIMITS, listener=None, app=None, *
     async with trio.open_nursery() as nursery:
 
         async def run(task_status):
-            how = {"shutdown": running.shutdown, "limits": server_limits, "traffic": running.traffic}
+            how = {"shutdown": running.shutdown, "limits": server_limits, "traffic": running.counters}
             await serve_on(app, [running.listener], **how, task_status=task_status)
             running.stopped_at = trio.current_time()
 
@@ -139,7 +139,7 @@ async def test_an_error_of_the_server_ends_its_connection_only(autojump_clock):
             await trio.testing.wait_all_tasks_blocked()
         assert [entry["event"] for entry in logged] == ["connection failed"]
         assert (await server.connect().ask(STATUS)).status == 200
-        assert server.traffic.statistics().failed_connections == 1
+        assert server.counters.statistics().failed_connections == 1
 
 
 # --- what is not HTTP/1.1 ----------------------------------------------------------------------------------------
@@ -261,7 +261,7 @@ async def test_a_client_that_leaves_takes_no_place_any_longer(autojump_clock):
             await stream.aclose()
             await trio.testing.wait_all_tasks_blocked()
             assert side.closed_at == pytest.approx(0.0)
-        assert server.traffic.statistics().evicted_connections == 0
+        assert server.counters.statistics().evicted_connections == 0
 
 
 async def test_a_reader_that_stalls_is_dropped_at_the_deadline(autojump_clock):
@@ -332,7 +332,7 @@ async def test_idle_connections_make_room_the_oldest_first(autojump_clock):
         for _ in range(3):
             assert (await server.connect().ask(STATUS)).status == 200
         assert [n for n, (_, side) in enumerate(idle) if side.closed_at is not None] == [1, 2, 3]
-        counted = server.traffic.statistics()
+        counted = server.counters.statistics()
         assert (counted.evicted_connections, counted.refused_connections) == (3, 0)
         assert (counted.open_connections, counted.address_connections) == (100, 100)
         assert (counted.connections_max, counted.address_connections_max) == (100, 100)
@@ -401,7 +401,7 @@ async def test_what_a_server_does_is_counted(autojump_clock):
     async def counted():
         """Bounds apart, once nothing goes on: an answer arrives before its request has ended."""
         await trio.testing.wait_all_tasks_blocked()
-        statistics = server.traffic.statistics()
+        statistics = server.counters.statistics()
         return msgspec.structs.replace(statistics, connections_max=0, address_connections=0, address_connections_max=0)
 
     two = replace(LIMITS, connections_max=2)

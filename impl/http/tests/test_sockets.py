@@ -14,7 +14,7 @@ from trio.testing import wait_all_tasks_blocked
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeService
 from impl.http import server
-from impl.http.exchange import Answer
+from impl.http.responses import Answer
 from impl.http.server import AddressInUse, CannotListen, ServerLimits, parse_bind
 from impl.http.stream import ClientStream
 from impl.http.tests.memory_net import PlainClient, request_bytes
@@ -99,11 +99,11 @@ async def test_a_client_that_stops_reading_does_not_keep_the_server_from_stoppin
 async def test_an_answer_that_the_kernel_has_no_room_for_arrives_whole():
     content = bytes(range(256)) * 16 * 1024
 
-    async def quick(head, body):
+    async def fast_path(head, body):
         return Answer(200, b"", content)
 
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", quick=quick))
+        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
         async with await connect(address) as stream:
             client = PlainClient(stream)
             for _ in range(2):
@@ -114,12 +114,12 @@ async def test_an_answer_that_the_kernel_has_no_room_for_arrives_whole():
 async def test_a_client_that_does_not_wait_for_answers_does_not_hold_up_the_others():
     asked = []
 
-    async def quick(head, body):
+    async def fast_path(head, body):
         asked.append(head.method)
         return Answer(200, b"", b"")
 
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", quick=quick))
+        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
         async with await connect(address) as hasty, await connect(address) as other:
             for stream in (hasty, other):
                 await PlainClient(stream).ask(request_bytes("GET", "/"))
@@ -135,19 +135,19 @@ def answers_on_demand():
     """A quick way whose requests wait, and the slots into which their answers are put."""
     slots, waiting = Slots(Tokens()), []
 
-    async def quick(head, body):
+    async def fast_path(head, body):
         with slots.open() as slot:
             waiting.append(slot)
             return Answer(200, b"", await slot.wait())
 
-    return quick, waiting
+    return fast_path, waiting
 
 
 async def test_a_client_that_sends_more_or_leaves_before_its_answer_wakes_nobody():
-    quick, waiting = answers_on_demand()
+    fast_path, waiting = answers_on_demand()
 
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", quick=quick))
+        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
         async with await connect(address) as stream:
             client = PlainClient(stream)
             await stream.send_all(request_bytes("GET", "/"))
@@ -164,7 +164,7 @@ async def test_a_client_that_sends_more_or_leaves_before_its_answer_wakes_nobody
 
 async def test_requests_wake_no_task_of_their_connection():
     """Whether they come one after another, or 20 clients send theirs together."""
-    quick, waiting = answers_on_demand()
+    fast_path, waiting = answers_on_demand()
 
     class Turns(trio.abc.Instrument):
         count = 0
@@ -173,7 +173,7 @@ async def test_requests_wake_no_task_of_their_connection():
             self.count += task.name.startswith("impl.")
 
     async with trio.open_nursery() as nursery, AsyncExitStack() as streams:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", quick=quick))
+        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
         clients = [PlainClient(await streams.enter_async_context(await connect(address))) for _ in range(20)]
         for turn in range(3):
             turns = Turns()
@@ -216,7 +216,7 @@ async def test_an_application_can_ask_whether_its_client_has_left():
 async def test_a_client_that_reads_quickly_does_not_hold_up_the_others():
     """The kernel takes every piece of its answer at once."""
     async with trio.open_nursery() as nursery:
-        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", quick=live))
+        address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=live))
         async with await connect(address) as greedy, await connect(address) as other:
             await greedy.send_all(request_bytes("GET", "/"))
             nursery.start_soon(read_to_the_end, greedy)

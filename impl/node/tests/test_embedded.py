@@ -14,7 +14,7 @@ import trio.testing
 from msgspec import msgpack
 
 from impl.raft.messages import Entry
-from impl.transport.tests.ends import free_port
+from impl.transport.tests.endpoints import free_port
 from impl.transport.tls.tests.authority import CLUSTER, files_of_node
 from telegraft import embedded
 from telegraft.embedded import (

@@ -12,7 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 from impl.raft.messages import AppendEntries, Entry
 from impl.transport.peer_tls import PeerSecurity
 from impl.transport.tcp import HELLO_TIMEOUT_S, MAX_QUEUED_BYTES, SEND_TIMEOUT_S
-from impl.transport.tests.ends import PATIENCE_S, End, dial, ended, free_port, reply
+from impl.transport.tests.endpoints import PATIENCE_S, End, dial, ended, free_port, reply
 from impl.transport.tls.tests.authority import CLUSTER, files_of_node
 
 

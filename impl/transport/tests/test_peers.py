@@ -12,7 +12,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from impl.transport import tcp
 from impl.transport.framing import WIRE_VERSION, Hello, WireMessage, encode
 from impl.transport.tcp import HELLO_TIMEOUT_S
-from impl.transport.tests.ends import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
+from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
 
 
 @pytest.mark.parametrize(

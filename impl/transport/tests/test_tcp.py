@@ -18,7 +18,7 @@ from impl.raft.messages import AppendEntries, Entry
 from impl.transport import tcp
 from impl.transport.framing import BadFrame, WireMessage, encode
 from impl.transport.tcp import MAX_QUEUED_BYTES, WATCHES
-from impl.transport.tests.ends import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
+from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
 
 
 async def test_messages_arrive_in_order() -> None:

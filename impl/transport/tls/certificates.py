@@ -71,7 +71,7 @@ def for_peers(files: CertificateFiles, name: str) -> PeerContexts:
         context.verify_mode = ssl.CERT_REQUIRED
     contexts.accepting.num_tickets = 0  # peer connections are long-lived and never resumed
     try:
-        names = shake_hands(contexts, name)
+        names = handshake(contexts, name)
         fault = "" if name in names else f"it is for {', '.join(sorted(names))}"  # rejects wildcards
     except ssl.SSLError as error:
         fault = words_of(error)
@@ -120,7 +120,7 @@ def _refuse_to_ask() -> str:
     raise _Encrypted
 
 
-def shake_hands(contexts: PeerContexts, name: str) -> set[str]:
+def handshake(contexts: PeerContexts, name: str) -> set[str]:
     """Run an in-memory handshake and return the certificate's names. Raises ``ssl.SSLError`` on rejection."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = contexts.accepting.wrap_bio(to_server, to_client, server_side=True)
@@ -144,31 +144,31 @@ def words_of(error: ssl.SSLError) -> str:
 
 
 class Certificates(Generic[Loaded]):
-    """Holds, in ``present``, the result of ``load`` for the last usable files."""
+    """Holds, in ``current``, the result of ``load`` for the last usable files."""
 
     def __init__(self, files: CertificateFiles, load: Callable[[CertificateFiles], Loaded]) -> None:
         """Raises ``CertificateUnusable``."""
         self._files = files
         self._load = load
         self._seen = _state_of(files)
-        self.present = load(files)
+        self.current = load(files)
         self.expiry = Expiry(files.certificate)
 
     async def watch(self) -> None:
-        """Replace ``present`` whenever the files have changed, and warn before they expire, until cancelled."""
+        """Replace ``current`` whenever the files have changed, and warn before they expire, until cancelled."""
         while True:
             self.expiry.warn()
             await trio.sleep(LOOK_S)
-            await trio.to_thread.run_sync(self.look, abandon_on_cancel=True)
+            await trio.to_thread.run_sync(self.reload, abandon_on_cancel=True)
 
-    def look(self) -> None:
+    def reload(self) -> None:
         """Reload the files if they have changed."""
         seen = _state_of(self._files)
         if seen == self._seen:
             return
         self._seen = seen
         try:
-            self.present = self._load(self._files)
+            self.current = self._load(self._files)
         except CertificateUnusable as error:
             log.error("new certificate refused, the last one stays in use", reason=str(error))
         else:

@@ -14,7 +14,7 @@ from typing import Final
 
 import structlog
 
-WARNED_DAYS: Final = (30, 7, 0)
+WARNING_DAYS: Final = (30, 7, 0)
 """Days before the expiry at which a warning is logged."""
 
 HOW_TO_RENEW: Final = "put a new certificate into its place: the node needs no restart, see docs/encryption.md"
@@ -53,9 +53,9 @@ class Expiry:
         return None if self._end is None else (self._end - datetime.now(UTC)).days
 
     def warn(self) -> None:
-        """Log one warning for each threshold in ``WARNED_DAYS`` as it is reached."""
+        """Log one warning for each threshold in ``WARNING_DAYS`` as it is reached."""
         days = self.days()
-        reached = min((limit for limit in WARNED_DAYS if days is not None and days < limit), default=None)
+        reached = min((limit for limit in WARNING_DAYS if days is not None and days < limit), default=None)
         if reached is None or reached == self._warned:
             return
         self._warned = reached

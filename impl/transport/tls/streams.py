@@ -86,7 +86,7 @@ class SecureStream(trio.abc.Stream):
             return names_in(self._tls.getpeercert())
         return set()
 
-    async def shake_hands(self) -> None:
+    async def handshake(self) -> None:
         await self._watched(self._tls.do_handshake)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:

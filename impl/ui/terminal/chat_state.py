@@ -11,7 +11,7 @@ from impl.chat.commands import Message, OwnChat
 from impl.chat.subscriptions.subscriber import InChat
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
-from impl.client.message_view import TEXTS, ChatLog, Shown
+from impl.client.message_view import TEXTS, ChatLog, DisplayedMessage
 from impl.client.subscriptions import Link
 from impl.ui.terminal.scroll_position import ScrollPosition
 
@@ -113,7 +113,7 @@ class Chats:
     def get(self, chat_id: int) -> Chat | None:
         return self._all.get(chat_id)
 
-    async def read_around(self, chat_id: int, seq: int) -> list[Shown]:
+    async def read_around(self, chat_id: int, seq: int) -> list[DisplayedMessage]:
         """Fetch a message of any age, and return it with its neighbors."""
         page = await self.answer(self._client.read, chat_id, around=seq, limit=AROUND)
         await self._learn_names(page.items)

@@ -18,7 +18,7 @@ import trio
 
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.message_view import TEXTS, Shown
+from impl.client.message_view import TEXTS, DisplayedMessage
 from impl.http.wire import ID_MAX
 from impl.ui.terminal.chat_state import CLOSED, PAGE, Chat, Chats, named_in
 from impl.ui.terminal.line_editor import Line
@@ -321,7 +321,7 @@ class Talk:
             mark = ">" if one.message.seq == found.message.seq else " "
             self.say(f"{mark} {row.at:%H:%M} {row.name and row.name + ': '}{row.text}")
 
-    def _last(self, *, mine: bool) -> tuple[Chat | None, Shown | None]:
+    def _last(self, *, mine: bool) -> tuple[Chat | None, DisplayedMessage | None]:
         """Return the open chat and its last message by this user (``mine``) or by others."""
         shown = () if self.chats.open is None else reversed(self.chats.open.log.shown())
         texts = (one for one in shown if one.message.kind in TEXTS and not one.is_deleted)
@@ -380,7 +380,7 @@ class Talk:
             return ""
         return f" with {', '.join(here) if len(here) <= NAMES_SHOWN else f'{len(here)} others'}"
 
-    def _row(self, chat: Chat, one: Shown) -> Row:
+    def _row(self, chat: Chat, one: DisplayedMessage) -> Row:
         message = one.message
         at = message.sent_at.astimezone()
         author = self.chats.names.get(message.author, CLOSED)

@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from impl.http.etags import etag_of, is_known
+from impl.http.etags import etag_matches, etag_of
 
 MEDIA_TYPES = {
     ".html": "text/html; charset=utf-8",
@@ -73,6 +73,6 @@ def _of(asset: Asset) -> Callable[[Request], Awaitable[Response]]:
 
 def _answer(request: Request, asset: Asset, others: dict[str, str]) -> Response:
     headers = {**HEADERS, **others, "ETag": asset.etag.decode("ascii")}
-    if is_known(asset.etag, request.headers.get("If-None-Match", "").encode("latin-1")):
+    if etag_matches(asset.etag, request.headers.get("If-None-Match", "").encode("latin-1")):
         return Response(status_code=304, headers=headers)
     return Response(asset.content, media_type=asset.media_type, headers=headers)

@@ -8,7 +8,7 @@ import pytest
 from harness.chat.workloads.deletions import PROBES, DeletionLog, Deletions
 from impl.api.app import create_app
 from impl.api.auth import passwords
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.commands import CloseAccount, DeleteChat, Done
 from impl.chat.rules import dispatch
 from impl.client.client import Client
@@ -48,7 +48,7 @@ def service(monkeypatch):
     monkeypatch.setattr(passwords, "MEMORY_KIB", 8)
     monkeypatch.setattr(passwords, "TIME_COST", 1)
     passwords._hasher.cache_clear()
-    yield OneMachine()
+    yield InMemoryService()
     passwords._hasher.cache_clear()
 
 

@@ -21,7 +21,7 @@ from harness.run.params import RunParams
 from harness.run.recorded_calls import RecordedCaller, SetUpFailed
 from impl.api.app import create_app
 from impl.api.auth.passwords import Passwords
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.rules import accounts as account_rules
 from impl.client.client import Client
 from impl.runtime.config import load_config
@@ -49,7 +49,7 @@ class Lane:
 
     def __init__(self):
         self.accounts, self.log, self.deleted = Accounts(), SessionLog(), DeletionLog()
-        transport = httpx2.ASGITransport(create_app(OneMachine()))
+        transport = httpx2.ASGITransport(create_app(InMemoryService()))
         self.nodes = {
             node: Client([f"http://{node}"], transport=transport, credentials=self.accounts.headers) for node in (1, 2)
         }

@@ -11,6 +11,7 @@ from harness.chat.workloads.revoked_subscribers import SessionSubscriber
 from harness.chat.workloads.subscribers import Subscriber, delivery_error, missing_delivery
 from harness.simulation.memory_cluster import ask
 from harness.simulation.seed_search import seeds_from
+from impl.api.tests.subscription_server import subscription_server
 from impl.chat.commands import (
     CreateUser,
     EndSession,
@@ -32,8 +33,7 @@ from impl.chat.subscriptions.dispatcher import Feed
 from impl.chat.subscriptions.subscriber import Ended, Listener
 from impl.client.accounts import session_of
 from impl.client.client import Client
-from impl.http.tests.talking import talking
-from impl.http.tokens import token_of
+from impl.http.wire import token_of
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
 from model_checks.mutants import Bug, Replacement, injected
@@ -257,7 +257,7 @@ async def test_a_injected_bug_is_found_and_named(bug, what, tmp_path, small_limi
 
 async def on_a_socket(seconds):
     """Return what a subscriber received on a WebSocket, and any violation of its credits."""
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
 
         async def connect_to(url):
             return connect()
@@ -279,7 +279,7 @@ async def test_a_web_socket_brings_no_message_without_a_credit(autojump_clock):
 
 
 class SessionsOfBob:
-    """Sessions at the node of ``talking``."""
+    """Sessions at the node of ``subscription_server``."""
 
     def __init__(self, service):
         self._service = service
@@ -298,7 +298,7 @@ class SessionsOfBob:
 
 async def in_sessions(seed):
     """A subscriber in sessions that end, on WebSockets, while another user talks."""
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
 
         async def connect_to(url):
             return connect()

@@ -6,14 +6,14 @@ from structlog.testing import capture_logs
 
 from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.api.app import create_app
-from impl.api.auth.loopback_guard import OF_PROXIES
-from impl.api.fast_path import QuickWay
+from impl.api.auth.loopback_guard import PROXY_HEADERS
+from impl.api.fast_path import FastPath
 from impl.api.tests.asgi import call
 from impl.chat.commands import CreateUser, LogIn, Register, SetAdministrator
 from impl.chat.node.auth_bootstrap import HOW_TO_SERVE
 from impl.chat.secrets import digest_of
 from impl.http.parser import Head
-from impl.http.tokens import token_of
+from impl.http.wire import token_of
 from impl.storage.identity import read_identity_file
 
 LOOPBACK = {"http": "127.0.0.1:8101", "proxies": ()}
@@ -52,7 +52,7 @@ async def quick_answer(node, user, *headers):
     application."""
     lines = [b"GET /v1/chats/1/messages HTTP/1.1", b"Host: a", b"Telegraft-User: %d" % user]
     lines += [b"%b: %b" % header for header in headers]
-    answer = await QuickWay(node)(Head(b"\r\n".join(lines)), b"")
+    answer = await FastPath(node)(Head(b"\r\n".join(lines)), b"")
     return answer and answer.status
 
 
@@ -90,7 +90,7 @@ async def test_what_a_proxy_has_forwarded_is_not_believed(tmp_path, autojump_clo
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         ann = (await ask(node, CreateUser("t", "ann"))).user_id
-        for name in OF_PROXIES:
+        for name in PROXY_HEADERS:
             assert await status_of(node, user=ann, **{name.decode(): "10.0.0.7"}) == 403
             assert await quick_answer(node, ann, (name, b"10.0.0.7")) is None
         assert await status_of(node, user=ann) == 200

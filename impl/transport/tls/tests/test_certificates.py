@@ -82,17 +82,17 @@ def test_new_files_are_used_once_they_are_whole(tmp_path):
     made = files_of_node(tmp_path, 1)
     renewed = files_of_node(tmp_path / "renewed", 1)
     certificates = Certificates(made, for_clients)
-    first = certificates.present
+    first = certificates.current
     with structlog.testing.capture_logs() as said:
-        certificates.look()
-        assert (certificates.present, said) == (first, [])
+        certificates.reload()
+        assert (certificates.current, said) == (first, [])
         shutil.copy(renewed.certificate, made.certificate)  # its key is still that of the last one
-        certificates.look()
-        certificates.look()
-        assert (certificates.present, len(said)) == (first, 1)
+        certificates.reload()
+        certificates.reload()
+        assert (certificates.current, len(said)) == (first, 1)
         shutil.copy(renewed.key, made.key)
-        certificates.look()
-    assert certificates.present is not first
+        certificates.reload()
+    assert certificates.current is not first
     assert [line["event"] for line in said] == [
         "new certificate refused, the last one stays in use",
         "new certificate in use",
@@ -134,7 +134,7 @@ async def test_a_warning_is_logged_30_and_7_days_before_the_end(tmp_path, autoju
     with structlog.testing.capture_logs() as logs:
         await watched(certificates)
         files_of_node(tmp_path, 1, expires=expires_in(days=400))
-        certificates.look()
+        certificates.reload()
         await watched(certificates)
     assert [line["event"] for line in logs] == [soon, "new certificate in use"]
     assert certificates.expiry.days() == 399
@@ -143,10 +143,10 @@ async def test_a_warning_is_logged_30_and_7_days_before_the_end(tmp_path, autoju
 async def test_new_files_are_noticed_while_the_node_runs(tmp_path, autojump_clock):
     made = files_of_node(tmp_path, 1)
     certificates = Certificates(made, for_clients)
-    first = certificates.present
+    first = certificates.current
     files_of_node(tmp_path, 1)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(certificates.watch)
-        while certificates.present is first:
+        while certificates.current is first:
             await trio.sleep(LOOK_S)
         nursery.cancel_scope.cancel()

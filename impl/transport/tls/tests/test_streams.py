@@ -34,8 +34,8 @@ async def test_it_is_a_stream(tmp_path):
     async def make():
         server, client, _ = pair(*contexts)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(client.shake_hands)
-            nursery.start_soon(server.shake_hands)
+            nursery.start_soon(client.handshake)
+            nursery.start_soon(server.handshake)
         return server, client
 
     await check_two_way_stream(make, None)

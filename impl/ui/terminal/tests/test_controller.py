@@ -7,7 +7,7 @@ import trio
 
 from impl.chat import commands
 from impl.client.client import CALL_TIMEOUT_S, Client
-from impl.client.tests.deaf import deaf
+from impl.client.tests.addresses import refusing_address
 from impl.client.tests.nodes import serving
 from impl.ui.terminal.controller import Talk
 from impl.ui.terminal.screen import Screen
@@ -114,7 +114,7 @@ async def test_the_last_words_are_sent_before_the_end(end):
 
 
 async def test_words_that_nobody_takes_do_not_keep_the_user_and_are_named(autojump_clock):
-    with deaf() as address:
+    with refusing_address() as address:
         async with Client([f"http://{address}"]) as client:
             ann = Person(client.as_user(1), "ann")
             ann.types("is anybody there?")
@@ -124,7 +124,7 @@ async def test_words_that_nobody_takes_do_not_keep_the_user_and_are_named(autoju
 
 
 async def test_page_down_leaves_the_top_at_once_however_often_page_up_was_pressed():
-    with deaf() as address:
+    with refusing_address() as address:
         async with Client([f"http://{address}"]) as client:
             ann = Person(client.as_user(1), "ann")
             for number in range(10, 40):
@@ -139,7 +139,7 @@ async def test_page_down_leaves_the_top_at_once_however_often_page_up_was_presse
 
 
 async def test_the_first_line_says_that_no_node_answers_before_a_call_has_failed(autojump_clock):
-    with deaf() as address:
+    with refusing_address() as address:
         async with Client([f"http://{address}"]) as client, trio.open_nursery() as people:
             ann = Person(client.as_user(1), "ann")
             people.start_soon(ann.talk.run, None)

@@ -4,7 +4,7 @@ import httpx2
 import pytest
 
 from impl.api.app import create_app
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
 from impl.client.client import Client
 from impl.ui.terminal.login import CannotTalk, log_in
@@ -31,7 +31,7 @@ async def typed(service, *passwords, username="ann"):
 
 
 async def test_a_new_name_gets_an_account_once_the_password_will_do():
-    service = OneMachine()
+    service = InMemoryService()
     shown = await typed(service, GOOD, OTHER, "short", "short", GOOD, GOOD)
     assert shown[0] == "ann is new here, and gets an account."
     assert [line for line in shown if not line.endswith(": ")][1:] == [
@@ -44,7 +44,7 @@ async def test_a_new_name_gets_an_account_once_the_password_will_do():
 
 
 async def test_where_strangers_learn_no_names_a_new_password_is_typed_again():
-    service = OneMachine()
+    service = InMemoryService()
     await typed(service, GOOD, GOOD)
     (ann,) = (await service.execute(commands.FindUser("ann"), timeout_s=1)).items
     await service.execute(commands.SetAdministrator(ann.user_id, ann.user_id, True), timeout_s=1)

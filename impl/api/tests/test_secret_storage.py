@@ -8,7 +8,7 @@ import pytest
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.asgi import call
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 
 PASSWORD = "Ünter den \N{SNOWMAN} 9 " + "x" * 240 + "Y"
 
@@ -30,7 +30,7 @@ def test_passwords_are_hashed_slowly_and_each_with_its_own_salt():
 
 
 async def test_only_digests_are_kept_and_all_of_a_password_counts(quick_hashes):
-    service = OneMachine()
+    service = InMemoryService()
     app = create_app(service)
 
     async def ask(path, **body):

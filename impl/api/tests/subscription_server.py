@@ -7,14 +7,14 @@ from functools import partial
 import trio
 
 from impl.api.app import create_app
-from impl.api.tests.one_machine import OneMachine
+from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
 from impl.chat.subscriptions.dispatcher import Feed
 from impl.http.server import ServerLimits, serve_on
 from impl.http.tests.memory_net import MemoryListener, request_bytes
 
 
-class Talking(OneMachine):
+class SubscribableService(InMemoryService):
     """A chat service with a feed, a chat and two members."""
 
     def __init__(self):
@@ -84,9 +84,9 @@ class Events:
 
 
 @asynccontextmanager
-async def talking(limits=ServerLimits()):  # noqa: B008
+async def subscription_server(limits=ServerLimits()):  # noqa: B008
     """(the service, a function that connects to it), in memory."""
-    service, net, shutdown = Talking(), MemoryListener(), trio.Event()
+    service, net, shutdown = SubscribableService(), MemoryListener(), trio.Event()
     await service.begin()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.feed.run)

@@ -14,11 +14,11 @@ from trio.testing import MockClock, lockstep_stream_pair
 from wsproto.events import BytesMessage, CloseConnection, Ping, Pong, TextMessage
 
 from harness.chat.workloads.websocket_client import Socket, SocketClosed
+from impl.api.tests.subscription_server import message, subscription_server
 from impl.client.requests import event_of, missed_of
 from impl.client.subscriptions import _Stream
 from impl.http.limits import CREDITS_MAX
 from impl.http.tests.memory_net import request_bytes
-from impl.http.tests.talking import message, talking
 
 TEXTS = st.lists(
     st.text(st.characters(codec="utf-8"), min_size=1, max_size=9)
@@ -85,7 +85,7 @@ async def hear(socket, answers, items):
 async def chat_on_a_socket(steps, cuts):
     """(what the answers have to be, the answers, what was posted, what was told, the credits given)."""
     wanted, answers, told, credits_given, numbers = [], [], [], 0, iter(range(1000))
-    async with talking() as (service, connect), trio.open_nursery() as nursery:
+    async with subscription_server() as (service, connect), trio.open_nursery() as nursery:
         socket = Socket(Cut(connect(lockstep_stream_pair), cuts))
         await socket.open(service.ann, "/v1/socket?since=0")
         nursery.start_soon(hear, socket, answers, told)
@@ -131,7 +131,7 @@ def test_a_web_socket_answers_in_order_and_tells_as_much_as_it_may(steps, cuts):
 
 async def garbage(data, cuts):
     """What a node says to a client that sends these bytes, and whether it goes on serving others."""
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         stream = Cut(connect(lockstep_stream_pair), cuts)
         socket = Socket(stream)
         await socket.open(service.ann)
@@ -163,7 +163,7 @@ def test_bytes_that_are_no_frames_hurt_nobody_else(data, cuts):
 
 async def told_by_events(texts, cuts):
     """What was posted, and what a client reads of it out of a stream that arrives in these pieces."""
-    async with talking() as (service, connect):
+    async with subscription_server() as (service, connect):
         for number, text in enumerate(texts):
             await service.say(text, txn_id=f"{number}")
         stream = connect()
@@ -210,7 +210,7 @@ def test_a_client_that_says_goodbye_or_sends_bytes_gets_an_answer_and_nothing_el
     """Also if the node has had more to say, and the client has not read it."""
 
     async def heard_at_last():
-        async with talking() as (service, connect):
+        async with subscription_server() as (service, connect):
             socket = Socket(connect(lockstep_stream_pair))
             await socket.open(service.ann)
             await socket.say({"credits": 100})

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 
 @contextmanager
-def deaf() -> Iterator[str]:
+def refusing_address() -> Iterator[str]:
     """``host:port`` of a socket that does not listen: connections are refused."""
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))

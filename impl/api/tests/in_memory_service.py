@@ -13,7 +13,7 @@ from impl.raft.messages import Entry
 from impl.tests.cleanup import closed_after_test
 
 
-class OneMachine:
+class InMemoryService:
     """Implements ``ChatService``."""
 
     def __init__(self):
