@@ -20,7 +20,7 @@ from impl.api.metrics import metrics_of
 from impl.cli.app import build
 from impl.cli.options import TOKEN_VARIABLE, URL_VARIABLE
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
-from impl.http.counters import Traffic
+from impl.http.counters import HttpCounters
 from impl.runtime.config import PREFIX, NodeConfig
 from impl.transport.tcp import NetworkStatistics
 
@@ -124,7 +124,7 @@ async def test_metrics_exist(tmp_path: Path, autojump_clock: trio.testing.MockCl
     async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         network = NetworkStatistics({}, {}, 0)
-        shown = metrics_of(node.statistics, lambda: network, node.status, Traffic().statistics)().decode()
+        shown = metrics_of(node.statistics, lambda: network, node.status, HttpCounters().statistics)().decode()
     names = set(re.findall(r"^(?:# TYPE )?(telegraft_\w+)", shown, re.MULTILINE))
     named = {metric for text in TEXTS.values() for metric in re.findall(r"\btelegraft_\w+", text)}
     assert len(named) > 10
