@@ -134,16 +134,16 @@ class Porcupine:
 
     def check(self, tasks: Sequence[Task]) -> list[TimedVerdict]:
         """Check each history once, and return the verdicts and times."""
-        task_file, answer_file = self._folder / "tasks", self._folder / "answers"
+        task_file, result_file = self._folder / "tasks", self._folder / "answers"
         task_file.write_text("".join(f"{task.model}\t{task.path.resolve()}\n" for task in tasks), encoding="utf-8")
-        answer_file.unlink(missing_ok=True)
+        result_file.unlink(missing_ok=True)
         command = [str(self._program), "-test.run", "^TestTelegraftTiming$", "-test.timeout", f"{RUN_TIMEOUT_S:.0f}s"]
-        env = {"TELEGRAFT_TASKS": str(task_file), "TELEGRAFT_ANSWERS": str(answer_file)}
+        env = {"TELEGRAFT_TASKS": str(task_file), "TELEGRAFT_ANSWERS": str(result_file)}
         run("Porcupine", command, cwd=self._folder, env=env, timeout_s=RUN_TIMEOUT_S)
-        answers = [json.loads(line) for line in answer_file.read_text(encoding="utf-8").splitlines()]
-        if len(answers) != len(tasks):
-            raise BenchmarkError(f"Porcupine returned {len(answers)} results for {len(tasks)} tasks")
-        return [TimedVerdict(bool(answer["valid"]), answer["ns"] / 1e9) for answer in answers]
+        results = [json.loads(line) for line in result_file.read_text(encoding="utf-8").splitlines()]
+        if len(results) != len(tasks):
+            raise BenchmarkError(f"Porcupine returned {len(results)} results for {len(tasks)} tasks")
+        return [TimedVerdict(bool(result["valid"]), result["ns"] / 1e9) for result in results]
 
 
 class Corpus(NamedTuple):

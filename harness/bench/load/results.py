@@ -207,7 +207,7 @@ class Report(msgspec.Struct, frozen=True):
 
 def make_report(cluster: Sequence[str], runs: Sequence[LoadRun], check: Judgement | None = None) -> Report:
     """Return a report of these runs, with the current time."""
-    return Report(FORMAT, datetime.last(UTC), list(cluster), summarize_loads(runs), list(runs), check)
+    return Report(FORMAT, datetime.now(UTC), list(cluster), summarize_loads(runs), list(runs), check)
 
 
 def read_report(file: Path) -> Report:

@@ -93,7 +93,7 @@ class Operator:
         self.last_error = "no node was up"
         """The error of the last command that failed."""
 
-    async def group(self) -> dict[str, Any]:
+    async def status(self) -> dict[str, Any]:
         """Return the leader's view of the cluster."""
         return await self._retry(lambda group: group.look())
 
@@ -112,7 +112,7 @@ class Operator:
 
     async def transfer(self, target: int) -> None:
         """Transfer leadership, retrying until ``target`` is the leader."""
-        while (await self.group())["leader_id"] != target:
+        while (await self.status())["leader_id"] != target:
             await self._retry(lambda group: group.transfer(target))
 
     async def _retry(self, command: Callable[[Group], Awaitable[Result]]) -> Result:
@@ -138,10 +138,10 @@ class Maintenance:
         await trio.sleep(self.params.pause_s)
 
     async def members(self) -> list[int]:
-        return sorted(member["node_id"] for member in (await self.operator.group())["members"])
+        return sorted(member["node_id"] for member in (await self.operator.status())["members"])
 
     async def leader(self) -> int:
-        return int((await self.operator.group())["leader_id"])
+        return int((await self.operator.status())["leader_id"])
 
     async def follower(self) -> int:
         leader = await self.leader()
@@ -150,10 +150,10 @@ class Maintenance:
     async def wait_until_healthy(self) -> None:
         """Wait until the cluster has the intended voters, no change is in progress, and no member lags."""
         while True:
-            group = await self.operator.group()
-            voters = {member["node_id"] for member in group["members"] if member["role"] == "voter"}
-            behind = max(member["behind"] for member in group["members"])
-            if voters == self.cluster.members and not group["changing"] and behind <= LAG_ENTRIES:
+            status = await self.operator.status()
+            voters = {member["node_id"] for member in status["members"] if member["role"] == "voter"}
+            behind = max(member["behind"] for member in status["members"])
+            if voters == self.cluster.members and not status["changing"] and behind <= LAG_ENTRIES:
                 return
             await trio.sleep(POLL_S)
 
