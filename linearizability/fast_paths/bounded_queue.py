@@ -30,7 +30,7 @@ METHOD = "bounded-queue"
 CONFIGURATIONS_PER_OPERATION, MAX_CONFIGURATIONS = 1_000, 1_000_000
 """The budget of all searches together."""
 
-TURN_MOVES = 500
+MOVES_PER_TURN = 500
 
 MAX_CAPACITIES = 32
 """Maximum number of searches after the first. The capacity is uncertain by about the number of concurrent calls."""
@@ -45,7 +45,7 @@ class _Times(NamedTuple):
     take_end: float
 
 
-class _Guided(ModelWrapper):
+class _PrunedQueue(ModelWrapper):
     """Model wrapper that starts with a known capacity and prunes enqueues that the dequeues rule out."""
 
     def __init__(self, model: Model[Any], start: Any, times: dict[Any, _Times]) -> None:
@@ -88,12 +88,12 @@ def check(
             span = (unanswered, NEVER) if take is None else (take.call, end(take))
             times[put.input[1]] = _Times(put.call, end(put), *span)
     capacities = _capacities(operations, puts, takes)
-    searches = [Search(_Guided(model, empty(capacity), times), operations, limits) for capacity in capacities]
+    searches = [Search(_PrunedQueue(model, empty(capacity), times), operations, limits) for capacity in capacities]
     with suppress(Exhausted):
         while searches:
             furthest = max(searches, key=lambda search: search.explained)  # it gets half of the moves
             for search in searches:
-                moves = TURN_MOVES * (len(searches) if search is furthest else 1)
+                moves = MOVES_PER_TURN * (len(searches) if search is furthest else 1)
                 if search.run(moves) and search.verdict is Verdict.VALID:
                     return FastResult(Verdict.VALID, METHOD, search.order())
             searches = [search for search in searches if search.verdict is Verdict.UNKNOWN]

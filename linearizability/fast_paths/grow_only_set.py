@@ -16,20 +16,22 @@ a final level.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
+from itertools import accumulate
 from typing import NamedTuple
 
-from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
+from linearizability.fast_check import FastResult
 from linearizability.fast_paths.intervals import (
     NEVER,
     Placed,
-    Refused,
-    by_instants,
-    decided,
+    Refutation,
     end,
     is_informative,
     is_read,
+    run_check,
+    sort_by_instant,
 )
-from linearizability.history import Operation, Outcome
+from linearizability.history import Operation, Outcome, by_call
+from linearizability.limits import ticking
 from linearizability.values import literal
 
 METHOD = "grow-only-set"
@@ -45,20 +47,21 @@ class Bound(NamedTuple):
 EARLIEST = Bound(-NEVER, None)
 LATEST = Bound(NEVER, None)
 
+Level = tuple[list[Operation], list[Operation]]
+"""The additions and the reads of one level."""
+
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict, or None if an element is removed, looked up, or added twice."""
-    return decided(METHOD, operations, lambda some: decide(some, tick), is_read)
+    return run_check(METHOD, operations, lambda some: decide(some, tick), is_read)
 
 
-def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
+def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:
     """Return a linearization or a contradiction, or None if the assumptions do not hold."""
     adds: dict[Hashable, Operation] = {}
     reads: list[Operation] = []
-    silent: list[Operation] = []
-    for done, op in enumerate(operations):
-        if done % OPERATIONS_PER_TICK == 0:
-            tick()
+    uninformative: list[Operation] = []
+    for op in ticking(operations, tick):
         f, element = op.input
         if f == "add":
             if element in adds:
@@ -67,10 +70,10 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
         elif f != "read":
             return None
         else:
-            (reads if is_informative(op) else silent).append(op)
+            (reads if is_informative(op) else uninformative).append(op)
 
     reads.sort(key=lambda op: len(op.output))
-    levels: list[tuple[list[Operation], list[Operation]]] = [([], [])]  # additions and reads; level 0 is empty
+    levels: list[Level] = [([], [])]  # level 0 is empty
     content: frozenset[Hashable] = frozenset()
     last_read: Operation | None = None
     for op in reads:
@@ -78,20 +81,20 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
         if op.output != content:
             if not content <= op.output:
                 assert last_read is not None
-                words = "each of two reads holds an element that the other lacks, and nothing is ever removed"
-                return Refused(_incomparable_reads(adds, last_read, op), words)
+                reason = "two reads each contain an element that the other lacks, but nothing was removed"
+                return Refutation(_incomparable_reads(adds, last_read, op), reason)
             added: list[Operation] = []
             for element in op.output - content:
                 if element not in adds:
-                    return Refused([op], f"{literal(element)} was read, and nobody added it")
+                    return Refutation([op], f"{literal(element)} was read but never added")
                 added.append(adds[element])
-            levels.append((sorted(added, key=lambda o: (o.call, o.index)), []))
+            levels.append((sorted(added, key=by_call), []))
             content = op.output
         levels[-1][1].append(op)
         last_read = op
     unseen = [op for element, op in adds.items() if element not in content and op.outcome is Outcome.OK]
     levels.append((unseen, []))
-    return _scheduled(levels, silent)
+    return _schedule(levels, uninformative)
 
 
 def _incomparable_reads(adds: dict[Hashable, Operation], one: Operation, other: Operation) -> list[Operation]:
@@ -100,9 +103,7 @@ def _incomparable_reads(adds: dict[Hashable, Operation], one: Operation, other: 
     return [one, other, *(adds[element] for element in elements if element in adds)]
 
 
-def _scheduled(
-    levels: list[tuple[list[Operation], list[Operation]]], silent: list[Operation]
-) -> list[Operation] | Refused:
+def _schedule(levels: list[Level], uninformative: list[Operation]) -> list[Operation] | Refutation:
     """Return a linearization that satisfies all bounds, or two operations whose bounds conflict."""
     lower: list[Bound] = []
     upper: list[Bound] = []
@@ -111,43 +112,35 @@ def _scheduled(
         lower += [_latest_call(below), _latest_call(added)]
         upper += [_earliest_end(added), _earliest_end(read)]
         below = read
-    least: list[float] = []
-    highest = EARLIEST
-    for low in lower:
-        highest = max(highest, low, key=lambda bound: bound.instant)
-        least.append(highest.instant)
+    least = list(accumulate((bound.instant for bound in lower), max))
     # An upper bound also holds for all earlier instants of the chain.
     tightest = LATEST
     for place in reversed(range(len(upper))):
         tightest = min(tightest, upper[place], key=lambda bound: bound.instant)
         if lower[place].instant > tightest.instant:
             suspects = [bound.operation for bound in (lower[place], tightest) if bound.operation is not None]
-            return Refused(_with_witnesses(levels, suspects), "what was read contradicts the order of these operations")
+            return Refutation(
+                _with_witnesses(levels, suspects), "the reads contradict the real-time order of these operations"
+            )
 
     placed: list[Placed] = []
     for level, (added, read) in enumerate(levels):
         opens, closed = least[2 * level], least[2 * level + 1]
         placed += [(max(opens, op.call), level, 0, op) for op in added]
         placed += [(max(closed, op.call), level, 1, op) for op in read]
-    return by_instants(placed, silent)
+    return sort_by_instant(placed, uninformative)
 
 
-def _with_witnesses(
-    levels: list[tuple[list[Operation], list[Operation]]], suspects: list[Operation]
-) -> list[Operation]:
+def _with_witnesses(levels: list[Level], suspects: list[Operation]) -> list[Operation]:
     """Return the suspects and, for each addition among them, a read that establishes its level."""
     return suspects + [read[0] for op in suspects for added, read in levels if read and op in added]
 
 
 def _latest_call(operations: list[Operation]) -> Bound:
-    if not operations:
-        return EARLIEST
-    last = max(operations, key=lambda op: op.call)
-    return Bound(last.call, last)
+    last = max(operations, key=lambda op: op.call, default=None)
+    return EARLIEST if last is None else Bound(last.call, last)
 
 
 def _earliest_end(operations: list[Operation]) -> Bound:
-    if not operations:
-        return LATEST
-    first = min(operations, key=end)
-    return Bound(end(first), first)
+    first = min(operations, key=end, default=None)
+    return LATEST if first is None else Bound(end(first), first)

@@ -16,29 +16,28 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
 
 from linearizability.fast_paths.intervals import NEVER, end
 from linearizability.history import UNKNOWN, Operation, Outcome
 
 
+@dataclass(slots=True)
 class Span:
-    """Summary of one value's operations: first return, last call, and puts minus takes."""
+    """Summary of one value's operations. ``balance`` is puts minus takes."""
 
-    __slots__ = ("called", "inside", "returned")
-
-    def __init__(self) -> None:
-        self.returned = NEVER
-        self.called = -NEVER
-        self.inside = 0
+    first_return: float = NEVER
+    last_call: float = -NEVER
+    balance: int = 0
 
 
-def repeats(operations: Sequence[Operation], puts: str) -> bool:
+def has_repeated_put(operations: Sequence[Operation], puts: str) -> bool:
     """Return whether any value is put twice."""
     values = [op.input[1] for op in operations if op.input[0] == puts]
     return len(set(values)) < len(values)
 
 
-def parts(operations: Sequence[Operation], puts: str, takes: str) -> list[list[Operation]]:
+def split(operations: Sequence[Operation], puts: str, takes: str) -> list[list[Operation]]:
     """Split a history into consecutive parts. ``operations`` must be sorted by call time."""
     spans: dict[Hashable, Span] = {}
     values: list[Hashable] = []  # by operation; None if it belongs to no value
@@ -54,23 +53,23 @@ def parts(operations: Sequence[Operation], puts: str, takes: str) -> list[list[O
         if value is None:
             continue
         span = spans.setdefault(value, Span())
-        span.called = max(span.called, op.call)
+        span.last_call = max(span.last_call, op.call)
         if op.outcome is Outcome.OK:
-            span.returned = min(span.returned, end(op))
+            span.first_return = min(span.first_return, end(op))
         if f == puts:
-            span.inside += 1
+            span.balance += 1
         elif f == takes and op.outcome is Outcome.OK:
-            span.inside -= 1
+            span.balance -= 1
     cuts: list[float] = []
     reach = -NEVER
-    for span in sorted(spans.values(), key=lambda span: span.returned):
-        if (cuts[-1] if cuts else -NEVER) < reach <= span.returned and reach < open_from:
+    for span in sorted(spans.values(), key=lambda span: span.first_return):
+        if (cuts[-1] if cuts else -NEVER) < reach <= span.first_return and reach < open_from:
             cuts.append(reach)
-        reach = max(reach, NEVER if span.inside else span.called)
+        reach = max(reach, NEVER if span.balance else span.last_call)
     found: list[list[Operation]] = [[] for _ in range(len(cuts) + 1)]
     for op, value in zip(operations, values, strict=True):
         latest: float = op.call
         if value is not None:
-            latest = NEVER if spans[value].inside else spans[value].called
+            latest = NEVER if spans[value].balance else spans[value].last_call
         found[bisect_left(cuts, latest)].append(op)
     return [part for part in found if part]

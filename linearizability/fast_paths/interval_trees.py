@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from linearizability.fast_paths.intervals import end
 from linearizability.fast_paths.value_lifetimes import Lifetime
-from linearizability.history import OK, Operation
+from linearizability.history import Operation
 
 
-class Need(NamedTuple):
+class Requirement(NamedTuple):
     """Requirement that an operation finds its value alone at a level from ``first`` to ``last``."""
 
     first: int
@@ -25,13 +25,13 @@ class Need(NamedTuple):
     operation: Operation
 
 
-class Shape:
+class LevelHistory:
     """A history expressed in levels.
 
     - ``covers``: per value, the half-open range of levels that it covers.
     - ``last_calls``: per value, the level of its last call; past the last level if it is never taken.
-    - ``needs``: those of all certain operations with a value, sorted by first level. A pop of unknown outcome has none,
-      since the value may be gone from its call on.
+    - ``requirements``: those of all certain operations with a value, sorted by first level. A pop of unknown outcome
+      has none, since the value may be gone from its call on.
     - ``found_empty``: the levels of the operations that found the collection empty.
     """
 
@@ -49,7 +49,7 @@ class Shape:
         self.lifetimes = lifetimes
         self.covers: list[tuple[int, int]] = []
         self.last_calls: list[int] = []
-        needs: list[Need] = []
+        requirements: list[Requirement] = []
         for number, lifetime in enumerate(lifetimes):
             own = lifetime.operations()
             known = min([ends[end(op)] for op in own])
@@ -58,47 +58,49 @@ class Shape:
             self.last_calls.append(until)
             pushed = begins[lifetime.put.call]
             popped = self.levels if lifetime.take is None else ends[end(lifetime.take)]
-            needs.append(Need(pushed, known, number, lifetime.put))
-            for look in lifetime.looks:
-                first, last = max(begins[look.call], pushed), min(ends[end(look)], popped)
-                needs.append(Need(first, last, number, look))
-            if lifetime.take is not None and lifetime.take.outcome is OK:
-                needs.append(Need(until, popped, number, lifetime.take))
-        self.needs = sorted(needs, key=lambda need: need[:3])
-        self.found_empty = [Need(begins[op.call], ends[end(op)], -1, op) for op in empty]
+            requirements.append(Requirement(pushed, known, number, lifetime.put))
+            for peek in lifetime.peeks:
+                first, last = max(begins[peek.call], pushed), min(ends[end(peek)], popped)
+                requirements.append(Requirement(first, last, number, peek))
+            if lifetime.certain_take is not None:
+                requirements.append(Requirement(until, popped, number, lifetime.certain_take))
+        self.requirements = sorted(requirements, key=lambda required: required[:3])
+        self.found_empty = [Requirement(begins[op.call], ends[end(op)], -1, op) for op in empty]
 
 
 class StabbingTree:
-    """Stabbing-query tree that finds and removes the needs that contain a given level."""
+    """Stabbing-query tree that finds and removes the requirements that contain a given level."""
 
-    def __init__(self, needs: Sequence[Need]) -> None:
-        self._needs = needs
-        self._places = {(need.operation.index, need.value): place for place, need in enumerate(needs)}
-        self._firsts = [need.first for need in needs]
-        self._size = 1 << max(len(needs) - 1, 1).bit_length()
+    def __init__(self, requirements: Sequence[Requirement]) -> None:
+        self._needs = requirements
+        self._places = {
+            (required.operation.index, required.value): place for place, required in enumerate(requirements)
+        }
+        self._firsts = [required.first for required in requirements]
+        self._size = 1 << max(len(requirements) - 1, 1).bit_length()
         self._last = [-1] * (2 * self._size)  # maximum last level in each subtree
-        self._last[self._size : self._size + len(needs)] = [need.last for need in needs]
+        self._last[self._size : self._size + len(requirements)] = [required.last for required in requirements]
         for node in range(self._size - 1, 0, -1):
             self._last[node] = max(self._last[2 * node], self._last[2 * node + 1])
         self._begins: dict[int, int] = {}
-        for place, need in enumerate(needs):
-            self._begins.setdefault(need.value, place)
+        for place, required in enumerate(requirements):
+            self._begins.setdefault(required.value, place)
 
-    def of(self, value: int) -> tuple[int, int]:
-        """Return the index range of one value's needs. The needs must be sorted by value."""
+    def range_of(self, value: int) -> tuple[int, int]:
+        """Return the index range of one value's requirements. The requirements must be sorted by value."""
         begin = self._begins[value]
         return begin, self._begins.get(value + 1, len(self._needs))
 
-    def take(self, level: int, begin: int, after: int) -> Iterator[Need]:
-        """Remove and yield the needs that contain ``level``, from an index range sorted by first level."""
+    def pop_containing(self, level: int, begin: int, after: int) -> Iterator[Requirement]:
+        """Remove and yield the requirements that contain ``level``, from an index range sorted by first level."""
         after = bisect_right(self._firsts, level, begin, after)
         while (place := self._next(level, begin, after)) is not None:
             self._remove(place)
             yield self._needs[place]
             begin = place + 1
 
-    def leave_out(self, need: Need) -> None:
-        self._remove(self._places[need.operation.index, need.value])
+    def discard(self, required: Requirement) -> None:
+        self._remove(self._places[required.operation.index, required.value])
 
     def _next(self, level: int, begin: int, after: int) -> int | None:
         """Return the first index in [begin, after) whose last level is at least ``level``."""
@@ -127,17 +129,17 @@ class StabbingTree:
             last[node] = greater
 
 
-class Levels:
+class CoverageTree:
     """Segment tree that counts the values covering each level and identifies the value if there is only one."""
 
     NONE = 1 << 60
     """Greater than any count: marks a level that was processed."""
 
-    def __init__(self, shape: Shape) -> None:
-        self._covers = shape.covers
-        self._size = 1 << max(shape.levels - 1, 1).bit_length()
-        steps = [0] * (shape.levels + 1)
-        for first, after in shape.covers:
+    def __init__(self, history: LevelHistory) -> None:
+        self._covers = history.covers
+        self._size = 1 << max(history.levels - 1, 1).bit_length()
+        steps = [0] * (history.levels + 1)
+        for first, after in history.covers:
             if first < after:
                 steps[first] += 1
                 steps[after] -= 1
@@ -145,17 +147,18 @@ class Levels:
         self._least = [self.NONE] * (2 * self._size)
         self._added = [0] * (2 * self._size)
         count = 0
-        for level in range(shape.levels):
+        for level in range(history.levels):
             count += steps[level]
             self._least[self._size + level] = count
         for node in range(self._size - 1, 0, -1):
             self._least[node] = min(self._least[2 * node], self._least[2 * node + 1])
         # The sum along a leaf's path to the root is the sum of the indices of the values that cover its level.
         self._numbers = [0] * (2 * self._size)
-        for value in range(len(shape.covers)):
-            self._add(self._numbers, value, value)
+        for value in range(len(history.covers)):
+            for node in self._nodes(*self._covers[value]):
+                self._numbers[node] += value
 
-    def least(self) -> tuple[int, int]:
+    def least_covered(self) -> tuple[int, int]:
         """Return the minimum count among unprocessed levels, and the first level with that count."""
         wanted = least = self._least[1]
         node = 1
@@ -164,7 +167,7 @@ class Levels:
             node = 2 * node if self._least[2 * node] == wanted else 2 * node + 1
         return least, node - self._size
 
-    def drop(self, level: int) -> None:
+    def mark_processed(self, level: int) -> None:
         """Mark the level as processed."""
         least, node = self._least, level + self._size
         least[node] = self.NONE
@@ -192,7 +195,7 @@ class Levels:
             node = 2 * node if self._least[2 * node] + added == 0 else 2 * node + 1
         return node - self._size
 
-    def owner(self, level: int) -> int:
+    def sole_value(self, level: int) -> int:
         """Return the index of the only value that covers ``level``."""
         node, found = level + self._size, 0
         while node:
@@ -230,10 +233,6 @@ class Levels:
                 least[right] = (one if one < other else other) + added[right]
             left >>= 1
             right >>= 1
-
-    def _add(self, numbers: list[int], value: int, number: int) -> None:
-        for node in self._nodes(*self._covers[value]):
-            numbers[node] += number
 
     def _nodes(self, first: int, after: int) -> Iterator[int]:
         """Yield the tree nodes that together span the levels [first, after)."""

@@ -34,26 +34,26 @@ def is_read(op: Operation) -> bool:
     return bool(op.input[0] == "read")
 
 
-def by_instants(placed: list[Placed], silent: Sequence[Operation]) -> list[Operation]:
-    """Sort operations by instant. ``silent`` holds uninformative reads, which are legal anywhere."""
-    placed.extend((op.call, -1, 0, op) for op in silent if op.outcome is Outcome.OK)
+def sort_by_instant(placed: list[Placed], uninformative: Sequence[Operation]) -> list[Operation]:
+    """Sort operations by instant. ``uninformative`` holds uninformative reads, which are legal anywhere."""
+    placed.extend((op.call, -1, 0, op) for op in uninformative if op.outcome is Outcome.OK)
     placed.sort(key=lambda each: (*each[:3], each[3].index))
     return [op for *_, op in placed]
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class Refutation:
     """Proof that no linearization exists: conflicting operations (none if too many to list) and the reason."""
 
     suspects: list[Operation]
-    words: str
+    reason: str
 
 
-Decide: TypeAlias = Callable[[Sequence[Operation]], "list[Operation] | Refused | None"]
+Decide: TypeAlias = Callable[[Sequence[Operation]], "list[Operation] | Refutation | None"]
 """A check that returns a linearization or a contradiction, or None if it does not apply or is undecided."""
 
 
-def decided(
+def run_check(
     method: str, operations: Sequence[Operation], decide: Decide, is_read: Callable[[Operation], bool] | None
 ) -> FastResult | None:
     """Run ``decide`` and build the verdict.
@@ -64,7 +64,7 @@ def decided(
     found = decide(operations)
     if found is None:
         return None
-    if not isinstance(found, Refused):
+    if not isinstance(found, Refutation):
         return FastResult(Verdict.VALID, method, found)
     returns = sorted((op for op in operations if op.outcome is Outcome.OK), key=lambda op: (end(op), op.call))
     good, bad = 0, len(returns)  # the first ``good`` returns are linearizable, the first ``bad`` are not
@@ -76,26 +76,26 @@ def decided(
         guesses = [guess for guess in guesses if good < guess < bad]
         middle = guesses.pop() if guesses else (good + bad) // 2
         instant = end(returns[middle - 1])
-        prefix = until(operations, instant, returns[middle : bisect_right(returns, instant, key=end)])
-        less = decide(prefix)
-        if isinstance(less, Refused):
-            bad, found, past = middle, less, prefix
+        prefix = history_prefix(operations, instant, returns[middle : bisect_right(returns, instant, key=end)])
+        outcome = decide(prefix)
+        if isinstance(outcome, Refutation):
+            bad, found, past = middle, outcome, prefix
         else:
             good = middle
-            is_earliest = is_earliest and less is not None
+            is_earliest = is_earliest and outcome is not None
     offending = returns[bad - 1] if is_earliest else None
     if not found.suspects:
         return FastResult(Verdict.INVALID, method, offending=offending)
-    core, words, is_minimal = found.suspects, found.words, False
+    core, reason, is_minimal = found.suspects, found.reason, False
     if is_read is not None:
-        core, words, is_minimal = needed(past, found, is_read, decide)
+        core, reason, is_minimal = minimize_refutation(past, found, is_read, decide)
     recorded = {op.index: op for op in operations}
-    named = tuple(recorded[op.index] for op in sorted(core, key=by_call))
-    contradiction = Contradiction(named, words, offending=offending, is_minimal=is_minimal)
+    select_core = tuple(recorded[op.index] for op in sorted(core, key=by_call))
+    contradiction = Contradiction(select_core, reason, offending=offending, is_minimal=is_minimal)
     return FastResult(Verdict.INVALID, method, contradiction=contradiction)
 
 
-def until(operations: Sequence[Operation], instant: float, later: Sequence[Operation] = ()) -> list[Operation]:
+def history_prefix(operations: Sequence[Operation], instant: float, later: Sequence[Operation] = ()) -> list[Operation]:
     """Return the history as of ``instant``: later calls are dropped, and later returns become unknown outcomes.
     Operations in ``later`` count as returning later even if they return at ``instant``."""
     tied = {op.index for op in later}
@@ -106,30 +106,30 @@ def until(operations: Sequence[Operation], instant: float, later: Sequence[Opera
     ]
 
 
-def needed(
-    operations: Sequence[Operation], refused: Refused, is_read: Callable[[Operation], bool], decide: Decide
+def minimize_refutation(
+    operations: Sequence[Operation], refutation: Refutation, is_read: Callable[[Operation], bool], decide: Decide
 ) -> tuple[list[Operation], str, bool]:
     """Minimize a contradiction; return its operations, its explanation, and whether it is proven minimal.
 
     All other operations are weakened: reads are dropped and updates get an unknown outcome. Each suspect is then
     weakened in turn, and stays weakened if the contradiction remains.
     """
-    certain = [op for op in refused.suspects if op.outcome is Outcome.OK]
+    certain = [op for op in refutation.suspects if op.outcome is Outcome.OK]
     trial = {op.index: replace(op, outcome=Outcome.UNKNOWN) for op in operations if not is_read(op)}
     trial.update((op.index, op) for op in certain)
     found = decide(sorted(trial.values(), key=by_call))
-    if not isinstance(found, Refused) or not found.suspects:
-        return certain, refused.words, False
+    if not isinstance(found, Refutation) or not found.suspects:
+        return certain, refutation.reason, False
     core: list[Operation] = []
-    words = found.words
+    reason = found.reason
     for op in sorted({op.index: op for op in certain}.values(), key=lambda op: not is_read(op)):  # reads first
         del trial[op.index]
         if not is_read(op):
             trial[op.index] = replace(op, outcome=Outcome.UNKNOWN)
         found = decide(sorted(trial.values(), key=by_call))
-        if isinstance(found, Refused) and found.suspects:
-            words = found.words
+        if isinstance(found, Refutation) and found.suspects:
+            reason = found.reason
         else:
             trial[op.index] = op
             core.append(op)
-    return core, words, True
+    return core, reason, True

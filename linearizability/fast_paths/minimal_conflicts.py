@@ -15,101 +15,172 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from linearizability.fast_check import Contradiction
-from linearizability.fast_paths.intervals import end
-from linearizability.fast_paths.removal_deadlines import TooLate
-from linearizability.fast_paths.value_lifetimes import Lifetime, ValueHistory, Verbs, value_of
+from linearizability.fast_paths.intervals import Refutation, end
+from linearizability.fast_paths.removal_deadlines import MissedDeadline
+from linearizability.fast_paths.value_lifetimes import Lifetime, ValueHistory, Vocabulary, value_of
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
 from linearizability.search.minimal_core import irreducible_core
 from linearizability.values import literal, shorten
 
-SHORT = 30
+MAX_SHORT_HISTORY = 30
 """Maximum length of a history left to the general explanation, which may list all its operations."""
 
 MAX_PUTS_CITED = 3
 """Maximum number of puts that an explanation cites."""
 
+IsInvalid = Callable[[list[Operation]], bool]
+"""A check that returns whether operations are certainly not linearizable."""
 
-class NoOrder(NamedTuple):
+
+class Conflict(NamedTuple):
     """Values that cannot be linearized, alone or with operations that found the collection empty."""
 
     lifetimes: Sequence[Lifetime]
     empty: Sequence[Operation]
-    words: str
+    reason: str
 
 
-def too_late(grouped: ValueHistory, late: TooLate, name: str, verbs: Verbs) -> NoOrder:
+def deadline_conflict(grouped: ValueHistory, late: MissedDeadline, names: Vocabulary) -> Conflict:
     """Describe a value that was still present when another was returned or the collection was found empty."""
-    lifetime, shown = grouped.lifetimes[late.number], late.demand.operation
-    words = f"nothing can have {verbs.was_taken} {literal(lifetime.value)} before operation {shown.index}"
-    if shown.input[0] == "empty":
-        return NoOrder([lifetime], [shown], f"{words} found the {name} empty")
-    other = next(other for other in grouped.lifetimes if shown in other.operations())
-    return NoOrder([lifetime, other], [], f"{words} returned {literal(other.value)}")
+    lifetime, blocked = grouped.lifetimes[late.number], late.demand.operation
+    reason = f"no operation can have {names.was_taken} {literal(lifetime.value)} before operation {blocked.index}"
+    if blocked.input[0] == "empty":
+        return Conflict([lifetime], [blocked], f"{reason} found the {names.collection} empty")
+    other = next(other for other in grouped.lifetimes if blocked in other.operations())
+    return Conflict([lifetime, other], [], f"{reason} returned {literal(other.value)}")
 
 
-def with_puts_cited(found: Contradiction, history: Sequence[Operation], verbs: Verbs) -> Contradiction:
+def explain(
+    model: Model[Any], history: Sequence[Operation], conflict: Conflict, names: Vocabulary, is_invalid: IsInvalid
+) -> Contradiction | None:
+    """Return the minimized contradiction of a conflict, or None to leave it to the general explanation.
+
+    It names no offending operation: an earlier return may be in another contradiction, which is costly to rule out.
+    """
+    subset, empty, reason = conflict
+    found = None
+    if empty:
+        found = explain_false_empty(history, subset, empty[0], names, is_invalid)
+    elif all(lifetime.certain_take for lifetime in subset):
+        suspects = [op for lifetime in subset for op in lifetime.operations()]
+        found = minimize(model, history, Refutation(suspects, reason), names)
+    found = found or Contradiction(select_core(history, subset, empty, names, is_invalid), reason)
+    return replace(found, offending=None) if found.operations else None
+
+
+def cite_puts(found: Contradiction, history: Sequence[Operation], names: Vocabulary) -> Contradiction:
     """Extend an explanation with the puts of its values that it omits, since their timing causes the conflict."""
-    values = {value_of(op, verbs) for op in found.operations if op.input[0] != "empty"}
-    drawn = {op.index for op in found.operations}
-    puts = [op for op in history if op.input[0] == verbs.puts and op.input[1] in values and op.index not in drawn]
+    values = {value_of(op, names) for op in found.operations if op.input[0] != "empty"}
+    listed = {op.index for op in found.operations}
+    puts = [op for op in history if op.input[0] == names.puts and op.input[1] in values and op.index not in listed]
     arrivals = [
-        f"; {shorten(literal(op.input[1]))} was {verbs.was_put} by operation {op.index}" for op in puts[:MAX_PUTS_CITED]
+        f"; {shorten(literal(op.input[1]))} was {names.was_put} by operation {op.index}" for op in puts[:MAX_PUTS_CITED]
     ]
     return replace(found, words=found.words + "".join(arrivals))
 
 
 def is_short(history: Sequence[Operation]) -> bool:
     """Return whether the history should be left to the general explanation."""
-    return len(history) <= SHORT
+    return len(history) <= MAX_SHORT_HISTORY
 
 
-def reduced(
-    model: Model[Any], history: Sequence[Operation], suspects: Iterable[Operation], verbs: Verbs
-) -> tuple[tuple[Operation, ...], bool]:
-    """Return a conflicting core of the operations on the suspects' values, and whether it is minimal. Uses the general
-    search, which can handle operations of unknown value."""
-    values = {value_of(op, verbs) for op in suspects}
-    related = [op for op in history if op.input[0] != "empty" and value_of(op, verbs) in values]
+def minimize(model: Model[Any], history: Sequence[Operation], found: Refutation, names: Vocabulary) -> Contradiction:
+    """Minimize the contradiction among the operations on the suspects' values. Uses the general search, which
+    can handle operations of unknown value."""
+    values = {value_of(op, names) for op in found.suspects}
+    related = [op for op in history if op.input[0] != "empty" and value_of(op, names) in values]
     last = max((op for op in related if op.outcome is Outcome.OK), key=end)
     # A take without a response may account for a value; the take that really returned it must then be reported too.
-    lost = [op for op in history if op.input[0] == verbs.takes and op.output is UNKNOWN and op.call <= end(last)]
+    lost = [op for op in history if op.input[0] == names.takes and op.output is UNKNOWN and op.call <= end(last)]
     if UNKNOWN not in values:
         related = sorted([*related, *[op for op in lost if op.ret is None][: len(values)]], key=by_call)
     core = irreducible_core(model, related, last, Limits(time.monotonic))
-    return core.operations, core.is_minimal
+    return Contradiction(core.operations, found.reason, is_minimal=core.is_minimal)
 
 
-def named(
+def select_core(
     history: Sequence[Operation],
-    few: Iterable[Lifetime],
+    subset: Iterable[Lifetime],
     empty: Sequence[Operation],
-    verbs: Verbs,
-    is_invalid: Callable[[list[Operation]], bool],
+    names: Vocabulary,
+    is_invalid: IsInvalid,
 ) -> tuple[Operation, ...]:
-    """Return the operations to report for a contradiction among ``few`` and ``empty``, or none if the history is short.
-    ``is_invalid`` returns whether operations are certainly not linearizable."""
+    """Return the operations to report for a contradiction among ``subset`` and ``empty``, or none if the history is
+    short."""
     if is_short(history):
         return ()
     trial = {op.index: op for op in empty}
-    for lifetime in few:
-        looks = lifetime.looks
-        if len(looks) > 1:  # the earliest and the latest peek usually suffice
-            looks = (min(looks, key=end), max(looks, key=by_call))
-        trial.update((op.index, op) for op in (lifetime.put, *looks))
-        if lifetime.take is not None and lifetime.take.outcome is Outcome.OK:
-            trial[lifetime.take.index] = lifetime.take
+    for lifetime in subset:
+        peeks = lifetime.peeks
+        if len(peeks) > 1:  # the earliest and the latest peek usually suffice
+            peeks = (min(peeks, key=end), max(peeks, key=by_call))
+        trial.update((op.index, op) for op in (lifetime.put, *peeks))
+        if lifetime.certain_take is not None:
+            trial[lifetime.certain_take.index] = lifetime.certain_take
     if not is_invalid(sorted(trial.values(), key=by_call)):
-        trial.update((op.index, op) for lifetime in few for op in lifetime.looks)
+        trial.update((op.index, op) for lifetime in subset for op in lifetime.peeks)
     core = [op for op in trial.values() if op.outcome is Outcome.OK]
-    order = {verbs.takes: 1, verbs.puts: 2}
+    order = {names.takes: 1, names.puts: 2}
     for op in sorted(core, key=lambda op: (order.get(op.input[0], 0), op.index)):
         del trial[op.index]
         if op.input[0] in order:
-            trial[op.index] = replace(op, outcome=Outcome.UNKNOWN, ret=None if op.input[0] == verbs.takes else op.ret)
+            trial[op.index] = replace(op, outcome=Outcome.UNKNOWN, ret=None if op.input[0] == names.takes else op.ret)
         if is_invalid(sorted(trial.values(), key=by_call)):
             core.remove(op)
         else:
             trial[op.index] = op
     return tuple(sorted(core, key=by_call))
+
+
+class _Presence(NamedTuple):
+    """A value that the operations in ``by`` prove present from ``present_from`` to ``present_until``. ``stays``: not
+    reported as taken."""
+
+    lifetime: Lifetime
+    present_from: float
+    present_until: float
+    by: frozenset[Operation]
+    stays: bool
+
+
+def _presence(lifetime: Lifetime) -> _Presence:
+    if lifetime.certain_take is None:
+        return _Presence(lifetime, lifetime.present_from, lifetime.present_until, frozenset(), True)
+    responses = [*lifetime.peeks, lifetime.certain_take]
+    first, last = min(responses, key=end), max(responses, key=by_call)
+    # A response with the value already proves the put, so the core can omit it.
+    by = frozenset((first, last) if end(first) < end(lifetime.put) else (last,))
+    return _Presence(lifetime, min(end(lifetime.put), end(first)), last.call, by, False)
+
+
+def explain_false_empty(
+    history: Sequence[Operation],
+    lifetimes: Iterable[Lifetime],
+    op: Operation,
+    names: Vocabulary,
+    is_invalid: IsInvalid,
+) -> Contradiction | None:
+    """Build the contradiction between ``op``, which found the collection empty, and the fewest values present
+    throughout it, or return None."""
+    inside = [_presence(lifetime) for lifetime in lifetimes]
+    chain: list[_Presence] = []
+    instant: float = op.call
+    while instant <= end(op):
+        covering = [presence for presence in inside if presence.present_from < instant < presence.present_until]
+        if not covering:
+            return None
+        # Prefer a value that was taken: proving that one stayed depends on all other takes.
+        chain.append(max(covering, key=lambda presence: (min(presence.present_until, end(op) + 1), not presence.stays)))
+        instant = chain[-1].present_until
+    values = ", then ".join(
+        f"{literal(presence.lifetime.value)} of operation {presence.lifetime.put.index}" for presence in chain
+    )
+    reason = f"operation {op.index} found the {names.collection} empty, but throughout that call it held {values}"
+    if any(presence.stays for presence in chain):
+        reason += ", which no operation can have removed by then"
+        core = select_core(history, [presence.lifetime for presence in chain], [op], names, is_invalid)
+        return Contradiction(core, reason, offending=op)
+    core = tuple(sorted({op}.union(*(presence.by for presence in chain)), key=by_call))
+    return Contradiction(core, reason, offending=op, is_minimal=all(len(presence.by) == 1 for presence in chain))

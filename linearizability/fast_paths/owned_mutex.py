@@ -18,23 +18,24 @@ from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
-from linearizability.fast_paths.intervals import NEVER, Placed, by_instants, end
+from linearizability.fast_check import Contradiction, FastResult
+from linearizability.fast_paths.intervals import NEVER, Placed, end, sort_by_instant
 from linearizability.fast_paths.minimal_conflicts import is_short
 from linearizability.history import UNKNOWN, Operation, Outcome, Process, by_call
+from linearizability.limits import ticking
 from linearizability.verdict import Verdict
 
 METHOD = "owned-mutex"
 
 
-class Turns(NamedTuple):
+class MutexHistory(NamedTuple):
     """A mutex history by kind of operation. ``held``: acquires with their releases, if any. ``refused``: acquires that
-    found the mutex held. ``silent``: operations legal at any time. ``lost``: acquires of unknown outcome."""
+    found the mutex held. ``uninformative``: operations legal at any time. ``unknown``: acquires of unknown outcome."""
 
     held: list[tuple[Operation, Operation | None]]
     refused: list[Operation]
-    silent: list[Operation]
-    lost: list[Operation]
+    uninformative: list[Operation]
+    unknown: list[Operation]
 
 
 class Hold(NamedTuple):
@@ -48,42 +49,41 @@ class Hold(NamedTuple):
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict, or None if the assumptions do not hold, as when a process releases without acquiring."""
-    turns = _turns(operations, tick)
-    if turns is None:
+    history = _classify(operations, tick)
+    if history is None:
         return None
     holds: list[Hold] = []
-    for acquire, release in sorted(turns.held, key=lambda pair: (end(pair[0]), pair[0].index)):
+    for acquire, release in sorted(history.held, key=lambda pair: (end(pair[0]), pair[0].index)):
         before = holds[-1] if holds else None
         if before is not None and (before.release is None or before.release.call > end(acquire)):
             core = tuple(sorted((before.acquire, acquire), key=by_call))
-            words = (
-                f"operations {core[0].index} and {core[1].index} both got the mutex, and neither process had begun to "
-                "release it when the other one had it"
+            reason = (
+                f"operations {core[0].index} and {core[1].index} both acquired the mutex with no release in between"
             )
-            offending = None if turns.refused else acquire  # a refusal may be an earlier violation
-            return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(core, words, offending=offending))
-        _take_over(holds, acquire, release)
-    if turns.refused and turns.lost and not (holds and holds[-1].release is None):
-        _take_over(holds, turns.lost[0], None)
+            offending = None if history.refused else acquire  # a refusal may be an earlier violation
+            return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(core, reason, offending=offending))
+        _append_hold(holds, acquire, release)
+    if history.refused and history.unknown and not (holds and holds[-1].release is None):
+        _append_hold(holds, history.unknown[0], None)
     placed: list[Placed] = []
     begins = [hold.begins for hold in holds]
-    for op in sorted(turns.refused, key=end):
+    for op in sorted(history.refused, key=end):
         turn = bisect_right(begins, op.call) - 1
         if turn < 0 or holds[turn].ends < op.call:
             turn += 1
             if turn == len(holds) or begins[turn] > end(op):
                 if is_short(operations):
                     return FastResult(Verdict.INVALID, METHOD, offending=op)
-                return _free(op, holds[turn - 1] if turn else None)
+                return _refused_while_free(op, holds[turn - 1] if turn else None)
         placed.append((max(op.call, begins[turn]), turn, 1, op))
     for turn, hold in enumerate(holds):
         placed.append((hold.begins, turn, 0, hold.acquire))
         if hold.release is not None and (hold.release.outcome is Outcome.OK or turn + 1 < len(holds)):
             placed.append((hold.ends, turn, 2, hold.release))
-    return FastResult(Verdict.VALID, METHOD, by_instants(placed, turns.silent))
+    return FastResult(Verdict.VALID, METHOD, sort_by_instant(placed, history.uninformative))
 
 
-def _take_over(holds: list[Hold], acquire: Operation, release: Operation | None) -> None:
+def _append_hold(holds: list[Hold], acquire: Operation, release: Operation | None) -> None:
     """Append a hold, and end the previous one when this one begins or its release returns, whichever is first."""
     begins: float = acquire.call
     if holds:
@@ -94,29 +94,27 @@ def _take_over(holds: list[Hold], acquire: Operation, release: Operation | None)
     holds.append(Hold(begins, NEVER if release is None else end(release), acquire, release))
 
 
-def _free(op: Operation, before: Hold | None) -> FastResult:
+def _refused_while_free(op: Operation, before: Hold | None) -> FastResult:
     """Build the verdict for an acquire that was refused while the mutex was free."""
     core = [op]
-    why = "nobody had acquired it by then"
+    why = "no process had acquired it yet"
     if before is not None and before.release is not None:
         core = sorted((before.acquire, before.release, op), key=by_call)
-        why = f"nobody had it any more after operation {before.release.index} had released it"
-    words = f"operation {op.index} (acquire, refused) found the mutex held, and {why}"
-    return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(tuple(core), words, offending=op))
+        why = f"it was free after operation {before.release.index} released it"
+    reason = f"operation {op.index} (acquire, refused) found the mutex held, but {why}"
+    return FastResult(Verdict.INVALID, METHOD, contradiction=Contradiction(tuple(core), reason, offending=op))
 
 
-def _turns(operations: Sequence[Operation], tick: Callable[[], None]) -> Turns | None:
+def _classify(operations: Sequence[Operation], tick: Callable[[], None]) -> MutexHistory | None:
     """Classify the operations; return None if the assumptions do not hold."""
-    turns = Turns([], [], [], [])
+    history = MutexHistory([], [], [], [])
     holding: dict[Process, Operation] = {}
     ended: dict[Process, float] = {}
-    for done, op in enumerate(operations):
-        if done % OPERATIONS_PER_TICK == 0:
-            tick()
+    for op in ticking(operations, tick):
         f, is_certain = op.input[0], op.outcome is Outcome.OK
         if f in ("refused", "not released"):
             if is_certain:
-                (turns.refused if f == "refused" else turns.silent).append(op)
+                (history.refused if f == "refused" else history.uninformative).append(op)
             continue
         if (not is_certain and op.ret is not None) or ended.get(op.process, -NEVER) >= op.call:
             return None  # the order of two calls that share an instant is unknown
@@ -127,10 +125,10 @@ def _turns(operations: Sequence[Operation], tick: Callable[[], None]) -> Turns |
             if is_certain:
                 holding[op.process] = op
             else:
-                turns.lost.append(op)
+                history.unknown.append(op)
         elif f == "release" and op.process in holding:
-            turns.held.append((holding.pop(op.process), op))
+            history.held.append((holding.pop(op.process), op))
         else:
             return None
-    turns.held.extend((acquire, None) for acquire in holding.values())
-    return turns
+    history.held.extend((acquire, None) for acquire in holding.values())
+    return history

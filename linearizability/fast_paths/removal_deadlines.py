@@ -30,7 +30,7 @@ class Demand(NamedTuple):
     operation: Operation
 
 
-class Remaining(NamedTuple):
+class UntakenValue(NamedTuple):
     """A value that no response reports as taken."""
 
     rank: float
@@ -38,16 +38,16 @@ class Remaining(NamedTuple):
     number: int  # index of its ``Lifetime``
 
 
-class TooLate(NamedTuple):
+class MissedDeadline(NamedTuple):
     """A value that no take can have removed in time for ``demand``."""
 
     number: int
     demand: Demand
 
 
-def completions(
+def assignments(
     grouped: ValueHistory, rank_below: Sequence[float], rank_above: Sequence[float]
-) -> Iterator[tuple[Sequence[Lifetime] | TooLate, bool]]:
+) -> Iterator[tuple[Sequence[Lifetime] | MissedDeadline, bool]]:
     """Yield alternative assignments of takes to the remaining values, each with whether its failure is conclusive.
 
     A value must be taken before another if its ``rank_above`` exceeds the other's ``rank_below``. Both are indexed by
@@ -57,33 +57,35 @@ def completions(
     if not unanswered and all(p.take is None or p.take.outcome is OK for p in lifetimes):
         yield lifetimes, True
         return
-    yield completed(lifetimes, unanswered, due(grouped, rank_below, rank_above)), False
+    yield assign_takes(lifetimes, unanswered, find_deadlines(grouped, rank_below, rank_above)), False
     yield earliest_removals(lifetimes, unanswered), True
 
 
-def due(grouped: ValueHistory, rank_below: Sequence[float], rank_above: Sequence[float]) -> dict[int, Demand]:
-    """Return the deadlines of the values not reported as taken. See ``completions`` for the ranks."""
+def find_deadlines(
+    grouped: ValueHistory, rank_below: Sequence[float], rank_above: Sequence[float]
+) -> dict[int, Demand]:
+    """Return the deadlines of the values not reported as taken. See ``assignments`` for the ranks."""
     remaining = [
-        Remaining(rank_above[number], lifetime.known, number)
+        UntakenValue(rank_above[number], lifetime.present_from, number)
         for number, lifetime in enumerate(grouped.lifetimes)
-        if lifetime.take is None or lifetime.take.outcome is not OK
+        if lifetime.certain_take is None
     ]
-    return deadlines(_demands(grouped, rank_below), remaining)
+    return _earliest_demands(_demands(grouped, rank_below), remaining)
 
 
 def _demands(grouped: ValueHistory, ranks: Sequence[float]) -> list[Demand]:
     found = [Demand(-NEVER, op.call, end(op), op) for op in grouped.empty]
     for rank, lifetime in zip(ranks, grouped.lifetimes, strict=True):
-        take, called = lifetime.take, lifetime.put.call
+        take, called = lifetime.certain_take, lifetime.put.call
         by = NEVER
-        if take is not None and take.outcome is OK:
+        if take is not None:
             by = end(take)
-            found.append(Demand(rank, lifetime.until, by, take))
-        found += [Demand(rank, max(op.call, called), min(end(op), by), op) for op in lifetime.looks]
+            found.append(Demand(rank, lifetime.present_until, by, take))
+        found += [Demand(rank, max(op.call, called), min(end(op), by), op) for op in lifetime.peeks]
     return found
 
 
-def deadlines(demands: Sequence[Demand], remaining: Sequence[Remaining]) -> dict[int, Demand]:
+def _earliest_demands(demands: Sequence[Demand], remaining: Sequence[UntakenValue]) -> dict[int, Demand]:
     """Map the index of each remaining value that has a deadline to the demand that sets it."""
     if not remaining:
         return {}
@@ -114,9 +116,9 @@ def deadlines(demands: Sequence[Demand], remaining: Sequence[Remaining]) -> dict
     return found
 
 
-def completed(
+def assign_takes(
     lifetimes: Sequence[Lifetime], unanswered: Sequence[Operation], deadlines: dict[int, Demand]
-) -> list[Lifetime] | TooLate:
+) -> list[Lifetime] | MissedDeadline:
     """Assign a take to each value with a deadline, then any spare takes to the other values."""
     found = list(lifetimes)
     needy: list[int] = []
@@ -129,10 +131,10 @@ def completed(
         elif take is None:
             others.append(number)
     needy.sort(key=lambda number: deadlines[number].by)
-    others.sort(key=lambda number: lifetimes[number].known)
+    others.sort(key=lambda number: lifetimes[number].present_from)
     for number, take in zip_longest(needy, unanswered[: len(needy)]):
         if take is None or take.call > deadlines[number].by:
-            return TooLate(number, deadlines[number])
+            return MissedDeadline(number, deadlines[number])
         found[number] = lifetimes[number].taken_by(take)
     for number, take in zip(others, unanswered[len(needy) :], strict=False):
         found[number] = lifetimes[number].taken_by(take)
@@ -144,8 +146,6 @@ def earliest_removals(lifetimes: Sequence[Lifetime], unanswered: Sequence[Operat
     found = list(lifetimes)
     for number, lifetime in enumerate(lifetimes):
         take = lifetime.take
-        if take is not None and take.outcome is OK:
-            continue
-        if unanswered and (take is None or unanswered[0].call < take.call):
+        if unanswered and lifetime.certain_take is None and (take is None or unanswered[0].call < take.call):
             found[number] = lifetime.taken_by(unanswered[0])
     return found

@@ -13,7 +13,7 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Protocol
 
 from linearizability.fast_paths.intervals import NEVER
-from linearizability.fast_paths.value_lifetimes import ValueHistory, Verbs
+from linearizability.fast_paths.value_lifetimes import ValueHistory, Vocabulary
 from linearizability.history import OK, Operation
 
 
@@ -23,7 +23,7 @@ class Collection(Protocol):
     def put(self, value: Hashable) -> None:
         """Insert a value."""
 
-    def first(self, wanted: Hashable) -> Hashable:
+    def blocker(self, wanted: Hashable) -> Hashable:
         """Return a value that must be taken before ``wanted`` (any value if ``wanted`` is None), or None if none
         blocks."""
 
@@ -41,7 +41,7 @@ class Fifo:
         self._inside: deque[Hashable] = deque()
         self.put = self._inside.append
 
-    def first(self, wanted: Hashable) -> Hashable:
+    def blocker(self, wanted: Hashable) -> Hashable:
         return self._inside[0] if self._inside and self._inside[0] != wanted else None
 
     def holds(self, value: Hashable) -> bool:
@@ -51,24 +51,15 @@ class Fifo:
         self._inside.popleft()
 
 
-class Lifo:
+class Lifo(Fifo):
     """Last in, first out."""
 
     def __init__(self) -> None:
-        self._inside: list[Hashable] = []
-        self.put = self._inside.append
-
-    def first(self, wanted: Hashable) -> Hashable:
-        return self._inside[-1] if self._inside and self._inside[-1] != wanted else None
-
-    def holds(self, value: Hashable) -> bool:
-        return bool(self._inside)
-
-    def take(self, value: Hashable) -> None:
-        self._inside.pop()
+        super().__init__()
+        self.put = self._inside.appendleft
 
 
-class ByRank:
+class PriorityQueue:
     """Priority queue: lowest rank first, ties in any order. With equal ranks it is a bag."""
 
     def __init__(self, rank: Callable[[Hashable], Any]) -> None:
@@ -82,7 +73,7 @@ class ByRank:
         self._puts += 1  # values of the same rank need not be comparable
         heapq.heappush(self._heap, (rank, self._puts, value))
 
-    def first(self, wanted: Hashable) -> Hashable:
+    def blocker(self, wanted: Hashable) -> Hashable:
         while self._heap and self._heap[0][2] not in self._inside:
             heapq.heappop(self._heap)
         if not self._heap or (wanted is not None and not self._heap[0][0] < self._rank(wanted)):
@@ -97,7 +88,7 @@ class ByRank:
 
 
 def replay_order(
-    order: Sequence[Operation], collection: Collection, verbs: Verbs, grouped: ValueHistory
+    order: Sequence[Operation], collection: Collection, names: Vocabulary, grouped: ValueHistory
 ) -> list[Operation] | None:
     """Replay ``order`` and return it with the takes of unknown outcome that it needs, or None if it is invalid.
 
@@ -107,30 +98,30 @@ def replay_order(
     for op in reversed(order):
         latest.append(latest[-1] if op.ret is None or latest[-1] < op.ret else op.ret)
     latest.reverse()
-    own = {p.value: p.take for p in grouped.lifetimes if p.take is not None and p.take.outcome is not OK}
+    uncertain_takes = {p.value: p.take for p in grouped.lifetimes if p.take is not None and p.take.outcome is not OK}
     spare = deque(grouped.unanswered)
     found: list[Operation] = []
     for place, op in enumerate(order):
         if op.call > latest[place + 1]:
             return None
         f, value = op.input
-        if f == verbs.puts:
+        if f == names.puts:
             collection.put(value)
             found.append(op)
             continue
         wanted = None if f == "empty" else op.output
-        while (first := collection.first(wanted)) is not None:
-            take = own.get(first)
+        while (blocker := collection.blocker(wanted)) is not None:
+            take = uncertain_takes.get(blocker)
             if take is None or take.call > latest[place]:
                 if not spare or spare[0].call > latest[place]:
                     return None
                 take = spare.popleft()
-            collection.take(first)
+            collection.take(blocker)
             found.append(take)
         if wanted is not None:
             if not collection.holds(wanted):
                 return None
-            if f == verbs.takes:
+            if f == names.takes:
                 collection.take(wanted)
         found.append(op)
     return found

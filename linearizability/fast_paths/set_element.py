@@ -19,13 +19,14 @@ from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
 from linearizability.fast_paths.intervals import (
     NEVER,
     Placed,
-    Refused,
-    by_instants,
-    decided,
+    Refutation,
     end,
     is_informative,
+    run_check,
+    sort_by_instant,
 )
 from linearizability.history import OK, Operation
+from linearizability.limits import ticking
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 
@@ -34,16 +35,18 @@ METHOD = "set-element"
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict, or None if the element is added or removed twice, or several elements are involved."""
-    order = _plain_order(operations) if 0 < len(operations) <= OPERATIONS_PER_TICK else None
-    if order is not None and _explains(order):
+    order = _common_order(operations) if 0 < len(operations) <= OPERATIONS_PER_TICK else None
+    if order is not None and _is_linearization(order):
         return FastResult(Verdict.VALID, METHOD, order, True)
-    return decided(METHOD, operations, lambda some: decide(some, tick), lambda op: op.input[0] not in ("add", "remove"))
+    return run_check(
+        METHOD, operations, lambda some: decide(some, tick), lambda op: op.input[0] not in ("add", "remove")
+    )
 
 
-def _plain_order(operations: Sequence[Operation]) -> list[Operation] | None:
+def _common_order(operations: Sequence[Operation]) -> list[Operation] | None:
     """Guess the common order (absent, add, present, remove, absent); return None if the history has another form."""
-    there: list[Operation] = []
-    missing: list[Operation] = []
+    hits: list[Operation] = []
+    misses: list[Operation] = []
     add = remove = None
     known, element = NEVER, operations[0].input[1]
     for op in operations:
@@ -57,25 +60,25 @@ def _plain_order(operations: Sequence[Operation]) -> list[Operation] | None:
         elif f != "contains":
             return None
         elif op.output is True:
-            there.append(op)
+            hits.append(op)
         else:
-            missing.append(op)
+            misses.append(op)
             continue
         if ret < known:
             known = ret
     if add is None:
         return None
-    order = [add, *there] if remove is None else [add, *there, remove]
+    order = [add, *hits] if remove is None else [add, *hits, remove]
     early = 0
-    for op in missing:
+    for op in misses:
         early += op.call <= known
-    missing[early:early] = order
-    return missing
+    misses[early:early] = order
+    return misses
 
 
-def _explains(order: Sequence[Operation]) -> bool:
+def _is_linearization(order: Sequence[Operation]) -> bool:
     """Return whether an order of completed operations respects real time and explains every response."""
-    is_there, called = False, -NEVER
+    is_present, called = False, -NEVER
     for op in order:
         if op.call > called:
             called = op.call
@@ -83,22 +86,20 @@ def _explains(order: Sequence[Operation]) -> bool:
             return False
         f = op.input[0]
         if f != "contains":
-            is_there = f == "add"
-        elif op.output is not is_there:
+            is_present = f == "add"
+        elif op.output is not is_present:
             return False
     return True
 
 
-def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
+def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:
     """Return a linearization or a contradiction, or None if the assumptions do not hold."""
     add: Operation | None = None
     remove: Operation | None = None
-    there: list[Operation] = []
-    missing: list[Operation] = []
-    silent: list[Operation] = []
-    for done, op in enumerate(operations):
-        if done % OPERATIONS_PER_TICK == 0:
-            tick()
+    hits: list[Operation] = []
+    misses: list[Operation] = []
+    uninformative: list[Operation] = []
+    for op in ticking(operations, tick):
         f, value = op.input
         if value != operations[0].input[1]:
             return None
@@ -109,65 +110,64 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
         elif f == "remove":
             remove = op
         elif is_informative(op):
-            (there if op.output else missing).append(op)
+            (hits if op.output else misses).append(op)
         else:
-            silent.append(op)
-    if there:
-        element = there[0].input[1]
+            uninformative.append(op)
+    if hits:
+        element = hits[0].input[1]
         if add is None:
-            return Refused(there[:1], f"{literal(element)} was found in the set, and nobody added it")
-        early = min(there, key=end)
+            return Refutation(hits[:1], f"{literal(element)} was found in the set but never added")
+        early = min(hits, key=end)
         if end(early) < add.call:
-            return Refused([early, add], f"{literal(element)} was found in the set before it was added")
+            return Refutation([early, add], f"{literal(element)} was found in the set before it was added")
     elif add is not None and add.outcome is not OK:
         add = None
-    ways = [remove] if remove is None or remove.outcome is OK else [None, remove]
-    refused: Refused | None = None
-    for way in ways:
-        found = _placed(add, way, there, missing)
-        if not isinstance(found, Refused):
-            return by_instants(found, silent)
-        refused = found
-    return refused
+    removals = [remove] if remove is None or remove.outcome is OK else [None, remove]
+    refutation: Refutation | None = None
+    for removal in removals:
+        found = _assign_instants(add, removal, hits, misses)
+        if not isinstance(found, Refutation):
+            return sort_by_instant(found, uninformative)
+        refutation = found
+    return refutation
 
 
-def _placed(
-    add: Operation | None, remove: Operation | None, there: Sequence[Operation], missing: Sequence[Operation]
-) -> list[Placed] | Refused:
+def _assign_instants(
+    add: Operation | None, remove: Operation | None, hits: Sequence[Operation], misses: Sequence[Operation]
+) -> list[Placed] | Refutation:
     """Assign an instant to each operation, or return a contradiction."""
     if add is None:
-        return [(op.call, 0, 0, op) for op in ([remove, *missing] if remove is not None else missing)]
-    shown = [add, *there]
-    comes, goes = min(shown, key=end), max(shown, key=lambda op: op.call)
-    known, until = end(comes), float(goes.call)
-    late = max(missing, key=lambda op: op.call, default=None)
+        return [(op.call, 0, 0, op) for op in ([remove, *misses] if remove is not None else misses)]
+    evidence = [add, *hits]
+    first, last = min(evidence, key=end), max(evidence, key=lambda op: op.call)
+    known, until = end(first), float(last.call)
+    late = max(misses, key=lambda op: op.call, default=None)
     if (remove is None or remove.call <= known) and (late is None or late.call <= known):
-        placed: list[Placed] = [(op.call, 0, 0, op) for op in missing]
-        placed += [(max(known, op.call), 1, op is not add, op) for op in shown]
+        placed: list[Placed] = [(op.call, 0, 0, op) for op in misses]
+        placed += [(max(known, op.call), 1, op is not add, op) for op in evidence]
         return [*placed, (remove.call, 0, 0, remove)] if remove is not None else placed
     element = add.input[1]
     if remove is None:
         assert late is not None
-        words = f"{literal(element)} was missing after it had been added, and nobody removed it"
-        return Refused([add, *there[:1], comes, late], words)
+        reason = f"{literal(element)} was missing after it was added, but was never removed"
+        return Refutation([add, *hits[:1], first, late], reason)
     # If the outcome of the add is unknown, a lookup that found the element proves that it happened.
-    suspects = [add, remove, *there[:1], comes, goes, *([late] if late is not None else [])]
+    suspects = [add, remove, *hits[:1], first, last, *([late] if late is not None else [])]
     if end(remove) < until:
         if late is None or late.call <= known:
-            return Refused(suspects, f"{literal(element)} was there after its removal, and was not added again")
-        words = (
-            f"{literal(element)} was missing after it had been added, and its removal was over too early to explain it"
-        )
-        return Refused(suspects, words)
+            return Refutation(suspects, f"{literal(element)} was present after its removal, but was not added again")
+        return Refutation(suspects, f"{literal(element)} was missing after it was added; its removal ended too early")
     known, until = min(known, end(remove)), max(until, remove.call)
     begins = min(known, until)
-    placed = [(max(begins, op.call), 1, op is not add, op) for op in shown]
+    placed = [(max(begins, op.call), 1, op is not add, op) for op in evidence]
     placed.append((until, 2, 0, remove))
-    for op in missing:
+    for op in misses:
         if op.call <= begins:
             placed.append((op.call, 0, 0, op))
         elif end(op) >= until or known >= until:
             placed.append((max(until, op.call), 3, 0, op))
         else:
-            return Refused([*suspects, op], f"{literal(element)} was missing although it was there all the time")
+            return Refutation(
+                [*suspects, op], f"{literal(element)} was reported missing while it was certainly in the set"
+            )
     return placed

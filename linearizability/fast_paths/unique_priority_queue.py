@@ -1,6 +1,6 @@
 """Fast path for a priority queue or bag with unique values, where every take that returned has a known value.
 
-``priority_queue_order`` linearizes most valid histories in one pass. The rest are decided as follows.
+``single_pass`` linearizes most valid histories in one pass. The rest are decided as follows.
 
 A value of lowest *rank* comes out next; in a bag all ranks are equal. A value *covers* the instants at which it is
 present in every linearization (``value_lifetimes``). A peek or take needs an instant in its interval that no value of
@@ -16,114 +16,87 @@ by decreasing rank. For takes without a response, see ``removal_deadlines``.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
-from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any
 
-from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
-from linearizability.fast_paths import priority_queue_order
-from linearizability.fast_paths.interval_trees import Need, Shape
-from linearizability.fast_paths.intervals import Refused
-from linearizability.fast_paths.minimal_conflicts import NoOrder, named, reduced, too_late
-from linearizability.fast_paths.removal_deadlines import TooLate, completions
-from linearizability.fast_paths.replay import ByRank, replay_order
-from linearizability.fast_paths.value_lifetimes import (
-    Lifetime,
-    ValueHistory,
-    Verbs,
-    empty_instants,
-    group_by_value,
-    not_empty,
-)
-from linearizability.history import OK, Operation
-from linearizability.limits import gc_paused
+from linearizability.fast_check import FastResult
+from linearizability.fast_paths import single_pass
+from linearizability.fast_paths.interval_trees import LevelHistory, Requirement
+from linearizability.fast_paths.intervals import Refutation
+from linearizability.fast_paths.minimal_conflicts import Conflict, deadline_conflict, explain, minimize
+from linearizability.fast_paths.removal_deadlines import MissedDeadline, assignments
+from linearizability.fast_paths.replay import PriorityQueue, replay_order
+from linearizability.fast_paths.value_lifetimes import QUEUE, Lifetime, ValueHistory, empty_instants, group_by_value
+from linearizability.history import Operation
+from linearizability.limits import gc_paused, ticking
 from linearizability.model import Model
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 
-VERBS = Verbs("enqueue", "dequeue", "enqueued", "dequeued")
-
-
-class Ranked(NamedTuple):
-    """A kind of collection. ``name`` is used in messages; ``rank`` maps a value to its sort key."""
-
-    method: str
-    name: str
-    rank: Callable[[Hashable], Any]
+Rank = Callable[[Hashable], Any]
+"""Maps a value to its sort key."""
 
 
 def check(
-    model: Model[Any], ranked: Ranked, operations: Sequence[Operation], tick: Callable[[], None]
+    model: Model[Any], rank_of: Rank, operations: Sequence[Operation], tick: Callable[[], None]
 ) -> FastResult | None:
     """Return the verdict, or None if a value is put twice, a certain take has an unknown value, or takes without a
     response leave the history undecided. ``model`` is used to minimize a contradiction."""
-    grouped = group_by_value(operations, VERBS, tick)
+    grouped = group_by_value(operations, QUEUE, tick)
     if grouped is None:
         return None
-
-    def refused(suspects: Sequence[Operation], words: str) -> FastResult:
-        core, is_minimal = reduced(model, operations, suspects, VERBS)
-        contradiction = Contradiction(core, words, is_minimal=is_minimal)
-        return FastResult(Verdict.INVALID, ranked.method, contradiction=contradiction)
+    method = f"unique-{model.name}"
 
     def is_invalid(some: list[Operation]) -> bool:
-        less = group_by_value(some, VERBS, tick)
-        return less is not None and (less.fault is not None or isinstance(decide(ranked, less, tick), NoOrder))
+        subset = group_by_value(some, QUEUE, tick)
+        return subset is not None and (
+            subset.violation is not None or isinstance(decide(rank_of, subset, tick), Conflict)
+        )
 
-    if grouped.fault is not None:
-        return refused(grouped.fault.suspects, grouped.fault.words)
-    found = decide(ranked, grouped, tick)
+    if grouped.violation is not None:
+        minimal = minimize(model, operations, grouped.violation, QUEUE)
+        return FastResult(Verdict.INVALID, method, contradiction=minimal)
+    found = decide(rank_of, grouped, tick)
     if found is None:
         return None
-    if not isinstance(found, NoOrder):
-        return FastResult(Verdict.VALID, ranked.method, found, is_replayed=True)
-    few, empty, words = found
-    contradiction: Contradiction | None = None
-    if empty:
-        contradiction = not_empty(
-            few, empty[0], ranked.name, lambda few, op: named(operations, few, [op], VERBS, is_invalid)
-        )
-    elif all(lifetime.take is not None and lifetime.take.outcome is OK for lifetime in few):
-        return refused([op for lifetime in few for op in lifetime.operations()], words)
-    contradiction = contradiction or Contradiction(named(operations, few, empty, VERBS, is_invalid), words)
-    if not contradiction.operations:
-        return FastResult(Verdict.INVALID, ranked.method)
-    return FastResult(Verdict.INVALID, ranked.method, contradiction=replace(contradiction, offending=None))
+    if not isinstance(found, Conflict):
+        return FastResult(Verdict.VALID, method, found, is_replayed=True)
+    return FastResult(Verdict.INVALID, method, contradiction=explain(model, operations, found, QUEUE, is_invalid))
 
 
 @gc_paused()
-def decide(ranked: Ranked, grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | NoOrder | None:
+def decide(rank_of: Rank, grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | Conflict | None:
     """Return a linearization or a contradiction, or None if undecided."""
-    ranks = [ranked.rank(lifetime.value) for lifetime in grouped.lifetimes]
+    ranks = [rank_of(lifetime.value) for lifetime in grouped.lifetimes]
     numbers = {rank: number for number, rank in enumerate(sorted(set(ranks)))}
     places = [numbers[rank] for rank in ranks]
-    at_once = priority_queue_order.in_order(grouped, places, tick)
-    order = None if at_once is None else replay_order(at_once, ByRank(ranked.rank), VERBS, grouped)
-    return _level_by_level(ranked, grouped, places, tick) if order is None else order
+    candidate = single_pass.priority_queue_order(grouped, places, tick)
+    order = None if candidate is None else replay_order(candidate, PriorityQueue(rank_of), QUEUE, grouped)
+    return _by_levels(rank_of, grouped, places, tick) if order is None else order
 
 
-def _level_by_level(
-    ranked: Ranked, grouped: ValueHistory, places: Sequence[int], tick: Callable[[], None]
-) -> list[Operation] | NoOrder | None:
+def _by_levels(
+    rank_of: Rank, grouped: ValueHistory, places: Sequence[int], tick: Callable[[], None]
+) -> list[Operation] | Conflict | None:
     late = [-float(place) for place in places]
-    for lifetimes, is_last in completions(grouped, late, late):
-        if isinstance(lifetimes, TooLate):
-            return too_late(grouped, lifetimes, ranked.name, VERBS)
-        bare = empty_instants(lifetimes, grouped.empty)
-        if isinstance(bare, Refused):
-            if is_last:
-                return NoOrder(lifetimes, bare.suspects, bare.words)
+    for lifetimes, is_conclusive in assignments(grouped, late, late):
+        if isinstance(lifetimes, MissedDeadline):
+            return deadline_conflict(grouped, lifetimes, QUEUE)
+        uncovered = empty_instants(lifetimes, grouped.empty)
+        if isinstance(uncovered, Refutation):
+            if is_conclusive:
+                return Conflict(lifetimes, uncovered.suspects, uncovered.reason)
             continue
-        found = in_order(Shape(lifetimes, grouped.empty), places, tick)
-        if not isinstance(found, Need):
-            order = replay_order(found, ByRank(ranked.rank), VERBS, grouped)
+        found = build_order(LevelHistory(lifetimes, grouped.empty), places, tick)
+        if not isinstance(found, Requirement):
+            order = replay_order(found, PriorityQueue(rank_of), QUEUE, grouped)
             if order is not None:
                 return order
-        elif is_last:
-            return _blocking_values(ranked.name, lifetimes, places, found)
+        elif is_conclusive:
+            return _blocking_values(lifetimes, places, found)
     return None
 
 
-class Uncovered:
+class UncoveredLevels:
     """Union-find over the levels that no value covers yet."""
 
     def __init__(self, levels: int) -> None:
@@ -156,68 +129,62 @@ def _find_root(links: list[int], start: int) -> int:
     return root
 
 
-def in_order(shape: Shape, ranks: Sequence[int], tick: Callable[[], None]) -> list[Operation] | Need:
-    """Return a legal order of all operations, or the need of one that cannot be placed."""
-    bare = Uncovered(shape.levels)
-    own: list[list[Need]] = [[] for _ in ranks]
-    for need in shape.needs:
-        if need.operation is not shape.lifetimes[need.value].put:
-            own[need.value].append(need)
+def build_order(history: LevelHistory, ranks: Sequence[int], tick: Callable[[], None]) -> list[Operation] | Requirement:
+    """Return a legal order of all operations, or the requirement of one that cannot be placed."""
+    uncovered = UncoveredLevels(history.levels)
+    own: list[list[Requirement]] = [[] for _ in ranks]
+    for required in history.requirements:
+        if required.operation is not history.lifetimes[required.value].put:
+            own[required.value].append(required)
     # By level: 0 for values that were there or leave at once, 1 for an empty collection, 2 for values that stay.
     placed: list[tuple[int, int, int, int, int, Operation]] = []
     by_rank = sorted(range(len(ranks)), key=ranks.__getitem__)
     covered = 0  # the number of values in this order that are marked
-    for done, value in enumerate(by_rank):
-        if done % OPERATIONS_PER_TICK == 0:
-            tick()
+    for value in ticking(by_rank, tick):
         while ranks[by_rank[covered]] < ranks[value]:
-            bare.cover(*shape.covers[by_rank[covered]])
+            uncovered.cover(*history.covers[by_rank[covered]])
             covered += 1
-        lifetime, comes = shape.lifetimes[value], shape.covers[value][0] - 1
+        lifetime, put_level = history.lifetimes[value], history.covers[value][0] - 1
         at: list[tuple[int, int, Operation]] = []
-        for need in own[value]:
-            level = bare.next(max(need.first, comes))
-            if level > need.last:
-                level = bare.previous(min(comes, need.last))
-                if level < need.first:
-                    return need
-            at.append((level, 2 if need.operation is lifetime.take else 1, need.operation))
-        at.append((min([comes, *(level for level, _, _ in at)]), 0, lifetime.put))
-        is_taken = lifetime.take is not None and lifetime.take.outcome is OK
+        for required in own[value]:
+            level = uncovered.next(max(required.first, put_level))
+            if level > required.last:
+                level = uncovered.previous(min(put_level, required.last))
+                if level < required.first:
+                    return required
+            at.append((level, 2 if required.operation is lifetime.take else 1, required.operation))
+        at.append((min([put_level, *(level for level, _, _ in at)]), 0, lifetime.put))
         begins = at[-1][0]
-        leaves_at_once = is_taken and max(level for level, _, _ in at) == begins
+        leaves_at_once = lifetime.certain_take is not None and max(level for level, _, _ in at) == begins
         for level, kind, op in at:
             stays = level == begins and not leaves_at_once
             rank = -ranks[value] if stays else ranks[value]
             placed.append((level, 2 if stays else 0, rank, value, kind, op))
-    placed += [(bare.next(need.first), 1, 0, 0, 0, need.operation) for need in _all_covered(shape, bare)]
+    if history.found_empty:
+        for cover in history.covers:
+            uncovered.cover(*cover)
+        placed += [(uncovered.next(required.first), 1, 0, 0, 0, required.operation) for required in history.found_empty]
     placed.sort(key=lambda each: (*each[:5], each[5].index))
     return [each[5] for each in placed]
 
 
-def _all_covered(shape: Shape, bare: Uncovered) -> Sequence[Need]:
-    """Mark the covers of all values and return the needs of the operations that found the collection empty."""
-    if shape.found_empty:
-        for cover in shape.covers:
-            bare.cover(*cover)
-    return shape.found_empty
-
-
-def _blocking_values(name: str, lifetimes: Sequence[Lifetime], ranks: Sequence[int], need: Need) -> NoOrder:
+def _blocking_values(lifetimes: Sequence[Lifetime], ranks: Sequence[int], required: Requirement) -> Conflict:
     """Return the value of an operation that cannot be placed, with the fewest values that block it."""
-    lifetime = lifetimes[need.value]
-    op = need.operation
-    better = [other for other, rank in zip(lifetimes, ranks, strict=True) if rank < ranks[need.value]]
-    shape = Shape([lifetime, *better], [])
-    (again,) = (each for each in shape.needs if each.operation is op)
-    few, level = [lifetime], again.first
-    while level <= again.last:
-        covering = [n for n, (first, after) in enumerate(shape.covers) if n and first <= level < after]
+    lifetime = lifetimes[required.value]
+    op = required.operation
+    lower_ranked = [other for other, rank in zip(lifetimes, ranks, strict=True) if rank < ranks[required.value]]
+    history = LevelHistory([lifetime, *lower_ranked], [])
+    (same,) = (each for each in history.requirements if each.operation is op)
+    subset, level = [lifetime], same.first
+    while level <= same.last:
+        covering = [n for n, (first, after) in enumerate(history.covers) if n and first <= level < after]
         if not covering:
-            return NoOrder([lifetime, *better], [], "")
-        value = max(covering, key=lambda n: shape.covers[n][1])
-        few.append(shape.lifetimes[value])
-        level = shape.covers[value][1]
-    values = ", then ".join(literal(other.value) for other in few[1:])
-    words = f"operation {op.index} returned {literal(lifetime.value)}, and all the time the {name} held {values}"
-    return NoOrder(few, [], f"{words}, which comes first")
+            return Conflict([lifetime, *lower_ranked], [], "")
+        value = max(covering, key=lambda n: history.covers[n][1])
+        subset.append(history.lifetimes[value])
+        level = history.covers[value][1]
+    values = ", then ".join(literal(other.value) for other in subset[1:])
+    reason = (
+        f"operation {op.index} returned {literal(lifetime.value)}, but throughout that call the queue held {values}"
+    )
+    return Conflict(subset, [], f"{reason}, which has priority")

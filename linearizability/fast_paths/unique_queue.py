@@ -34,22 +34,21 @@ from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastR
 from linearizability.fast_paths.intervals import (
     NEVER,
     Placed,
-    Refused,
-    by_instants,
-    decided,
+    Refutation,
     end,
-    until,
+    history_prefix,
+    run_check,
+    sort_by_instant,
 )
-from linearizability.fast_paths.minimal_conflicts import named, reduced, with_puts_cited
+from linearizability.fast_paths.minimal_conflicts import cite_puts, explain_false_empty, minimize, select_core
 from linearizability.fast_paths.removal_deadlines import earliest_removals
 from linearizability.fast_paths.replay import Fifo, replay_order
 from linearizability.fast_paths.value_lifetimes import (
+    QUEUE,
     Lifetime,
     ValueHistory,
-    Verbs,
     empty_instants,
     group_by_value,
-    not_empty,
     value_of,
 )
 from linearizability.history import OK, UNKNOWN, Operation, by_call
@@ -60,9 +59,7 @@ from linearizability.verdict import Verdict
 
 METHOD = "unique-queue"
 
-IN_ANOTHER_ORDER = "values left the queue in another order than they came in"
-
-VERBS = Verbs("enqueue", "dequeue", "enqueued", "dequeued")
+NOT_FIFO = "values were not dequeued in FIFO order"
 
 
 def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
@@ -70,176 +67,174 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
 
     ``model`` is used to minimize a contradiction with the general search, which can handle dequeues of unknown value.
     """
-    found = decided(METHOD, operations, lambda some: decide(some, tick), None)
+    found = run_check(METHOD, operations, lambda some: decide(some, tick), None)
     if found is None or found.verdict is Verdict.VALID:
         return found and replace(found, is_replayed=True)
     if found.contradiction is not None:
-        contradiction: Contradiction | None = found.contradiction
-        assert contradiction is not None
-        suspects = contradiction.operations
-        return replace(found, contradiction=_reduced(model, operations, suspects, contradiction))
+        suspects = found.contradiction.operations
+        return replace(found, contradiction=_minimize(model, operations, suspects, found.contradiction))
     # Some value had not left by the offending return; later returns may give a better explanation.
-    contradiction = _explained(model, operations, found.offending, tick)
+    contradiction = _find_contradiction(model, operations, found.offending, tick)
     if contradiction is None and found.offending is not None:
-        contradiction = _explained(model, until(operations, end(found.offending)), found.offending, tick)
+        contradiction = _find_contradiction(
+            model, history_prefix(operations, end(found.offending)), found.offending, tick
+        )
         if contradiction is not None:
-            named_here = {op.index for op in contradiction.operations}
-            recorded = tuple(op for op in operations if op.index in named_here)
+            indices = {op.index for op in contradiction.operations}
+            recorded = tuple(op for op in operations if op.index in indices)
             contradiction = replace(contradiction, operations=recorded)
     if contradiction is None or not contradiction.operations:
         return found
     return replace(found, contradiction=contradiction, offending=None)
 
 
-def _explained(
+def _find_contradiction(
     model: Model[Any], operations: Sequence[Operation], offending: Operation | None, tick: Callable[[], None]
 ) -> Contradiction | None:
     """Find a contradiction between two values or with an operation that found the queue empty, or return None."""
-    grouped = group_by_value(operations, VERBS, tick)
+    grouped = group_by_value(operations, QUEUE, tick)
     assert grouped is not None
-    told = Contradiction((), IN_ANOTHER_ORDER, offending=offending)
-    taken = [p for p in grouped.lifetimes if p.take is not None and p.take.outcome is OK]
+    draft = Contradiction((), NOT_FIFO, offending=offending)
+    taken = [p for p in grouped.lifetimes if p.certain_take is not None]
     pair = None if offending is not None and offending.input[0] == "empty" else conflicting_pair(taken)
     if pair is not None:
-        return _reduced(model, operations, [op for lifetime in pair for op in lifetime.operations()], told)
-    lifetimes = next(lifetimes for lifetimes, is_exact in _completions(grouped) if is_exact)
+        return _minimize(model, operations, [op for lifetime in pair for op in lifetime.operations()], draft)
+    lifetimes = next(lifetimes for lifetimes, is_conclusive in _take_assignments(grouped) if is_conclusive)
     early = [op for op in grouped.empty if offending is None or end(op) <= end(offending)]
     for empty in (early, grouped.empty):
         refused = empty_instants(lifetimes, empty)
-        if isinstance(refused, Refused):
-            found = not_empty(
-                lifetimes,
-                refused.suspects[0],
-                "queue",
-                lambda few, op: named(operations, few, [op], VERBS, _is_invalid),
-            )
+        if isinstance(refused, Refutation):
+            found = explain_false_empty(operations, lifetimes, refused.suspects[0], QUEUE, _is_invalid)
             return found and replace(found, offending=offending)
     pair = conflicting_pair(lifetimes)
-    return None if pair is None else _not_dequeued(operations, pair, told)
+    return None if pair is None else _not_dequeued(operations, pair, draft)
 
 
-def _reduced(
-    model: Model[Any], operations: Sequence[Operation], suspects: Sequence[Operation], told: Contradiction
+def _minimize(
+    model: Model[Any], operations: Sequence[Operation], suspects: Sequence[Operation], draft: Contradiction
 ) -> Contradiction:
     """Minimize the contradiction among the operations on the suspects' values."""
-    core, is_minimal = reduced(model, operations, suspects, VERBS)
-    found = replace(told, operations=core, is_minimal=is_minimal)
-    if told.words != IN_ANOTHER_ORDER:
+    found = replace(
+        minimize(model, operations, Refutation(list(suspects), draft.words), QUEUE), offending=draft.offending
+    )
+    if draft.words != NOT_FIFO:
         return found
-    values = {value_of(op, VERBS) for op in core}
-    puts = [op for op in operations if op.input[0] == VERBS.puts and op.input[1] in values]
+    values = {value_of(op, QUEUE) for op in found.operations}
+    puts = [op for op in operations if op.input[0] == QUEUE.puts and op.input[1] in values]
     if len(puts) == 2 and end(puts[0]) < puts[1].call:
         first, later = (shorten(literal(op.input[1])) for op in puts)
-        found = replace(found, words=f"{IN_ANOTHER_ORDER}: {first} came before {later}")
-    return with_puts_cited(found, operations, VERBS)
+        found = replace(found, words=f"{NOT_FIFO}: {first} was enqueued before {later}")
+    return cite_puts(found, operations, QUEUE)
 
 
 def _is_invalid(operations: list[Operation]) -> bool:
-    return isinstance(decide(operations, lambda: None), Refused)
+    return isinstance(decide(operations, lambda: None), Refutation)
 
 
-def _not_dequeued(operations: Sequence[Operation], pair: Sequence[Lifetime], told: Contradiction) -> Contradiction:
+def _not_dequeued(operations: Sequence[Operation], pair: Sequence[Lifetime], draft: Contradiction) -> Contradiction:
     """Build the contradiction between an earlier value that was not dequeued in time and a later, observed one."""
     first, later = pair
-    core = named(operations, pair, [], VERBS, _is_invalid)
-    order = f"{literal(first.value)} came before {literal(later.value)}"
-    words = f"{IN_ANOTHER_ORDER}: {order}, and no dequeue can have taken it in time"
-    return with_puts_cited(replace(told, operations=core, words=words), operations, VERBS)
+    core = select_core(operations, pair, [], QUEUE, _is_invalid)
+    order = f"{literal(first.value)} was enqueued before {literal(later.value)}"
+    reason = f"{NOT_FIFO}: {order}, and no dequeue can have removed it in time"
+    return cite_puts(replace(draft, operations=core, words=reason), operations, QUEUE)
 
 
 def conflicting_pair(lifetimes: Sequence[Lifetime]) -> tuple[Lifetime, Lifetime] | None:
     """Return two values that must each precede the other, the earlier one first, or None."""
-    by_known = sorted(lifetimes, key=lambda lifetime: lifetime.known)
+    by_presence = sorted(lifetimes, key=lambda lifetime: lifetime.present_from)
     before = 0
-    latest: Lifetime | None = None  # greatest ``asked`` among the values certainly enqueued earlier
+    latest: Lifetime | None = None  # greatest ``last_call`` among the values certainly enqueued earlier
     for lifetime in sorted(lifetimes, key=lambda lifetime: lifetime.put.call):
-        while by_known[before].known < lifetime.put.call:
-            if latest is None or by_known[before].asked > latest.asked:
-                latest = by_known[before]
+        while by_presence[before].present_from < lifetime.put.call:
+            if latest is None or by_presence[before].last_call > latest.last_call:
+                latest = by_presence[before]
             before += 1
-        if latest is not None and latest.asked > lifetime.gone:
+        if latest is not None and latest.last_call > lifetime.first_return:
             return latest, lifetime
     latest = None  # the last value that stayed at the head for some time
-    stays = sorted((each for each in lifetimes if each.gone < each.asked), key=lambda lifetime: lifetime.gone)
+    stays = sorted(
+        (each for each in lifetimes if each.first_return < each.last_call), key=lambda lifetime: lifetime.first_return
+    )
     for lifetime in stays:
-        if latest is not None and latest.asked > lifetime.gone:
+        if latest is not None and latest.last_call > lifetime.first_return:
             return latest, lifetime
         latest = lifetime
-    starts = [lifetime.gone for lifetime in stays]
+    starts = [lifetime.first_return for lifetime in stays]
     for lifetime in lifetimes:
-        if lifetime.gone >= lifetime.asked:
-            place = bisect_left(starts, lifetime.asked) - 1
-            if place >= 0 and stays[place].asked > lifetime.gone:
+        if lifetime.first_return >= lifetime.last_call:
+            place = bisect_left(starts, lifetime.last_call) - 1
+            if place >= 0 and stays[place].last_call > lifetime.first_return:
                 return stays[place], lifetime
     return None
 
 
 @gc_paused()
-def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
+def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:
     """Return a linearization or a contradiction, or None if the assumptions do not hold or the check is undecided."""
-    grouped = group_by_value(operations, VERBS, tick)
-    if grouped is None or grouped.fault is not None:
-        return grouped and grouped.fault
-    for lifetimes, is_exact in _completions(grouped):
-        order, left = _in_order(lifetimes, tick)
+    grouped = group_by_value(operations, QUEUE, tick)
+    if grouped is None or grouped.violation is not None:
+        return grouped and grouped.violation
+    for lifetimes, is_conclusive in _take_assignments(grouped):
+        order, left = _order_values(lifetimes, tick)
         if left:
-            refused = Refused(_cycle(left), IN_ANOTHER_ORDER)
+            refused = Refutation(_cycle(left), NOT_FIFO)
         else:
             instants = empty_instants(lifetimes, grouped.empty)
-            if not isinstance(instants, Refused):
-                found = replay_order(by_instants(_placed(order, instants), []), Fifo(), VERBS, grouped)
+            if not isinstance(instants, Refutation):
+                found = replay_order(sort_by_instant(_assign_instants(order, instants), []), Fifo(), QUEUE, grouped)
                 if found is not None:
                     return found
                 continue
-            refused = Refused([], instants.words)
-        if is_exact:
+            refused = Refutation([], instants.reason)
+        if is_conclusive:
             return refused
     return None
 
 
-def _completions(grouped: ValueHistory) -> Iterator[tuple[Sequence[Lifetime], bool]]:
+def _take_assignments(grouped: ValueHistory) -> Iterator[tuple[Sequence[Lifetime], bool]]:
     """Yield alternative assignments of the dequeues without a response, each with whether its failure is conclusive."""
     lifetimes, unanswered = grouped.lifetimes, grouped.unanswered
-    open_ones = [n for n, p in enumerate(lifetimes) if p.take is None or p.take.outcome is not OK]
-    open_ones.sort(key=lambda number: lifetimes[number].known)
-    completed = list(lifetimes)
-    staying = [number for number in open_ones if lifetimes[number].take is None]
+    untaken = [n for n, p in enumerate(lifetimes) if p.certain_take is None]
+    untaken.sort(key=lambda number: lifetimes[number].present_from)
+    assigned = list(lifetimes)
+    staying = [number for number in untaken if lifetimes[number].take is None]
     for number, take in zip(staying, unanswered, strict=False):
-        completed[number] = lifetimes[number].taken_by(take)
-    is_exact = not unanswered or (staying == open_ones and not any(lifetimes[number].looks for number in staying))
-    yield completed, is_exact
-    if not is_exact:
+        assigned[number] = lifetimes[number].taken_by(take)
+    is_conclusive = not unanswered or (staying == untaken and not any(lifetimes[number].peeks for number in staying))
+    yield assigned, is_conclusive
+    if not is_conclusive:
         yield earliest_removals(lifetimes, unanswered), True
 
 
-def _in_order(lifetimes: Sequence[Lifetime], tick: Callable[[], None]) -> tuple[list[Lifetime], list[Lifetime]]:
+def _order_values(lifetimes: Sequence[Lifetime], tick: Callable[[], None]) -> tuple[list[Lifetime], list[Lifetime]]:
     """Order the values greedily; return that order and the leftover values, each of which must follow another."""
     left = set(range(len(lifetimes)))
-    by_known = sorted(left, key=lambda n: lifetimes[n].known, reverse=True)
-    by_gone = sorted(left, key=lambda n: lifetimes[n].gone, reverse=True)
+    by_presence = sorted(left, key=lambda n: lifetimes[n].present_from, reverse=True)
+    by_return = sorted(left, key=lambda n: lifetimes[n].first_return, reverse=True)
     by_call = sorted(left, key=lambda n: lifetimes[n].put.call, reverse=True)
-    called: list[tuple[float, int]] = []  # values whose enqueue is early enough, by ``asked``
+    called: list[tuple[float, int]] = []  # values whose enqueue is early enough, by ``last_call``
     order: list[Lifetime] = []
     while left:
         if len(order) % OPERATIONS_PER_TICK == 0:
             tick()
-        while by_known[-1] not in left:
-            by_known.pop()
-        while by_gone[-1] not in left:
-            by_gone.pop()
-        while len(by_gone) > 1 and by_gone[-2] not in left:
-            del by_gone[-2]
-        known = lifetimes[by_known[-1]].known
+        while by_presence[-1] not in left:
+            by_presence.pop()
+        while by_return[-1] not in left:
+            by_return.pop()
+        while len(by_return) > 1 and by_return[-2] not in left:
+            del by_return[-2]
+        known = lifetimes[by_presence[-1]].present_from
         while by_call and lifetimes[by_call[-1]].put.call <= known:
             number = by_call.pop()
-            heapq.heappush(called, (lifetimes[number].asked, number))
+            heapq.heappush(called, (lifetimes[number].last_call, number))
         while called and called[0][1] not in left:
             heapq.heappop(called)
-        first = by_gone[-1]  # checked by itself: its own peeks may make it ``gone`` before it is ``asked``
-        behind = lifetimes[by_gone[-2]].gone if len(by_gone) > 1 else NEVER
-        if called and called[0][1] != first and called[0][0] <= lifetimes[first].gone:
+        first = by_return[-1]  # checked separately: its own peeks may put ``first_return`` before ``last_call``
+        behind = lifetimes[by_return[-2]].first_return if len(by_return) > 1 else NEVER
+        if called and called[0][1] != first and called[0][0] <= lifetimes[first].first_return:
             number = called[0][1]
-        elif lifetimes[first].put.call <= known and lifetimes[first].asked <= behind:
+        elif lifetimes[first].put.call <= known and lifetimes[first].last_call <= behind:
             number = first
         else:
             return order, [lifetimes[number] for number in sorted(left)]
@@ -254,7 +249,7 @@ def _cycle(left: list[Lifetime]) -> list[Operation]:
     at = left[0]
     while at not in path:
         path.append(at)
-        before = _before(at, left)
+        before = _predecessor(at, left)
         assert before is not None
         at = before
     cycle = path[path.index(at) :]
@@ -263,37 +258,37 @@ def _cycle(left: list[Lifetime]) -> list[Operation]:
     return [op for lifetime in cycle for op in lifetime.operations()]
 
 
-def _before(lifetime: Lifetime, left: list[Lifetime]) -> Lifetime | None:
+def _predecessor(lifetime: Lifetime, left: list[Lifetime]) -> Lifetime | None:
     """Return a value that must precede ``lifetime``, or None."""
-    first = min(left, key=lambda other: other.known)
-    if first.known < lifetime.put.call:
+    first = min(left, key=lambda other: other.present_from)
+    if first.present_from < lifetime.put.call:
         return first
-    others = (other for other in left if other is not lifetime)  # its own peeks may make it gone before it is asked
-    first = min(others, key=lambda other: other.gone)
-    return first if first.gone < lifetime.asked else None
+    others = (other for other in left if other is not lifetime)  # as in ``_order_values``
+    first = min(others, key=lambda other: other.first_return)
+    return first if first.first_return < lifetime.last_call else None
 
 
-def _placed(order: list[Lifetime], empty: list[tuple[float, Operation]]) -> list[Placed]:
+def _assign_instants(order: list[Lifetime], empty: list[tuple[float, Operation]]) -> list[Placed]:
     """Assign an instant to every operation except dequeues of unknown outcome."""
     placed: list[Placed] = []
-    came = went = -NEVER
+    enqueued_at = dequeued_at = -NEVER
     instants = [instant for instant, _ in empty]
-    order = sorted(order, key=lambda lifetime: bisect_left(instants, lifetime.until))
+    order = sorted(order, key=lambda lifetime: bisect_left(instants, lifetime.present_until))
     before = 0  # the number of empty instants before this value
     for rank, lifetime in enumerate(order):
         take = lifetime.take
-        for instant, op in empty[before : bisect_left(instants, lifetime.until)]:
+        for instant, op in empty[before : bisect_left(instants, lifetime.present_until)]:
             placed.append((instant, 2 * rank, -1, op))
-            came = went = instant
+            enqueued_at = dequeued_at = instant
             before += 1
-        came = max(came, lifetime.put.call)
-        placed.append((came, 2 * rank, 0, lifetime.put))
-        for look in sorted(lifetime.looks, key=by_call):
-            went = max(went, came, look.call)
-            placed.append((went, 2 * rank + 1, 0, look))
+        enqueued_at = max(enqueued_at, lifetime.put.call)
+        placed.append((enqueued_at, 2 * rank, 0, lifetime.put))
+        for peek in sorted(lifetime.peeks, key=by_call):
+            dequeued_at = max(dequeued_at, enqueued_at, peek.call)
+            placed.append((dequeued_at, 2 * rank + 1, 0, peek))
         if take is not None:
-            went = max(went, came, take.call)
+            dequeued_at = max(dequeued_at, enqueued_at, take.call)
             if take.outcome is OK:
-                placed.append((went, 2 * rank + 1, 1, take))
+                placed.append((dequeued_at, 2 * rank + 1, 1, take))
     placed.extend((instant, 2 * len(order), -1, op) for instant, op in empty[before:])
     return placed

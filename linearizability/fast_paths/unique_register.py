@@ -19,18 +19,19 @@ from collections.abc import Callable, Hashable, Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
+from linearizability.fast_check import FastResult
 from linearizability.fast_paths.intervals import (
     NEVER,
     Placed,
-    Refused,
-    by_instants,
-    decided,
+    Refutation,
     end,
     is_informative,
     is_read,
+    run_check,
+    sort_by_instant,
 )
 from linearizability.history import Operation, Outcome
+from linearizability.limits import ticking
 from linearizability.values import literal
 
 METHOD = "unique-register"
@@ -52,31 +53,29 @@ class Zone(NamedTuple):
     def value(self) -> Any:
         return self.reads[0].output if self.write is None else self.write.input[1]
 
-    def bounds(self) -> list[Operation]:
+    def evidence(self) -> list[Operation]:
         """Return the write, a read that proves it, and the operations with the first return and the last call."""
-        all_of_it = [*([self.write] if self.write is not None else []), *self.reads]
-        ends = min(all_of_it, key=end)
-        calls = max(all_of_it, key=lambda op: op.call)
-        return [*all_of_it[:2], ends, calls] if self.write is not None else [ends, calls]
+        operations = [*([self.write] if self.write is not None else []), *self.reads]
+        ends = min(operations, key=end)
+        calls = max(operations, key=lambda op: op.call)
+        return [*operations[:2], ends, calls] if self.write is not None else [ends, calls]
 
 
 def check(
     operations: Sequence[Operation], initial: Hashable, as_value: Callable[[Any], Hashable], tick: Callable[[], None]
 ) -> FastResult | None:
     """Return the verdict, or None if a value is written twice or the initial value is written."""
-    return decided(METHOD, operations, lambda some: decide(some, initial, as_value, tick), is_read)
+    return run_check(METHOD, operations, lambda some: decide(some, initial, as_value, tick), is_read)
 
 
 def decide(
     operations: Sequence[Operation], initial: Hashable, as_value: Callable[[Any], Hashable], tick: Callable[[], None]
-) -> list[Operation] | Refused | None:
+) -> list[Operation] | Refutation | None:
     """Return a linearization or a contradiction, or None if the assumptions do not hold."""
     writes: dict[Hashable, Operation] = {}
     reads: dict[Hashable, list[Operation]] = {}
-    silent: list[Operation] = []
-    for done, op in enumerate(operations):
-        if done % OPERATIONS_PER_TICK == 0:
-            tick()
+    uninformative: list[Operation] = []
+    for op in ticking(operations, tick):
         f, value = op.input
         if f == "write":
             written = as_value(value)
@@ -88,16 +87,16 @@ def decide(
         elif is_informative(op):
             reads.setdefault(as_value(op.output), []).append(op)
         else:
-            silent.append(op)
+            uninformative.append(op)
 
     zones: list[Zone] = []
     for value, seen in reads.items():
         write = writes.get(value)
         if write is None and value != initial:
-            return Refused(seen[:1], f"the value {literal(seen[0].output)} was read, and nobody wrote it")
+            return Refutation(seen[:1], f"the value {literal(seen[0].output)} was read but never written")
         for op in seen:
             if write is not None and end(op) < write.call:
-                return Refused([write, op], f"the value {literal(op.output)} was read before it was written")
+                return Refutation([write, op], f"the value {literal(op.output)} was read before it was written")
         first_end = -NEVER if write is None else min(end(write), *map(end, seen))
         last_call = max(op.call for op in (*seen, *([write] if write is not None else [])))
         zones.append(Zone(write, seen, first_end, last_call))
@@ -109,8 +108,8 @@ def decide(
     for one, other in pairwise(forward):
         if other.first_end < one.last_call:
             a, b = literal(one.value), literal(other.value)
-            words = f"{a} was the value after {b}, and {b} after {a}, though nobody wrote either again"
-            return Refused([*one.bounds(), *other.bounds()], words)
+            reason = f"the register held {a} after {b} and {b} after {a}, but each was written only once"
+            return Refutation([*one.evidence(), *other.evidence()], reason)
     placed: list[tuple[float, float, Zone]] = [(zone.first_end, zone.last_call, zone) for zone in forward]
     passed = 0
     for zone in sorted((zone for zone in zones if not zone.is_forward), key=lambda zone: zone.last_call):
@@ -122,15 +121,15 @@ def decide(
             instant = around.last_call
             if zone.first_end < instant:
                 a, b = literal(around.value), literal(zone.value)
-                words = f"{a} was the value again after {b}, though nobody wrote it again"
+                reason = f"the register held {a} again after {b}, but it was written only once"
                 if around.write is None:
-                    words = f"the initial value {a} was read after {b} had been written"
-                return Refused([*around.bounds(), *zone.bounds()], words)
+                    reason = f"the initial value {a} was read after {b} had been written"
+                return Refutation([*around.evidence(), *zone.evidence()], reason)
         placed.append((instant, instant, zone))
-    return by_instants(_ranked(placed), silent)
+    return sort_by_instant(_assign_instants(placed), uninformative)
 
 
-def _ranked(placed: list[tuple[float, float, Zone]]) -> list[Placed]:
+def _assign_instants(placed: list[tuple[float, float, Zone]]) -> list[Placed]:
     """Assign an instant to each operation, zone by zone, with each write before its reads."""
     placed.sort(key=lambda each: each[:2])
     found: list[Placed] = []

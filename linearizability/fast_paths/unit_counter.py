@@ -19,35 +19,34 @@ from __future__ import annotations
 import heapq
 from collections.abc import Callable, Sequence
 
-from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
+from linearizability.fast_check import FastResult
 from linearizability.fast_paths.intervals import (
     NEVER,
     Placed,
-    Refused,
-    by_instants,
-    decided,
+    Refutation,
     end,
     is_informative,
     is_read,
+    run_check,
+    sort_by_instant,
 )
 from linearizability.history import Operation, Outcome
+from linearizability.limits import ticking
 
 METHOD = "unit-counter"
 
 
 def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict, or None if the amounts differ or are not positive."""
-    return decided(METHOD, operations, lambda some: decide(some, tick), is_read)
+    return run_check(METHOD, operations, lambda some: decide(some, tick), is_read)
 
 
-def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refused | None:
+def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:
     """Return a linearization or a contradiction, or None if the assumptions do not hold."""
     adds: list[Operation] = []
     reads: list[Operation] = []
-    silent: list[Operation] = []
-    for done, op in enumerate(operations):
-        if done % OPERATIONS_PER_TICK == 0:
-            tick()
+    uninformative: list[Operation] = []
+    for op in ticking(operations, tick):
         f, amount = op.input
         if f == "add":
             if amount <= 0 or (adds and amount != adds[0].input[1]):
@@ -56,44 +55,43 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
         elif f != "read":
             return None
         else:
-            (reads if is_informative(op) else silent).append(op)
+            (reads if is_informative(op) else uninformative).append(op)
 
     unit = adds[0].input[1] if adds else 1
     for op in reads:
         if op.output < 0 or op.output % unit or op.output > unit * len(adds):
-            return Refused([op], f"{op.output} is no sum of the amounts that were added")
+            return Refutation([op], f"{op.output} is not a sum of the added amounts")
     reads.sort(key=lambda op: op.output)
-    places = max((op.output // unit for op in reads), default=0)
+    positions = max((op.output // unit for op in reads), default=0)
 
-    # Index p is place p + 1; the last entry is for all later places.
-    after: list[tuple[float, Operation | None]] = [(-NEVER, None)] * (places + 1)
-    by: list[tuple[float, Operation | None]] = [(NEVER, None)] * (places + 1)
+    # Index p is position p + 1; the last entry is for all later positions.
+    after: list[tuple[float, Operation | None]] = [(-NEVER, None)] * (positions + 1)
+    by: list[tuple[float, Operation | None]] = [(NEVER, None)] * (positions + 1)
     for op in reads:
         count = op.output // unit
         if op.call > after[count][0]:
             after[count] = (op.call, op)
         if count and end(op) < by[count - 1][0]:
             by[count - 1] = (end(op), op)
-    for p in range(1, places + 1):
+    for p in range(1, positions + 1):
         after[p] = max(after[p], after[p - 1], key=lambda bound: bound[0])
-    for p in reversed(range(places)):
+    for p in reversed(range(positions)):
         by[p] = min(by[p], by[p + 1], key=lambda bound: bound[0])
-    for p in range(places):
+    for p in range(positions):
         late, early = after[p], by[p]
         if late[0] > early[0]:
             assert late[1] is not None
             assert early[1] is not None
-            return Refused([early[1], late[1]], "a later read saw fewer additions than one that had returned before")
+            return Refutation([early[1], late[1]], "a read saw fewer additions than an earlier read")
 
-    chosen = _chosen(adds, [bound[0] for bound in after], [bound[0] for bound in by])
-    if chosen is None:
-        return Refused([], "")
-    return _ordered(chosen, reads, unit, [bound[0] for bound in after], [bound[0] for bound in by], silent)
+    lower, upper = [bound[0] for bound in after], [bound[0] for bound in by]
+    chosen = _choose_additions(adds, lower, upper)
+    return Refutation([], "") if chosen is None else _build_order(chosen, reads, unit, lower, upper, uninformative)
 
 
-def _matched(jobs: Sequence[Operation], after: list[float], by: list[float]) -> dict[int, Operation]:
+def _match(adds: Sequence[Operation], after: list[float], by: list[float]) -> dict[int, Operation]:
     """Return a maximum matching of positions to additions: each position gets the earliest return that fits."""
-    waiting = sorted(jobs, key=lambda op: (op.call, op.index))
+    waiting = sorted(adds, key=lambda op: (op.call, op.index))
     ready: list[tuple[float, int, Operation]] = []
     found: dict[int, Operation] = {}
     taken = 0
@@ -109,25 +107,25 @@ def _matched(jobs: Sequence[Operation], after: list[float], by: list[float]) -> 
     return found
 
 
-def _chosen(adds: Sequence[Operation], after: list[float], by: list[float]) -> list[Operation] | None:
+def _choose_additions(adds: Sequence[Operation], after: list[float], by: list[float]) -> list[Operation] | None:
     """Return additions that fill all positions, followed by the remaining certain ones, or None if impossible."""
-    places = len(by) - 1
+    positions = len(by) - 1
     certain = [op for op in adds if op.outcome is Outcome.OK]
     # Any number of additions fit after the last position.
-    roomy_after, roomy_by = (bounds[:-1] + bounds[-1:] * (len(certain) + 1) for bounds in (after, by))
-    with_certain = _matched(certain, roomy_after, roomy_by)
+    padded_after, padded_by = (bounds[:-1] + bounds[-1:] * (len(certain) + 1) for bounds in (after, by))
+    with_certain = _match(certain, padded_after, padded_by)
     if len(with_certain) < len(certain):
         return None
-    filled = _matched(adds, after[:-1], by[:-1])
-    if len(filled) < places:
+    filled = _match(adds, after[:-1], by[:-1])
+    if len(filled) < positions:
         return None
     place_of = {op.index: place for place, op in with_certain.items()}
-    final = {place: op for place, op in with_certain.items() if place < places}
-    behind = {op.index: op for place, op in with_certain.items() if place >= places}
-    for free in sorted(set(range(places)) - set(final)):
+    final = {place: op for place, op in with_certain.items() if place < positions}
+    behind = {op.index: op for place, op in with_certain.items() if place >= positions}
+    for free in sorted(set(range(positions)) - set(final)):
         # Fill it as the second matching does. An operation that moves here frees its place, which is filled next.
         at: int | None = free
-        while at is not None and at < places:
+        while at is not None and at < positions:
             op = final[at] = filled[at]
             behind.pop(op.index, None)
             left = place_of.get(op.index)
@@ -136,26 +134,26 @@ def _chosen(adds: Sequence[Operation], after: list[float], by: list[float]) -> l
     return [*final.values(), *behind.values()]
 
 
-def _ordered(
+def _build_order(
     chosen: Sequence[Operation],
     reads: Sequence[Operation],
     unit: int,
     after: list[float],
     by: list[float],
-    silent: Sequence[Operation],
+    uninformative: Sequence[Operation],
 ) -> list[Operation]:
     """Order the additions by earliest return and interleave the reads."""
-    places = len(by) - 1
-    behind = len(chosen) - places
-    final = _matched(chosen, after[:-1] + after[-1:] * behind, by[:-1] + by[-1:] * behind)
+    positions = len(by) - 1
+    behind = len(chosen) - positions
+    final = _match(chosen, after[:-1] + after[-1:] * behind, by[:-1] + by[-1:] * behind)
     assert len(final) == len(chosen)
     placed: list[Placed] = []
     instants = [-NEVER]
     for place in range(len(chosen)):
         op = final[place]
-        instants.append(max(instants[-1], op.call, after[min(place, places)]))
+        instants.append(max(instants[-1], op.call, after[min(place, positions)]))
         placed.append((instants[-1], place + 1, 0, op))
     for op in reads:
         count = op.output // unit
         placed.append((max(instants[count], op.call), count, 1, op))
-    return by_instants(placed, silent)
+    return sort_by_instant(placed, uninformative)

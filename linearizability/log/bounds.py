@@ -1,7 +1,7 @@
 """Computes bounds on the instant at which each position was written.
 
-Let t(p) be that instant for position p. It is not before the call of the append at p or of any observation of at most p
-- 1 entries, and not after the return of that append or of any observation of at least p entries. Because t never
+Let t(p) be that instant for position p. It is not before the call of the append at p or of any observation of fewer
+than p entries, and not after the return of that append or of any observation of at least p entries. Because t never
 decreases, ``earliest`` is the running maximum of the lower bounds and ``latest`` the running minimum, from the end, of
 the upper bounds. A schedule exists if and only if ``earliest[p] <= latest[p]`` for every p, and then both lists are
 schedules. Ties are allowed, because intervals are closed.
@@ -13,7 +13,7 @@ from collections.abc import Hashable, Mapping
 from itertools import accumulate
 from operator import gt
 
-from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims
+from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Observation
 
 
 class Bounds:
@@ -33,14 +33,14 @@ class Bounds:
         other.earliest, other.latest = self.earliest[:], self.latest[:]
         return other
 
-    def not_yet(self, position: int, instant: int) -> None:
+    def written_after(self, position: int, instant: int) -> None:
         """Record that the position was written no earlier than ``instant``."""
         if position <= self.size and instant > self.not_before[position]:
             self.not_before[position] = instant
 
-    def already(self, position: int, instant: int) -> None:
+    def written_by(self, position: int, instant: int) -> None:
         """Record that the position was written no later than ``instant``."""
-        if position > 0 and instant < self.not_after[position]:
+        if 0 < position <= self.size and instant < self.not_after[position]:
             self.not_after[position] = instant
 
     def add(self, claims: Claims, position_of: Mapping[Hashable, int]) -> None:
@@ -63,11 +63,17 @@ class Bounds:
 
     def place(self, position: int, append: Append) -> None:
         """Add the bounds from an append at a position."""
-        self.not_yet(position, append.op.call)
+        self.written_after(position, append.op.call)
         if append.op.ret is not None:
-            self.already(position, append.op.ret)
+            self.written_by(position, append.op.ret)
 
-    def settle(self) -> bool:
+    def observe(self, observation: Observation) -> None:
+        """Add the bounds from one observation."""
+        self.written_after(observation.most + 1, observation.op.call)
+        if observation.op.ret is not None:
+            self.written_by(observation.least, observation.op.ret)
+
+    def propagate(self) -> bool:
         """Compute ``earliest`` and ``latest``. Return whether a schedule exists."""
         self.earliest = list(accumulate(self.not_before, max))
         self.latest = list(accumulate(reversed(self.not_after), min))

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 
-from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
+from linearizability.fast_check import FastResult
 from linearizability.history import UNKNOWN, Operation, Outcome
-from linearizability.limits import Exhausted, gc_paused
+from linearizability.limits import Exhausted, gc_paused, ticking
 from linearizability.log.claims import NO_BOUND, key_of, keys_of
 from linearizability.log.contradictions import contradiction
 from linearizability.log.operations import claims_of, messages_read, window_of
@@ -22,17 +22,13 @@ from linearizability.verdict import Verdict
 METHOD = "log"
 
 
-class Unreplayable(Exception):
+class ReplayError(Exception):
     """The replay rejected an order that the solver found, which indicates a bug in the solver."""
 
 
+@gc_paused()
 def check_log(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     """Return the verdict on one log's operations, given in call order, or None if this check does not apply."""
-    with gc_paused():
-        return _check(operations, tick)
-
-
-def _check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
     claims = claims_of(operations, tick)
     found = None if claims is None else solve(claims)
     if claims is None or found is None:
@@ -47,7 +43,7 @@ def _check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastRes
     order = order_of(found)
     fault = replay_error(operations, order, tick)
     if fault is not None:
-        raise Unreplayable(fault)
+        raise ReplayError(fault)
     return FastResult(Verdict.VALID, METHOD, order, is_replayed=True)
 
 
@@ -72,9 +68,7 @@ def replay_error(operations: Sequence[Operation], order: Sequence[Operation], ti
     log = MutableLog()
     apply = log.apply
     latest_call_before = -NO_BOUND
-    for done, op in enumerate(order):
-        if done % OPERATIONS_PER_TICK == 0:
-            tick()
+    for op in ticking(order, tick):
         call, ret = op.call, op.ret
         if ret is not None and ret < latest_call_before:
             return f"operation {op.index} is ordered after one that was called after it returned"

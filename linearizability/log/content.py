@@ -8,7 +8,7 @@ differ, so a read that shows nothing new costs almost nothing.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from linearizability.history import Operation
@@ -65,18 +65,14 @@ class SparseBinding(Binding):
 
 def length_claimed(claims: Claims) -> int:
     """Return the greatest length that the claims prove."""
-    shown_messages = max((append.position for append in claims.appends), default=0)
-    return max(shown_messages, max((observation.least for observation in claims.observations), default=0))
+    appended = max((append.position for append in claims.appends), default=0)
+    return max(appended, max((observation.least for observation in claims.observations), default=0))
 
 
-def appends_by_message(appends: Iterable[Append]) -> dict[Hashable, Append] | None:
+def appends_by_message(appends: Sequence[Append]) -> dict[Hashable, Append] | None:
     """Return the appends by message, or None if two append the same message."""
-    found: dict[Hashable, Append] = {}
-    count = 0
-    for append in appends:
-        found[append.message] = append
-        count += 1
-    return found if len(found) == count else None
+    found = {append.message: append for append in appends}
+    return found if len(found) == len(appends) else None
 
 
 def bind(claims: Claims, binding: Binding) -> ContentFault | None:
@@ -114,10 +110,7 @@ def shown_messages(claims: Claims) -> Iterator[tuple[Operation, int, Hashable]]:
 
 def first_to_show(claims: Claims, position: int, message: Hashable) -> Operation | None:
     """Return the first operation to return that shows this message at this position."""
-    showing: list[Operation] = []
-    for append in claims.appends:
-        if append.position == position and append.message == message:
-            showing.append(append.op)
+    showing = [append.op for append in claims.appends if append.position == position and append.message == message]
     for observation in claims.observations:
         at = position - observation.start
         if 0 <= at < len(observation.shown) and observation.shown[at] == message:

@@ -25,7 +25,7 @@ from collections.abc import Sequence
 from typing import TypeAlias
 
 from linearizability.fast_check import Contradiction
-from linearizability.history import Operation
+from linearizability.history import Operation, by_call
 from linearizability.log.claims import Append, Claims, Flaw, Predicate
 from linearizability.log.content import ContentFault, first_to_show, shown_messages
 from linearizability.log.diagnosis import (
@@ -65,77 +65,70 @@ def contradiction(
     prefix = shortest_invalid_prefix(operations, claims, violation, claims_of)
     if prefix is None:
         return None
-    found = _explain(operations, prefix, claims_of)
+    core, anomaly, reason, is_minimal = _explain(operations, prefix, claims_of)
     error = clock_error(operations, violation, claims_of)
-    core, anomaly, reason, is_minimal = found
     return Contradiction(core, reason, anomaly, prefix.offending, is_minimal, error)
 
 
-_Found: TypeAlias = tuple[tuple[Operation, ...], str, str, bool]
+_Explanation: TypeAlias = tuple[tuple[Operation, ...], str, str, bool]
+"""The core, the anomaly class, the reason, and whether the core is minimal."""
 
 
-def _explain(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Found:
+def _explain(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Explanation:
     violation, claims = prefix.violation, prefix.claims
     if isinstance(violation, Absent):
         violation = ContentFault("phantom", violation.op, 0, violation.message)
     if isinstance(violation, Flaw):
-        return (
-            (violation.op,),
-            "impossible-reply",
-            f"{_name(violation.op)} got an impossible reply: {violation.words}",
-            True,
-        )
+        reason = f"{_name(violation.op)} got an impossible reply: {violation.words}"
+        return (violation.op,), "impossible-reply", reason, True
     if isinstance(violation, Misplaced):
         return _explain_misplaced(operations, claims, violation)
     if isinstance(violation, ContentFault):
         return _explain_content(operations, claims, violation)
     if isinstance(violation, BoundsConflict):
         return explain_bounds_conflict(violation)
-    if isinstance(violation, TooLong | Unplaced):
-        later = _appended_later(operations, prefix, claims_of)
-        if later is not None:
-            return later
-    return _explain_count(prefix, claims_of)
+    later = _explain_later_append(operations, prefix, claims_of) if isinstance(violation, TooLong | Unplaced) else None
+    return later or _explain_count(prefix, claims_of)
 
 
-def _explain_content(operations: Sequence[Operation], claims: Claims, fault: ContentFault) -> _Found:
+def _explain_content(operations: Sequence[Operation], claims: Claims, fault: ContentFault) -> _Explanation:
     op, position = fault.op, fault.position
     where = f" at position {position}" if position else ""
     message = describe_message(operations, fault.message)
     if fault.kind == "diverged":
         other = first_to_show(claims, position, fault.other) or op
         second = describe_message(operations, fault.other)
-        reason = f"at position {position} {_name(op)} has {message}, and {_name(other)} has {second}"
+        reason = f"at position {position}, {_name(op)} shows {message} but {_name(other)} shows {second}"
         return _core(op, other), "diverged", reason, True
     if fault.kind == "duplicate":
         other = first_to_show(claims, fault.elsewhere, fault.message) or op
-        reason = f"{message} is at {fault.elsewhere} for {_name(other)} and at {position}"
+        reason = f"{message} is at position {fault.elsewhere} for {_name(other)} and at {position}"
         return _core(op, other), "duplicate", f"{reason} for {_name(op)}, but was appended only once", True
     refused = next((o for o in operations if is_refused(o) and message_of(o) == fault.message), None)
     if refused is not None:
-        reason = f"{_name(refused)} was rejected, but {_name(op)} has its message{where}"
+        reason = f"{_name(refused)} was rejected, but {_name(op)} shows its message{where}"
         return _core(op, refused), "refused-yet-done", reason, True
     later = next((o for o in operations if message_of(o) == fault.message), None)
     if later is not None and op.ret is not None and op.ret < later.call:
-        reason = f"{_name(op)} has {message}{where} but returned before {_name(later)} was called to append it"
+        reason = f"{_name(op)} shows {message}{where} but returned before {_name(later)} was called to append it"
         return _core(op, later), "read-from-the-future", reason, True
-    return (op,), "phantom", f"{_name(op)} has {message}{where}, but no operation appended it", True
+    return (op,), "phantom", f"{_name(op)} shows {message}{where}, but no operation appended it", True
 
 
-def _explain_misplaced(operations: Sequence[Operation], claims: Claims, violation: Misplaced) -> _Found:
+def _explain_misplaced(operations: Sequence[Operation], claims: Claims, violation: Misplaced) -> _Explanation:
     append, position, expected = violation
     shown_by = first_to_show(claims, position, append.message) or append.op
     if any(op.index == append.op.index and is_refused(op) for op in operations):
-        reason = f"{_name(append.op)} was rejected, but {_name(shown_by)} has its message at position {position}"
+        reason = f"{_name(append.op)} was rejected, but {_name(shown_by)} shows its message at position {position}"
         return _core(append.op, shown_by), "refused-yet-done", reason, True
     reason = (
-        f"{_name(shown_by)} has the message of {_name(append.op)} at position {position}, "
+        f"{_name(shown_by)} shows the message of {_name(append.op)} at position {position}, "
         f"but it can only be at {expected}"
     )
     return _core(shown_by, append.op), "impossible-reply", reason, True
 
 
-def explain_bounds_conflict(violation: BoundsConflict) -> _Found:
+def explain_bounds_conflict(violation: BoundsConflict) -> _Explanation:
     """Return the core, anomaly class, reason and minimality for the largest conflict between time bounds."""
     claims, bounds = violation.claims, violation.bounds
     excess = [early - late for early, late in zip(bounds.earliest, bounds.latest, strict=True)]
@@ -147,7 +140,7 @@ def explain_bounds_conflict(violation: BoundsConflict) -> _Found:
     return _explain_pair(claims, not_yet, already)
 
 
-def _explain_pair(claims: Claims, not_yet: BoundSource, already: BoundSource) -> _Found:
+def _explain_pair(claims: Claims, not_yet: BoundSource, already: BoundSource) -> _Explanation:
     sources = [position_source(claims, not_yet, already), position_source(claims, already, not_yet)]
     late, early = not_yet.op, already.op
     gap = f"after {_name(early)} had returned"
@@ -171,16 +164,13 @@ def _explain_pair(claims: Claims, not_yet: BoundSource, already: BoundSource) ->
     return _core(late, early, *sources), anomaly, reason, True
 
 
-def _appended_later(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Found | None:
+def _explain_later_append(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Explanation | None:
     """Explain a length that includes an entry whose append was called later, if such an entry is known."""
     claims = claims_of(operations)
     end = prefix.offending.ret
     if claims is None or end is None:
         return None
-    counted = next(
-        (observation for observation in prefix.claims.observations if observation.op.index == prefix.offending.index),
-        None,
-    )
+    counted = next((seen for seen in prefix.claims.observations if seen.op.index == prefix.offending.index), None)
     if counted is None:
         return None
     position_of = {message: p for _, p, message in reversed(list(shown_messages(claims)))}
@@ -193,7 +183,7 @@ def _appended_later(operations: Sequence[Operation], prefix: Prefix, claims_of: 
     return None
 
 
-def _explain_count(prefix: Prefix, claims_of: ClaimsOf) -> _Found:
+def _explain_count(prefix: Prefix, claims_of: ClaimsOf) -> _Explanation:
     """Explain a violation that involves the number of appends or a predicate."""
     violation = prefix.violation
     core = minimal_core(prefix.operations, claims_of)
@@ -233,7 +223,7 @@ def _explain_count(prefix: Prefix, claims_of: ClaimsOf) -> _Found:
 def _core(*operations: Operation | None) -> tuple[Operation, ...]:
     """Return the distinct operations in call order."""
     found = {op.index: op for op in operations if op is not None}
-    return tuple(sorted(found.values(), key=lambda op: (op.call, op.index)))
+    return tuple(sorted(found.values(), key=by_call))
 
 
 def _name(op: Operation) -> str:

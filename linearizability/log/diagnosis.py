@@ -6,11 +6,12 @@ for the few positions involved.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple, TypeAlias
 
-from linearizability.history import UNKNOWN, Operation, Outcome
+from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation, Predicate
 from linearizability.log.content import ContentFault, by_return, first_to_show
 from linearizability.log.operations import is_read_only
@@ -33,7 +34,7 @@ def _relaxed(op: Operation) -> Operation:
     return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
 
 
-def up_to(operations: Sequence[Operation], last: Operation) -> list[Operation]:
+def prefix_through(operations: Sequence[Operation], last: Operation) -> list[Operation]:
     """Return the history as of the return of ``last``. Simultaneous returns count in the order of ``operations``."""
     end = last.ret
     assert end is not None
@@ -48,10 +49,7 @@ def up_to(operations: Sequence[Operation], last: Operation) -> list[Operation]:
 
 
 def shortest_invalid_prefix(
-    operations: Sequence[Operation],
-    claims: Claims,
-    violation: Violation,
-    claims_of: ClaimsOf,
+    operations: Sequence[Operation], claims: Claims, violation: Violation, claims_of: ClaimsOf
 ) -> Prefix | None:
     """Return the shortest invalid prefix of an invalid history, or None if the check does not apply to some prefix.
 
@@ -64,7 +62,7 @@ def shortest_invalid_prefix(
     known: dict[int, Prefix | None] = {}
 
     def is_invalid(number: int) -> bool:
-        prefix = up_to(operations, returns[number])
+        prefix = prefix_through(operations, returns[number])
         claimed = claims_of(prefix)
         found = None if claimed is None else solve(claimed)
         if claimed is None or found is None:
@@ -81,12 +79,8 @@ def shortest_invalid_prefix(
                     most = number
                 else:
                     least = number + 1
-        while least < most:
-            middle = (least + most) // 2
-            if is_invalid(middle):
-                most = middle
-            else:
-                least = middle + 1
+        if least < most:
+            most = bisect_left(range(most), True, least, key=is_invalid)
         if most not in known:
             is_invalid(most)
     except _UndecidableError:
@@ -140,7 +134,7 @@ def upper_bound_source(claims: Claims, position_of: Mapping[Hashable, int], posi
     return best
 
 
-def position_source(claims: Claims, source: BoundSource, other: BoundSource | None = None) -> Operation | None:
+def position_source(claims: Claims, source: BoundSource, other: BoundSource) -> Operation | None:
     """Return the operation that shows the position of a bound's message; None if one of the two claims shows it."""
     claim = source.claim
     if isinstance(claim, Observation):
@@ -150,7 +144,7 @@ def position_source(claims: Claims, source: BoundSource, other: BoundSource | No
         return first_to_show(claims, claim.least, claim.about) if missed is None else missed
     if claim.position != NO_POSITION:
         return None
-    if other is not None and isinstance(other.claim, Observation):
+    if isinstance(other.claim, Observation):
         at = source.position - other.claim.start
         if 0 <= at < len(other.claim.shown) and other.claim.shown[at] == claim.message:
             return None
@@ -259,4 +253,4 @@ def minimal_core(operations: Sequence[Operation], claims_of: ClaimsOf) -> list[O
             pool = pool[:-1]
     except _UndecidableError:
         return None
-    return sorted(core, key=lambda op: (op.call, op.index))
+    return sorted(core, key=by_call)

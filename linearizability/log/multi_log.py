@@ -1,7 +1,5 @@
 """Orders operations that report the lengths of several logs at one instant.
 
-Theory of operation
--------------------
 Independent logs can be checked one by one (Herlihy and Wing 1990). An operation that reads several at once, such as a
 chat list, ties them together, so the whole can be invalid although each log is valid. Once every message has a
 position, the operations form a precedence graph:
@@ -18,6 +16,7 @@ contradiction is a cycle, or a path from an operation that was called late to on
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping, Sequence
+from itertools import pairwise
 from typing import NamedTuple, TypeAlias
 
 from linearizability.history import Operation
@@ -49,12 +48,8 @@ def order_of(appends: Mapping[Log, Sequence[Operation]], statements: Sequence[St
     """
     graph = _Graph()
     for log in appends.values():
-        previous: int | None = None
-        for op in log:
-            node = graph.node(op)
-            if previous is not None:
-                graph.edge(previous, node)
-            previous = node
+        for previous, node in pairwise([graph.node(op) for op in log]):
+            graph.edge(previous, node)
     for name, observation in statements:
         log = appends.get(name, ())
         node = graph.node(observation.op)
@@ -92,7 +87,7 @@ class _Graph:
         waiting_for = [len(before) for before in self.before]
         ready = [n for n, count in enumerate(waiting_for) if count == 0]
         earliest = [op.call for op in self.operations]
-        because = [-1] * len(self.operations)
+        predecessor = [-1] * len(self.operations)
         sorted_nodes: list[int] = []
         while ready:
             node = ready.pop()
@@ -100,7 +95,7 @@ class _Graph:
             for other in self.after[node]:
                 if earliest[node] > earliest[other]:
                     earliest[other] = earliest[node]
-                    because[other] = node
+                    predecessor[other] = node
                 waiting_for[other] -= 1
                 if waiting_for[other] == 0:
                     ready.append(other)
@@ -108,14 +103,14 @@ class _Graph:
             return Chain(self._cycle(waiting_for), True)
         late = [n for n in sorted_nodes if earliest[n] > _ret(self.operations[n])]
         if late:
-            return Chain(self._chain(min(late, key=lambda n: _ret(self.operations[n])), because), False)
+            return Chain(self._chain(min(late, key=lambda n: _ret(self.operations[n])), predecessor), False)
         sorted_nodes.sort(key=earliest.__getitem__)  # stable: keeps the topological order at one instant
         return [self.operations[n] for n in sorted_nodes]
 
-    def _chain(self, node: int, because: Sequence[int]) -> list[Operation]:
+    def _chain(self, node: int, predecessor: Sequence[int]) -> list[Operation]:
         chain = [node]
-        while because[chain[-1]] >= 0:
-            chain.append(because[chain[-1]])
+        while predecessor[chain[-1]] >= 0:
+            chain.append(predecessor[chain[-1]])
         return [self.operations[n] for n in reversed(chain)]
 
     def _cycle(self, waiting_for: Sequence[int]) -> list[Operation]:

@@ -25,7 +25,7 @@ from __future__ import annotations
 import heapq
 from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import NamedTuple, TypeAlias
 
@@ -116,7 +116,7 @@ def _decide(claims: Claims, trials_left: list[int]) -> Solution | Violation | No
     if fault is not None:
         return fault
     if not fits:
-        return TooLong(_reporter(claims, length), length)
+        return TooLong(_operation_reporting(claims, length), length)
 
     position_of = binding.position_of
     candidates = [a for a in claims.appends if a.position == NO_POSITION and a.message not in position_of]
@@ -125,7 +125,7 @@ def _decide(claims: Claims, trials_left: list[int]) -> Solution | Violation | No
         position = position_of.get(append.message)
         if position is None:
             if expected <= length and binding.at[expected] is None:
-                return _with_and_without(claims, append, expected, trials_left)
+                return _try_conditional_append(claims, append, expected, trials_left)
             dropped.add(append.message)
         elif position != expected:
             return Misplaced(append, position, expected)
@@ -133,19 +133,19 @@ def _decide(claims: Claims, trials_left: list[int]) -> Solution | Violation | No
         candidates = [a for a in candidates if a.message not in dropped]
     acknowledged = sum(a.op.outcome is Outcome.OK for a in candidates)
     if claims.presences:
-        locate_violation = _resolve_presences(claims, position_of, {a.message for a in candidates} | dropped)
-        if not isinstance(locate_violation, Claims):
-            return locate_violation
-        claims = locate_violation
+        resolved = _resolve_presences(claims, position_of, {a.message for a in candidates} | dropped)
+        if not isinstance(resolved, Claims):
+            return resolved
+        claims = resolved
     bounds = Bounds(length + acknowledged + bool(claims.predicates))
     bounds.add(claims, position_of)
-    if not bounds.settle():
+    if not bounds.propagate():
         return BoundsConflict(claims, bounds, position_of)
     undecided = [OpenPredicate(predicate, predicate.ranges) for predicate in claims.predicates]
     return _Assignment(claims, binding, by_message, candidates, length, trials_left).complete(bounds, [], undecided)
 
 
-def _with_and_without(
+def _try_conditional_append(
     claims: Claims, conditional: Append, position: int, trials_left: list[int]
 ) -> Solution | Violation | None:
     """Solve with a conditional append of unknown outcome in its only possible hole, and then without it."""
@@ -163,10 +163,10 @@ def _with_and_without(
     return found
 
 
-def _reporter(claims: Claims, length: int) -> Operation:
+def _operation_reporting(claims: Claims, length: int) -> Operation:
     """Return an operation that reports this length."""
-    looking = (observation.op for observation in claims.observations if observation.least == length)
-    return next(looking, None) or next(a.op for a in claims.appends if a.position == length)
+    readers = (observation.op for observation in claims.observations if observation.least == length)
+    return next(readers, None) or next(a.op for a in claims.appends if a.position == length)
 
 
 def _resolve_presences(
@@ -185,27 +185,19 @@ def _resolve_presences(
             return Absent(op, message)
         else:
             observations.append(Observation(op, 0, NO_BOUND))
-    return replace(claims, observations=sorted(observations, key=lambda observation: observation.op.call), presences=[])
+    return replace(claims, observations=_by_call(observations), presences=[])
 
 
+@dataclass(slots=True)
 class _Assignment:
     """The last stage of the solver: chooses a range for each predicate and fills the holes."""
 
-    def __init__(
-        self,
-        claims: Claims,
-        binding: Binding,
-        by_message: Mapping[Hashable, Append],
-        candidates: Sequence[Append],
-        length: int,
-        trials_left: list[int],
-    ) -> None:
-        self.claims = claims
-        self.binding = binding
-        self.by_message = by_message
-        self.candidates = candidates
-        self.length = length
-        self.trials_left = trials_left
+    claims: Claims
+    binding: Binding
+    by_message: Mapping[Hashable, Append]
+    candidates: Sequence[Append]
+    length: int
+    trials_left: list[int]
 
     def complete(
         self, bounds: Bounds, observations: list[Observation], undecided: Sequence[OpenPredicate]
@@ -219,10 +211,10 @@ class _Assignment:
                 return self._try_longer(narrowed.beyond)
             observations = [*observations, *narrowed.observations]
             if narrowed.undecided:
-                return self._try(bounds, observations, narrowed.undecided)
+                return self._try_ranges(bounds, observations, narrowed.undecided)
         return self._fill(bounds, observations)
 
-    def _try(
+    def _try_ranges(
         self, bounds: Bounds, observations: list[Observation], undecided: Sequence[OpenPredicate]
     ) -> Solution | Violation | None:
         first, *rest = undecided
@@ -230,10 +222,10 @@ class _Assignment:
             self.trials_left[0] -= 1
             if self.trials_left[0] < 0:
                 return None
-            observation = as_observation(first, chosen)
+            observation = Observation(first.predicate.op, *chosen)
             trial = bounds.copy()
-            add_bounds(observation, trial)
-            if not trial.settle():
+            trial.observe(observation)
+            if not trial.propagate():
                 continue
             found = self.complete(trial, [*observations, observation], rest)
             if found is None or isinstance(found, Solution):
@@ -247,10 +239,7 @@ class _Assignment:
             self.trials_left[0] -= 1
             if self.trials_left[0] < 0:
                 return None
-            observations = sorted(
-                [*self.claims.observations, as_observation(pending, chosen)],
-                key=lambda observation: observation.op.call,
-            )
+            observations = _by_call([*self.claims.observations, Observation(pending.predicate.op, *chosen)])
             found = _decide(replace(self.claims, observations=observations, predicates=others), self.trials_left)
             if found is None or isinstance(found, Solution):
                 return found
@@ -272,15 +261,14 @@ class _Assignment:
         order += [placed[p] for p in range(self.length + 1, max(placed, default=0) + 1)]
         for position, append in placed.items():
             bounds.place(position, append)
-        fits = bounds.settle()
-        assert fits, "placed appends contradict each other: the argument in fill is wrong"
-        if not observations:
-            return Solution(order, bounds.earliest, self.claims.observations)
-        return Solution(
-            order,
-            bounds.earliest,
-            sorted([*self.claims.observations, *observations], key=lambda observation: observation.op.call),
-        )
+        fits = bounds.propagate()
+        assert fits, "placed appends contradict each other: the argument in _fill_holes is wrong"
+        claimed = self.claims.observations
+        return Solution(order, bounds.earliest, _by_call([*claimed, *observations]) if observations else claimed)
+
+
+def _by_call(observations: Iterable[Observation]) -> list[Observation]:
+    return sorted(observations, key=lambda observation: observation.op.call)
 
 
 # --- holes ---------------------------------------------------------------------------------------------------------
@@ -296,8 +284,8 @@ def _fill_holes(
 ) -> dict[int, Append] | Unmatched:
     """Assign a candidate to every hole, and the remaining acknowledged ones to positions after ``length``.
 
-    ``holes`` must be ascending and ``candidates`` in call order. ``bounds`` must be settled, and cover ``length`` plus
-    one position per acknowledged candidate.
+    ``holes`` must be ascending and ``candidates`` in call order. ``bounds`` must be propagated, and cover ``length``
+    plus one position per acknowledged candidate.
 
     Candidate u fits hole p if ``u.call <= latest[p]`` and ``earliest[p] <= u.ret``. Neither bound decreases with p, so
     each candidate fits a run of adjacent holes, and it is optimal to give each hole in turn the available candidate
@@ -364,22 +352,15 @@ class OpenPredicate(NamedTuple):
     ranges: tuple[Range, ...]
 
 
-def possible(pending: OpenPredicate, bounds: Bounds) -> tuple[Range, ...]:
+def feasible_ranges(pending: OpenPredicate, bounds: Bounds) -> tuple[Range, ...]:
     """Return the ranges of a predicate that the time bounds allow."""
     op = pending.predicate.op
     assert op.ret is not None
     highest = bisect_right(bounds.earliest, op.ret) - 1  # the greatest length that may have been reached by the return
-    lowest = (
-        bisect_left(bounds.latest, op.call, lo=1) - 1
-    )  # the smallest length that the log may still have had at the call
+    lowest = bisect_left(bounds.latest, op.call, lo=1) - 1  # the smallest length that is possible at the call
     if highest == bounds.size:
         highest = NO_BOUND  # there may be more entries than the bounds cover
     return tuple(r for r in pending.ranges if r.least <= highest and r.most >= lowest)
-
-
-def as_observation(pending: OpenPredicate, chosen: Range) -> Observation:
-    """Return the observation that results from choosing one range of a predicate."""
-    return Observation(pending.predicate.op, chosen.least, chosen.most)
 
 
 class Narrowed(NamedTuple):
@@ -398,7 +379,7 @@ class Narrowed(NamedTuple):
 def narrow(undecided: Sequence[OpenPredicate], bounds: Bounds, length: int) -> Narrowed:
     """Decide each predicate that has one possible range and add its bounds, until nothing changes.
 
-    ``bounds`` must be settled, and are settled again afterwards unless a predicate is violated.
+    ``bounds`` must be propagated, and are so again afterwards unless a predicate is violated.
     """
     observations: list[Observation] = []
     left = list(undecided)
@@ -406,18 +387,18 @@ def narrow(undecided: Sequence[OpenPredicate], bounds: Bounds, length: int) -> N
         still: list[OpenPredicate] = []
         before = len(observations)
         for pending in left:
-            ranges = possible(pending, bounds)
+            ranges = feasible_ranges(pending, bounds)
             if not ranges:
                 return Narrowed(observations, left, violated=pending.predicate)
             if ranges[-1].least > length:
                 return Narrowed(observations, left, beyond=OpenPredicate(pending.predicate, ranges))
             if len(ranges) == 1:
-                observations.append(as_observation(pending, ranges[0]))
+                observations.append(Observation(pending.predicate.op, *ranges[0]))
             else:
                 still.append(OpenPredicate(pending.predicate, ranges))
         for observation in observations[before:]:
-            add_bounds(observation, bounds)
-        if len(observations) > before and not bounds.settle():
+            bounds.observe(observation)
+        if len(observations) > before and not bounds.propagate():
             return Narrowed(observations, left, violated=_one_decided(left, still))
         left = still
         if len(observations) == before:
@@ -428,13 +409,6 @@ def _one_decided(before: Sequence[OpenPredicate], after: Sequence[OpenPredicate]
     """Return one of the predicates that were decided between ``before`` and ``after``."""
     undecided = {pending.predicate.op.index for pending in after}
     return next(pending.predicate for pending in before if pending.predicate.op.index not in undecided)
-
-
-def add_bounds(observation: Observation, bounds: Bounds) -> None:
-    """Add the time bounds of one observation."""
-    bounds.not_yet(observation.most + 1, observation.op.call)
-    if observation.least and observation.op.ret is not None:
-        bounds.already(observation.least, observation.op.ret)
 
 
 # --- the order -----------------------------------------------------------------------------------------------------

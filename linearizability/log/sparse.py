@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Mapping, Sequence
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import NamedTuple
 
 from linearizability.history import Operation, Outcome
@@ -57,16 +57,11 @@ def by_rank(appends: Sequence[Append], windows: Sequence[Window]) -> Claims | Co
     if by_message is None:
         return None
     binding = SparseBinding(by_message)
-    for append in appends:
-        if append.position != NO_POSITION:
-            fault = binding.add(append.op, append.position, append.message)
-            if fault is not None:
-                return fault
-    for window in windows:
-        for position, message in window.shown:
-            fault = binding.add(window.op, position, message)
-            if fault is not None:
-                return fault
+    located = (append for append in appends if append.position != NO_POSITION)
+    read = ((window.op, position, message) for window in windows for position, message in window.shown)
+    for op, position, message in chain(((a.op, a.position, a.message) for a in located), read):
+        if (fault := binding.add(op, position, message)) is not None:
+            return fault
     known = sorted(binding.position_of.values())
     points = sorted({*known, *(w.as_of for w in windows if w.as_of)})
     rank_of = {point: rank for rank, point in enumerate(points, 1)}

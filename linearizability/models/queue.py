@@ -54,8 +54,8 @@ class Collection(Model[State]):
         verbs = (self.puts, self.takes)
         resets_when_empty = self.resets_when_empty and not overrides_rules(self)
         parts = (
-            history_splitting.parts(rewritten, *verbs)
-            if resets_when_empty and history_splitting.repeats(rewritten, self.puts)
+            history_splitting.split(rewritten, *verbs)
+            if resets_when_empty and history_splitting.has_repeated_put(rewritten, self.puts)
             else ()
         )
         if len(parts) < 2:
@@ -200,8 +200,7 @@ class UnorderedQueue(Collection[Counted]):
         return literal(sorted(sorted_for_display(value for value, _ in state), key=self.rank))
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        ranked = unique_priority_queue.Ranked(f"unique-{self.name}", "queue", self.rank)
-        return unique_priority_queue.check(self, ranked, operations, tick)
+        return unique_priority_queue.check(self, self.rank, operations, tick)
 
 
 @built_in

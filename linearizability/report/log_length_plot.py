@@ -113,15 +113,15 @@ def _lines(size: int, appends: Sequence[tuple[Append, int]], looks: Sequence[Obs
     for append, position in appends:
         called[position] = min(append.op.call, called.get(position, append.op.call))
         if append.op.ret is not None:
-            bounds.already(position, append.op.ret)
+            bounds.written_by(position, append.op.ret)
     for position, call in called.items():
-        bounds.not_yet(position, call)
+        bounds.written_after(position, call)
     for look in looks:
         if look.most < size:
-            bounds.not_yet(look.most + 1, look.op.call)
+            bounds.written_after(look.most + 1, look.op.call)
         if 0 < look.least <= size and look.op.ret is not None:
-            bounds.already(look.least, look.op.ret)
-    bounds.settle()
+            bounds.written_by(look.least, look.op.ret)
+    bounds.propagate()
     return bounds.earliest[1:], bounds.latest[1:]
 
 

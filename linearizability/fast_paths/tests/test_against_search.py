@@ -1,4 +1,4 @@
-"""The polynomial checks against the general search and the definition, and that they decide what they should."""
+"""Compares the fast paths with the general search and brute force, and checks that they apply where they should."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ from linearizability.tests.histories import Subject, draw
 HISTORIES = 500
 
 FOUND_EMPTY = 0.2
-"""How many of the known dequeues found nothing."""
+"""The fraction of dequeues with a response that found the queue empty."""
 
 
-def in_time() -> None:
-    """No deadline."""
+def no_tick() -> None:
+    """A ``tick`` callback without a deadline."""
 
 
 class Case(NamedTuple):
@@ -116,30 +116,30 @@ def _all_known(rng: random.Random, operations: list[Operation]) -> list[Operatio
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_fast_verdict_is_that_of_brute_force(name: str) -> None:
+def test_fast_verdict_matches_brute_force(name: str) -> None:
     model = find(CASES[name].model)
     seen: Counter[str] = Counter()
     for operations in histories(name):
         if not any(op.outcome is Outcome.OK for op in operations):
             continue
-        found = model.fast_check(operations, in_time)
+        found = model.fast_check(operations, no_tick)
         if found is None:
             seen["left to the search"] += 1
             continue
         assert found.method == name
         assert (found.verdict is Verdict.VALID) == explainable(model, operations), operations
         if found.verdict is Verdict.VALID:
-            assert replay_error(model, operations, found.order, in_time) is None
+            assert replay_error(model, operations, found.order, no_tick) is None
         else:
-            _judge(name, operations, found)
+            _verify_contradiction(name, operations, found)
         seen[found.verdict] += 1
     decided = seen["valid"] + seen["invalid"]
     assert decided >= CASES[name].decided * sum(seen.values()), seen
     assert min(seen["valid"], seen["invalid"]) > HISTORIES // 40, seen
 
 
-def _judge(name: str, operations: list[Operation], found: FastResult) -> None:
-    """A contradiction is one by itself; the return is the earliest; nothing can be left out, if so it says."""
+def _verify_contradiction(name: str, operations: list[Operation], found: FastResult) -> None:
+    """Assert that the core is invalid by itself, names the earliest return, and is minimal if it claims to be."""
     model = find(CASES[name].model)
     if found.contradiction is None:
         return
@@ -155,7 +155,7 @@ def _judge(name: str, operations: list[Operation], found: FastResult) -> None:
         return not explainable(model, [*others, *(op for op in operations if op.index in some)])
 
     if name in ("unique-queue", "unique-stack") and not contradict(held):
-        contradict = _by_themselves(operations, core)  # some value was put in, and no operation took it
+        contradict = _conflict_check(operations, core)  # some value was put in, and no operation took it
     assert contradict(held), (operations, core)
     if found.contradiction.is_minimal:
         for index in held:
@@ -172,8 +172,8 @@ def _judge(name: str, operations: list[Operation], found: FastResult) -> None:
     assert offending.ret == located.ret
 
 
-def _by_themselves(operations: list[Operation], core: Sequence[Operation]) -> Callable[[set[int]], bool]:
-    """Tells whether operations contradict each other if nothing happened to their values but what the history says."""
+def _conflict_check(operations: list[Operation], core: Sequence[Operation]) -> Callable[[set[int]], bool]:
+    """Return a check of whether operations conflict, given only the recorded operations on their values."""
     model = find("queue" if any(op.input[0] in ("enqueue", "dequeue") for op in operations) else "stack")
     values = {value_of(op) for op in core} - {None}
 
@@ -214,7 +214,7 @@ def _rounds(puts: str, takes: str, reply: Callable[[int], Any]) -> list[Operatio
         ("queue", _rounds("enqueue", "dequeue", lambda n: n + 1)),
     ],
 )
-def test_long_histories_take_no_search(model: str, operations: list[Operation]) -> None:
+def test_long_histories_need_no_search(model: str, operations: list[Operation]) -> None:
     result = check(find(model), operations, explain=False)
     assert result.verdict is Verdict.VALID
     assert [p.configurations for p in result.partitions] == [0]
@@ -236,7 +236,7 @@ def test_the_read_that_shows_a_write_to_have_happened_is_named() -> None:
     assert ([op.index for op in result.core], result.core_is_minimal) == ([0, 2], True)
 
 
-def test_a_queue_that_was_found_empty_takes_no_search():
+def test_a_queue_that_was_found_empty_needs_no_search():
     """Long, never short of values but at the start, and with one reply "empty" among them."""
     operations = _rounds("enqueue", "dequeue", lambda n: n + 1)
     empty = Operation(-1, 2, -5, 1, ("dequeue", None), None)
@@ -245,7 +245,7 @@ def test_a_queue_that_was_found_empty_takes_no_search():
     late = replace(empty, call=500, ret=700)
     result = check(find("queue"), [late, *operations])
     assert result.verdict is Verdict.INVALID
-    assert "found the queue empty, and all the time it held" in result.reason
+    assert "found the queue empty, but throughout that call it held" in result.reason
     assert (len(result.core), result.core_is_minimal, result.offending.index) == (2, True, -1)
 
 
@@ -263,7 +263,7 @@ def nested(depth):
     return found
 
 
-def test_a_long_history_of_a_stack_takes_no_search():
+def test_a_long_history_of_a_stack_needs_no_search():
     operations = nested(10)
     result = check(find("stack"), operations, explain=False)
     assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "unique-stack")
@@ -271,7 +271,7 @@ def test_a_long_history_of_a_stack_takes_no_search():
     swapped = {one.index: replace(one, output=other.output), other.index: replace(other, output=one.output)}
     result = check(find("stack"), [swapped.get(op.index, op) for op in operations])
     assert result.verdict is Verdict.INVALID
-    assert "in an order in which no stack gives them back" in result.reason
+    assert "were not popped in LIFO order" in result.reason
     assert len(result.core) <= 4
     assert result.core_is_minimal
 
@@ -284,12 +284,12 @@ def test_a_queue_names_the_two_values_that_came_out_in_the_wrong_order():
     swapped = {early.index: replace(early, output=late.output), late.index: replace(late, output=early.output)}
     result = check(find("queue"), [swapped.get(op.index, op) for op in operations])
     assert result.verdict is Verdict.INVALID
-    assert "in another order than they came in" in result.reason
+    assert "were not dequeued in FIFO order" in result.reason
     assert len(result.core) <= 4
     assert result.offending.index == early.index
 
 
-def test_a_value_that_is_peeked_at_twice_is_not_in_its_own_way():
+def test_a_value_peeked_twice_does_not_block_itself():
     calls = [
         (1, 2, "enqueue", 1, None),
         (1, 1, "peek", None, 1),
@@ -299,6 +299,6 @@ def test_a_value_that_is_peeked_at_twice_is_not_in_its_own_way():
         (6, 8, "peek", None, 1),
     ]
     operations = [Operation(n, n, call, ret, (f, value), reply) for n, (call, ret, f, value, reply) in enumerate(calls)]
-    found = find("queue").fast_check(operations, in_time)
+    found = find("queue").fast_check(operations, no_tick)
     assert operations[4] in found.contradiction.operations
-    _judge("unique-queue", operations, found)
+    _verify_contradiction("unique-queue", operations, found)

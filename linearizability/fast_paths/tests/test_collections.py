@@ -1,4 +1,4 @@
-"""Collections with calls of unknown outcome: fast checks, both engines and brute force; and verdicts written down."""
+"""Tests collections with unknown outcomes against both search engines, brute force and known verdicts."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ HISTORIES = 800
 
 MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
 
-LEFT_TO_THE_SEARCH = 0.02
+MAX_UNDECIDED = 0.02
 """The share of the histories that a fast check may leave open."""
 
 
 @pytest.fixture(autouse=True)
-def _explained_as_long_histories_are(monkeypatch):
-    """Short histories are explained by the general means."""
-    monkeypatch.setattr(minimal_conflicts, "SHORT", 0)
+def _fast_path_explanations(monkeypatch):
+    """Use the fast paths' explanations, which short histories normally bypass."""
+    monkeypatch.setattr(minimal_conflicts, "MAX_SHORT_HISTORY", 0)
 
 
 def compare(name, seeds):
-    """The fast check says what brute force and both engines say, explains it, and mostly decides."""
+    """Assert that the fast path agrees with brute force and both engines, explains violations, and mostly decides."""
     model, seen = find(name), Counter()
     for seed in seeds:
         recorded = played(random.Random(f"collections {name} {seed}"), name)
@@ -56,26 +56,26 @@ def compare(name, seeds):
             assert 1 <= len(found.contradiction.operations) <= 5, f"seed {seed}: {operations}"
             assert set(found.contradiction.operations) <= set(operations)
             seen["long"] += len(found.contradiction.operations) > 4
-    assert seen["left"] <= LEFT_TO_THE_SEARCH * len(seeds), seen
+    assert seen["left"] <= MAX_UNDECIDED * len(seeds), seen
     assert seen["long"] <= len(seeds) // 500, seen
     assert min(seen[Verdict.VALID], seen[Verdict.INVALID]) > len(seeds) // 8, seen
 
 
 @pytest.mark.parametrize("name", KINDS)
-def test_the_verdict_is_that_of_brute_force(name):
+def test_verdict_matches_brute_force(name):
     compare(name, range(HISTORIES))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", KINDS)
-def test_the_verdict_is_that_of_brute_force_on_more_histories(name):
+def test_verdict_matches_brute_force_on_more_histories(name):
     compare(name, range(HISTORIES, HISTORIES + MORE_HISTORIES))
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", KINDS)
 def test_a_history_with_repeated_values_is_cut_only_where_that_changes_nothing(name):
-    """The parts together say what brute force says of the whole."""
+    """The verdicts of the parts combine to the brute-force verdict on the whole history."""
     model, seen = find(name), Counter()
     for seed in range(6 * HISTORIES):
         recorded = played(random.Random(f"cut {name} {seed}"), name, most=8, values=2)
@@ -115,7 +115,7 @@ def written(*calls):
     return operations
 
 
-WRITTEN = {
+KNOWN_CASES = {
     "a lost dequeue took the first value": (
         "queue",
         [(0, 1, "enqueue", 1), (2, 3, "enqueue", 2), (4, None, "dequeue", None), (5, 6, "dequeue", 2)],
@@ -124,12 +124,12 @@ WRITTEN = {
     "a dequeue that was lost later cannot have": (
         "queue",
         [(0, 1, "enqueue", 1), (2, 3, "enqueue", 2), (7, None, "dequeue", None), (5, 6, "dequeue", 2)],
-        "1 came before 2, and no dequeue can have taken it in time",
+        "1 was enqueued before 2, and no dequeue can have removed it in time",
     ),
     "one lost dequeue takes one value": (
         "queue",
         [(0, 1, "enqueue", 1), (2, 3, "enqueue", 2), (4, None, "dequeue", None), (5, 6, "dequeue", None)],
-        "found the queue empty, and all the time it held",
+        "found the queue empty, but throughout that call it held",
     ),
     "a value that was peeked at is taken by a lost dequeue": (
         "queue",
@@ -145,7 +145,7 @@ WRITTEN = {
     "nobody took what lay above": (
         "stack",
         [(0, 1, "push", 1), (2, 3, "push", 2), (7, None, "pop", None), (5, 6, "pop", 1)],
-        "nothing can have popped 2 before operation 3 returned 1",
+        "no operation can have popped 2 before operation 3 returned 1",
     ),
     "a lost pop takes only one": (
         "stack",
@@ -165,12 +165,12 @@ WRITTEN = {
     "a priority queue gave back another one": (
         "priority-queue",
         [(0, 1, "enqueue", 5), (2, 3, "enqueue", 2), (4, 5, "dequeue", 5), (6, 7, "dequeue", 2)],
-        "operation 2 returned 5, and all the time the queue held 2, which comes first",
+        "operation 2 returned 5, but throughout that call the queue held 2, which has priority",
     ),
     "nobody took the one that comes first": (
         "priority-queue",
         [(0, 1, "enqueue", 5), (2, 3, "enqueue", 2), (4, 5, "dequeue", 5), (6, None, "dequeue", None)],
-        "nothing can have dequeued 2 before operation 2 returned 5",
+        "no operation can have dequeued 2 before operation 2 returned 5",
     ),
     "values of one priority come in any order": (
         "priority-queue",
@@ -185,7 +185,7 @@ WRITTEN = {
     "an unordered queue does not lose a value": (
         "unordered-queue",
         [(0, 1, "enqueue", 1), (2, 3, "enqueue", 2), (4, 5, "dequeue", 2), (6, 7, "dequeue", None)],
-        "found the queue empty, and all the time it held 1",
+        "found the queue empty, but throughout that call it held 1",
     ),
     "nor gives back one twice": (
         "unordered-queue",
@@ -195,10 +195,10 @@ WRITTEN = {
 }
 
 
-@pytest.mark.parametrize("name", WRITTEN)
-def test_verdicts_and_reasons_written_down(name):
+@pytest.mark.parametrize("name", KNOWN_CASES)
+def test_known_verdicts_and_reasons(name):
     """Engines that share a function agree in its mistakes."""
-    model, calls, reason = WRITTEN[name]
+    model, calls, reason = KNOWN_CASES[name]
     result = check(find(model), written(*calls))
     assert result.verdict is (Verdict.VALID if reason is None else Verdict.INVALID)
     assert result.partitions[0].method != "search"

@@ -1,4 +1,4 @@
-"""A mutex that every process releases by itself: the verdict is that of the definition, the reason is two processes."""
+"""Tests the fast path for a mutex that only its holder releases."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections import Counter
 
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.fast_paths import minimal_conflicts
-from linearizability.fast_paths.tests.test_against_search import in_time
+from linearizability.fast_paths.tests.test_against_search import no_tick
 from linearizability.models import find
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
@@ -16,7 +16,7 @@ from linearizability.tests.test_models import sequence
 HISTORIES = 600
 
 
-def drawn(rng, refusals=0):
+def random_history(rng, refusals=0):
     """Up to three processes that acquire and release in turn; the last call of one may have no return. As many acquires
     and releases as ``refusals`` are refused."""
     operations = []
@@ -39,18 +39,18 @@ def drawn(rng, refusals=0):
     return sorted(operations, key=lambda op: (op.call, op.index))
 
 
-def test_the_verdict_is_that_of_brute_force():
+def test_verdict_matches_brute_force():
     model, seen = find("mutex"), Counter()
     for seed in range(HISTORIES):
-        operations = drawn(random.Random(f"owned mutex {seed}"))
+        operations = random_history(random.Random(f"owned mutex {seed}"))
         if not any(op.outcome is Outcome.OK for op in operations):
             continue
         (part,) = model.partition(operations).values()
-        found = model.fast_check(part, in_time)
+        found = model.fast_check(part, no_tick)
         assert (found.verdict is Verdict.VALID) == explainable(model, part), operations
         seen[found.verdict] += 1
         if found.verdict is Verdict.VALID:
-            assert replay_error(model, part, found.order, in_time) is None
+            assert replay_error(model, part, found.order, no_tick) is None
             continue
         core = found.contradiction.operations
         assert [op.input[0] for op in core] == ["acquire"] * 2
@@ -64,16 +64,18 @@ def test_the_verdict_is_that_of_brute_force():
 
 
 def test_refusals_are_explained_as_brute_force_does(monkeypatch):
-    monkeypatch.setattr(minimal_conflicts, "SHORT", 0)  # short histories are explained by the general means
+    monkeypatch.setattr(
+        minimal_conflicts, "MAX_SHORT_HISTORY", 0
+    )  # short histories are explained by the general search
     model, seen = find("mutex"), Counter()
     for seed in range(2 * HISTORIES):
         rng = random.Random(f"refused {seed}")
-        (part,) = model.partition(drawn(rng, refusals=rng.randint(1, 3))).values()
-        found = model.fast_check(part, in_time)
+        (part,) = model.partition(random_history(rng, refusals=rng.randint(1, 3))).values()
+        found = model.fast_check(part, no_tick)
         assert (found.verdict is Verdict.VALID) == explainable(model, part), part
         seen[found.verdict] += 1
         if found.verdict is Verdict.VALID:
-            assert replay_error(model, part, found.order, in_time) is None, part
+            assert replay_error(model, part, found.order, no_tick) is None, part
         else:
             core = found.contradiction.operations
             assert len(core) <= 3
@@ -81,11 +83,11 @@ def test_refusals_are_explained_as_brute_force_does(monkeypatch):
     assert min(seen.values()) > HISTORIES // 5
 
 
-def test_who_releases_what_another_acquired_is_left_to_the_search():
+def test_a_release_by_another_process_is_left_to_the_search():
     """A client that gave up goes on under another number, and may release what it holds."""
     model = find("mutex")
     given = [*sequence((("acquire", None), None)), Operation(1, 7, 2, 3, ("release", None), None)]
-    assert model.fast_check(model.partition(given)["whole history"], in_time) is None
+    assert model.fast_check(model.partition(given)["whole history"], no_tick) is None
     assert check(model, given).verdict is Verdict.VALID
 
 
@@ -93,7 +95,7 @@ def test_calls_of_one_process_at_one_instant_are_left_to_the_search():
     """The release may have come first, and released what another process held."""
     model = find("mutex")
     given = [Operation(n, 0, n, n + 1, (f, None), None) for n, f in enumerate(("acquire", "release"))]
-    assert model.fast_check(model.partition(given)["whole history"], in_time) is None
+    assert model.fast_check(model.partition(given)["whole history"], no_tick) is None
 
 
 def test_two_holders_after_many_rounds():

@@ -1,4 +1,4 @@
-"""An element of a set that is added once and removed once at most: the verdict is that of the definition."""
+"""Tests the fast path for a set element that is added and removed at most once."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HISTORIES = 3_000
 MORE_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
 
 
-def drawn(rng):
+def random_history(rng):
     """An add and a remove at random, and lookups with random answers, of all kinds of outcomes."""
     requests = [("add", 1)] * rng.choice((0, 1, 1, 1)) + [("remove", 1)] * rng.choice((0, 1, 1))
     requests += [("contains", 1)] * rng.randint(0, 4)
@@ -39,7 +39,7 @@ def drawn(rng):
 def compare(seeds):
     model, seen = find("set"), Counter()
     for seed in seeds:
-        operations = drawn(random.Random(f"element {seed}"))
+        operations = random_history(random.Random(f"element {seed}"))
         if not any(op.outcome is Outcome.OK for op in operations):
             continue
         (part,) = model.partition(operations).values()
@@ -54,32 +54,32 @@ def compare(seeds):
     assert min(seen.values()) > len(seeds) // 8, seen
 
 
-def test_the_verdict_is_that_of_brute_force():
+def test_verdict_matches_brute_force():
     compare(range(HISTORIES))
 
 
 @pytest.mark.slow
-def test_the_verdict_is_that_of_brute_force_on_more_histories():
+def test_verdict_matches_brute_force_on_more_histories():
     compare(range(HISTORIES, HISTORIES + MORE_HISTORIES))
 
 
-ADD, REMOVE, LOOK = ("add", 1), ("remove", 1), ("contains", 1)
+ADD, REMOVE, CONTAINS = ("add", 1), ("remove", 1), ("contains", 1)
 
 
 @pytest.mark.parametrize(
     ("calls", "reason"),
     [
-        ([(LOOK, True)], "1 was found in the set, and nobody added it"),
-        ([(LOOK, True), (ADD, None)], "1 was found in the set, and nobody added it"),
-        ([(ADD, None), (LOOK, False)], "1 was missing after it had been added, and nobody removed it"),
-        ([(REMOVE, None), (ADD, None), (LOOK, False)], "its removal was over too early to explain it"),
-        ([(ADD, None), (LOOK, False), (REMOVE, None)], "1 was missing after it had been added, and nobody removed it"),
-        ([(ADD, None), (REMOVE, None), (LOOK, True)], "1 was there after its removal"),
-        ([(REMOVE, None), (LOOK, False), (ADD, None), (LOOK, True)], None),
-        ([(ADD, None), (LOOK, True), (REMOVE, None), (LOOK, False)], None),
+        ([(CONTAINS, True)], "1 was found in the set but never added"),
+        ([(CONTAINS, True), (ADD, None)], "1 was found in the set but never added"),
+        ([(ADD, None), (CONTAINS, False)], "1 was missing after it was added, but was never removed"),
+        ([(REMOVE, None), (ADD, None), (CONTAINS, False)], "its removal ended too early"),
+        ([(ADD, None), (CONTAINS, False), (REMOVE, None)], "1 was missing after it was added, but was never removed"),
+        ([(ADD, None), (REMOVE, None), (CONTAINS, True)], "1 was present after its removal"),
+        ([(REMOVE, None), (CONTAINS, False), (ADD, None), (CONTAINS, True)], None),
+        ([(ADD, None), (CONTAINS, True), (REMOVE, None), (CONTAINS, False)], None),
     ],
 )
-def test_verdicts_and_reasons_written_down(calls, reason):
+def test_known_verdicts_and_reasons(calls, reason):
     result = check(find("set"), sequence(*calls))
     assert result.verdict is (Verdict.VALID if reason is None else Verdict.INVALID)
     assert (reason or "") in result.reason

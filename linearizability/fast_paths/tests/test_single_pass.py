@@ -1,17 +1,11 @@
-"""The checks that find an order in one pass: they find nearly every one, and what comes after them does without."""
+"""Tests that the single-pass heuristics find nearly every order, and that the exact checks work without them."""
 
 import random
 
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
-from linearizability.fast_paths import (
-    priority_queue_order,
-    set_element,
-    stack_order,
-    unique_priority_queue,
-    unique_stack,
-)
+from linearizability.fast_paths import set_element, single_pass, unique_priority_queue, unique_stack
 from linearizability.fast_paths.tests.test_collections import compare
 from linearizability.models import find
 from linearizability.search.witness import replay_error
@@ -20,20 +14,20 @@ from linearizability.tests.collections_played import KINDS, played
 NAMES = ("stack", "priority-queue", "unordered-queue")
 
 
-def without_the_pass(patch):
-    for module in (stack_order, priority_queue_order):
-        patch.setattr(module, "in_order", lambda *given: None)
+def disable_single_pass(patch):
+    for function in ("stack_order", "priority_queue_order"):
+        patch.setattr(single_pass, function, lambda *given: None)
 
 
-def with_the_pass_alone(patch):
-    patch.setattr(unique_stack, "_by_striking_out", lambda *given: None)
-    patch.setattr(unique_priority_queue, "_level_by_level", lambda *given: None)
+def disable_exact_checks(patch):
+    patch.setattr(unique_stack, "_by_elimination", lambda *given: None)
+    patch.setattr(unique_priority_queue, "_by_levels", lambda *given: None)
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_without_the_pass_the_verdict_is_that_of_brute_force(name, monkeypatch):
-    monkeypatch.setattr("linearizability.fast_paths.minimal_conflicts.SHORT", 0)
-    without_the_pass(monkeypatch)
+def test_without_the_pass_verdict_matches_brute_force(name, monkeypatch):
+    monkeypatch.setattr("linearizability.fast_paths.minimal_conflicts.MAX_SHORT_HISTORY", 0)
+    disable_single_pass(monkeypatch)
     compare(name, range(500))
 
 
@@ -47,7 +41,7 @@ def test_the_pass_finds_an_order_of_valid_histories_without_peeks(name, monkeypa
         valid += 1
         (operations,) = model.partition(recorded).values()
         with monkeypatch.context() as patch:
-            with_the_pass_alone(patch)
+            disable_exact_checks(patch)
             found = model.fast_check(operations, lambda: None)
         if found is None:
             missed.append(operations)
@@ -58,7 +52,7 @@ def test_the_pass_finds_an_order_of_valid_histories_without_peeks(name, monkeypa
     assert all(any(op.outcome is not Outcome.OK for op in operations) for operations in missed)
 
 
-def test_a_plain_order_of_an_element_is_replayed():
+def test_the_common_order_of_a_set_element_is_replayed():
     add, found = Operation(0, 0, 2, 3, ("add", 1), None), Operation(1, 1, 4, 5, ("contains", 1), True)
     early, unseen = Operation(2, 1, 0, 1, ("contains", 1), True), Operation(3, 1, 0, 1, ("contains", 1), UNKNOWN)
     assert set_element.check([add, found], lambda: None).is_replayed

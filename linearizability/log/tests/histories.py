@@ -1,4 +1,4 @@
-"""Random small histories of a log: near the border between valid and invalid, with everything that may be unknown.
+"""Generates small random log histories near the border between valid and invalid, with all kinds of unknowns.
 
 Theory of operation
 -------------------
@@ -24,7 +24,7 @@ MESSAGES: tuple[Callable[[int], Any], ...] = (
     lambda n: [n, True],
     lambda n: (1, 1.5, True, "1", [1], None, {"x": 1}, 2, 2.5)[n % 9],
 )
-"""How the n-th message looks: words, numbers, what cannot be hashed, and values that Python nearly holds for equal."""
+"""Forms of the n-th message: strings, numbers, unhashable values, and values that are easily confused."""
 
 
 def draw(rng: random.Random, most: int = 8, *, simple: bool = False) -> list[Operation]:
@@ -43,11 +43,11 @@ def draw(rng: random.Random, most: int = 8, *, simple: bool = False) -> list[Ope
         free_at[process] = ret + rng.choice((0, 1))
         request = _request(rng, index, message, rng.random() < share_of_reads, simple, count)
         laid_out.append(Operation(index, process, call, ret, request, UNKNOWN))
-    operations = _played(rng, laid_out)
-    operations = _forgetful(rng, operations)
+    operations = _executed(rng, laid_out)
+    operations = _with_unknowns(rng, operations)
     for _ in range(rng.choice((0, 1, 1, 2, 3))):
         place = rng.randrange(count)
-        operations[place] = _spoilt(rng, operations[place], operations)
+        operations[place] = _corrupted(rng, operations[place], operations)
     if all(op.outcome is Outcome.UNKNOWN for op in operations):
         operations[0] = replace(laid_out[0], output=None if laid_out[0].input[0] == "append" else UNKNOWN)
     return sorted(operations, key=lambda op: (op.call, op.index))
@@ -68,8 +68,8 @@ def _request(
     return ("read", rng.choice((None, rng.randint(1, 4), {"from": rng.randint(1, 3), "limit": rng.randint(0, 3)})))
 
 
-def _played(rng: random.Random, operations: list[Operation]) -> list[Operation]:
-    """The operations with the replies of one run."""
+def _executed(rng: random.Random, operations: list[Operation]) -> list[Operation]:
+    """Return the operations with the replies of one sequential execution."""
     log: list[Any] = []
     done: dict[int, Operation] = {}
     happens = rng.choice((0.7, 1.0))
@@ -106,7 +106,7 @@ def _window(value: Any) -> tuple[int, int]:
     return (value, 1000) if isinstance(value, int) else (value["from"], value["limit"])
 
 
-def _forgetful(rng: random.Random, operations: list[Operation]) -> list[Operation]:
+def _with_unknowns(rng: random.Random, operations: list[Operation]) -> list[Operation]:
     share = rng.choice((0.0, 0.3, 0.6, 0.9))
     kept: list[Operation] = []
     for op in operations:
@@ -123,8 +123,8 @@ def _forgetful(rng: random.Random, operations: list[Operation]) -> list[Operatio
     return kept
 
 
-def _spoilt(rng: random.Random, op: Operation, operations: list[Operation]) -> Operation:
-    """The operation with something else recorded than what happened."""
+def _corrupted(rng: random.Random, op: Operation, operations: list[Operation]) -> Operation:
+    """Return the operation with a corrupted record."""
     f, value = op.input
     if rng.random() < 0.6 and op.ret is not None:
         moved = rng.choice((-6, -4, -2, -1, 1, 2, 4, 6))

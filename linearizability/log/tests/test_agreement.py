@@ -1,4 +1,4 @@
-"""The check of the log, the general search and brute force say the same of small random histories.
+"""Compares the log check with the general search and brute force on small random histories.
 
 ``python -m linearizability.log.tests.test_agreement 100000`` does as many as it is told.
 """
@@ -14,7 +14,7 @@ import pytest
 
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.log.check import METHOD, check_log
-from linearizability.log.diagnosis import up_to
+from linearizability.log.diagnosis import prefix_through
 from linearizability.log.tests.corners import CORNERS
 from linearizability.log.tests.histories import draw
 from linearizability.models.log import Log
@@ -29,7 +29,7 @@ SLOW_HISTORIES = int(os.environ.get("TELEGRAFT_HISTORIES", "100000"))
 
 
 def no_tick() -> None:
-    """Nobody is waiting."""
+    """A ``tick`` callback without a deadline."""
 
 
 def history(seed: int) -> list[Operation]:
@@ -71,10 +71,10 @@ def _is_first(model: Log, seed: int, operations: list[Operation], offending: Ope
     returns = [op for op in operations if op.ret is not None and op.outcome is Outcome.OK]
     returns.sort(key=lambda op: (op.ret or 0, places[op.index]))
     place = returns.index(offending)
-    at_it = check(model, up_to(operations, offending), fast=False, explain=False)
+    at_it = check(model, prefix_through(operations, offending), fast=False, explain=False)
     assert at_it.verdict is Verdict.INVALID, f"history {seed}: the offending return is too early"
     if place > 0:
-        before = check(model, up_to(operations, returns[place - 1]), fast=False, explain=False)
+        before = check(model, prefix_through(operations, returns[place - 1]), fast=False, explain=False)
         assert before.verdict is Verdict.VALID, f"history {seed}: the offending return is too late"
 
 
@@ -104,8 +104,8 @@ def test_agrees_on_more_histories(part: int) -> None:
     assert min(seen.values()) > 0
 
 
-def test_only_the_past_matters_to_the_general_explanation_too() -> None:
-    """Its notion of the past keeps what pending operations will be told, so it is never later than the one here."""
+def test_the_general_explanation_also_uses_only_the_prefix() -> None:
+    """Its prefix keeps the replies of pending operations, so it never ends later than that of the log check."""
     model = Log()
     compared = 0
     for seed in range(1_000):

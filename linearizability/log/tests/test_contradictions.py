@@ -7,7 +7,7 @@ import pytest
 from harness.bench.histories.objects import log_history
 from harness.bench.histories.simulation import Shape
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
-from linearizability.log import ANOMALIES as CLASSES
+from linearizability.log.contradictions import ANOMALIES as CLASSES
 from linearizability.log.diagnosis import widened
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
 from linearizability.models.log import Log
@@ -41,7 +41,7 @@ def test_a_violation_in_a_long_run_is_a_pair_as_well() -> None:
 
 
 def test_positions_known_from_others_bring_them_into_the_core() -> None:
-    """Neither append was told where it is; two reads show it; the order is inverted."""
+    """Neither append returns its position; two reads show that their order is inverted."""
     operations = [
         Operation(0, 0, 0, 10, ("append", "a"), None),
         Operation(4, 4, 0, None, ("append", "x"), UNKNOWN, Outcome.UNKNOWN),
@@ -55,7 +55,7 @@ def test_positions_known_from_others_bring_them_into_the_core() -> None:
     assert result.clock_error == 5
 
 
-def test_that_a_message_is_or_is_not_there_is_a_look() -> None:
+def test_contains_is_an_observation() -> None:
     append = Operation(0, 0, 10, 20, ("append", "a"), 1)
     missed = check(Log(), [append, Operation(1, 1, 30, 40, ("contains", "a"), False)])
     assert (missed.anomaly, [op.index for op in missed.core]) == ("stale-read", [0, 1])
@@ -65,7 +65,7 @@ def test_that_a_message_is_or_is_not_there_is_a_look() -> None:
     assert (absent.anomaly, [op.index for op in absent.core]) == ("phantom", [1])
 
 
-def test_no_place_is_left_before_what_was_appended_later() -> None:
+def test_no_free_position_before_a_later_append() -> None:
     operations = [
         Operation(0, 0, 0, 10, ("append", "a"), None),
         Operation(1, 1, 20, 30, ("append", "b"), None),

@@ -1,4 +1,4 @@
-"""What must not change a verdict on a log, and what may change it in one direction only; on runs of some length."""
+"""Metamorphic tests: transformations that must keep the verdict on a log, or change it in one direction only."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from linearizability.log.tests.histories import draw
 from linearizability.models.log import Log, Logs
 
 SMALL_HISTORIES = 200
-MOST_OPERATIONS = 16
+MAX_OPERATIONS = 16
 
 
 def small() -> Iterator[tuple[random.Random, list[Operation]]]:
     """More operations than brute force could do: here the check is compared with itself."""
     for seed in range(SMALL_HISTORIES):
         rng = random.Random(f"metamorphic {seed}")
-        yield rng, draw(rng, MOST_OPERATIONS)
+        yield rng, draw(rng, MAX_OPERATIONS)
 
 
 def known() -> Iterator[tuple[list[Operation], Verdict]]:
-    """Histories whose verdict is written down."""
+    """Yield histories with their known verdicts."""
     good = log_history(Shape(600, clients=10))
     yield good, Verdict.VALID
     appends = [op for op in good if op.input[0] == "append" and op.outcome is Outcome.OK]

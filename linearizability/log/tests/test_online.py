@@ -1,4 +1,4 @@
-"""The online form stops at the first bad reply, never cries wolf, and ends with the verdict of the whole check."""
+"""The online check stops at the first invalid reply, has no false positives, and agrees with the offline check."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from linearizability.log.online import FIRST_CAPACITY, Following, _RunningBounds
 from linearizability.log.tests.corners import ANOMALIES, Anomaly
 from linearizability.log.tests.test_agreement import history, no_tick
 
-AT_ONCE = {"stale-read", "time-travel", "diverged", "duplicate", "impossible-reply"}
-"""What the online form sees at the very reply. The others are, or may be, about holes."""
+DETECTED_IMMEDIATELY = {"stale-read", "time-travel", "diverged", "duplicate", "impossible-reply"}
+"""The anomalies that the online check detects immediately. The others may depend on holes."""
 
 
 def follow(operations: list[Operation]) -> tuple[Following, Operation | None]:
-    """Tell everything in the order of time until something is wrong: the return at which it was, or None."""
+    """Feed the events in time order; return the check and the operation at which it found a violation, if any."""
     events = [(op.call, 0, n, op) for n, op in enumerate(operations)]
     events += [(op.ret, 1, n, op) for n, op in enumerate(operations) if op.ret is not None]
     following = Following()
@@ -37,7 +37,7 @@ def follow(operations: list[Operation]) -> tuple[Following, Operation | None]:
 
 
 def compare(seeds: range) -> Counter[str]:
-    """Raises at the first history that the online form stops too late, or without reason."""
+    """Raises at the first history that the online check stops too late, or without reason."""
     seen: Counter[str] = Counter()
     for seed in seeds:
         operations = history(seed)
@@ -57,7 +57,7 @@ def compare(seeds: range) -> Counter[str]:
             assert finished.verdict is Verdict.INVALID
         if whole.contradiction is None:
             continue
-        if whole.contradiction.anomaly in AT_ONCE:
+        if whole.contradiction.anomaly in DETECTED_IMMEDIATELY:
             assert stopped_at == whole.contradiction.offending, (seed, whole.contradiction)
             seen["at once"] += 1
         else:
@@ -117,7 +117,7 @@ def test_calls_at_the_instant_of_a_return_are_concurrent_with_it() -> None:
     assert following.settle() is None
 
 
-def test_what_cannot_be_followed_is_refused() -> None:
+def test_unsupported_operations_are_rejected() -> None:
     following = Following()
     append = Operation(0, 0, 7, None, ("append", "a"), UNKNOWN, Outcome.UNKNOWN)
     following.called(append)

@@ -1,4 +1,4 @@
-"""Logs with gaps, several logs looked at together, and the log of a group: their checks against brute force.
+"""Compares the checks of the sparse-log, joined-logs and group-log models with brute force.
 
 Predicates over lengths (who was a member, what was refused) are checked on the log of a group.
 """
@@ -55,11 +55,11 @@ def sparse_history(seed: int) -> list[Operation]:
         operations.append(Operation(n, n, call, ret, (f, value), output))
     for _ in range(rng.choice((0, 1, 1, 2))):
         place = rng.randrange(len(operations))
-        operations[place] = _spoilt_sparse(rng, operations[place])
+        operations[place] = _corrupted_sparse(rng, operations[place])
     return sorted(operations, key=lambda op: (op.call, op.index))
 
 
-def _spoilt_sparse(rng: random.Random, op: Operation) -> Operation:
+def _corrupted_sparse(rng: random.Random, op: Operation) -> Operation:
     kind, output = rng.randrange(4), op.output
     if kind == 0 and op.input[0] == "append" and op.index > 0:
         return replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN, ret=None)
@@ -111,11 +111,11 @@ def joined_history(seed: int) -> list[Operation]:
             operations[place] = replace(op, output=output)
     for _ in range(rng.choice((0, 0, 1, 2))):
         place = rng.randrange(len(operations))
-        operations[place] = _spoilt_joined(rng, operations[place])
+        operations[place] = _corrupted_joined(rng, operations[place])
     return sorted(operations, key=lambda op: (op.call, op.index))
 
 
-def _spoilt_joined(rng: random.Random, op: Operation) -> Operation:
+def _corrupted_joined(rng: random.Random, op: Operation) -> Operation:
     if op.ret is not None and rng.random() < 0.4:
         moved = rng.choice((-4, -2, 2, 4))
         return replace(op, call=op.call + moved, ret=op.ret + moved)
@@ -161,11 +161,11 @@ def group_history(seed: int) -> list[Operation]:
         operations.append(Operation(n, n, call, ret, (f, value), output))
     for _ in range(rng.choice((0, 1, 1, 2))):
         place = rng.randrange(len(operations))
-        operations[place] = _spoilt_group(rng, operations[place])
+        operations[place] = _corrupted_group(rng, operations[place])
     return sorted(operations, key=lambda op: (op.call, op.index))
 
 
-def _spoilt_group(rng: random.Random, op: Operation) -> Operation:
+def _corrupted_group(rng: random.Random, op: Operation) -> Operation:
     if op.ret is None or rng.random() < 0.5:
         moved = rng.choice((-5, -3, 3, 5))
         return replace(op, call=op.call + moved, ret=None if op.ret is None else op.ret + moved)
@@ -198,7 +198,7 @@ CASES = {
 
 
 def compare(name: str, seeds: range) -> Counter[str]:
-    """The fast check, the search and brute force say the same, and what a core holds is a contradiction."""
+    """Assert that the fast check, the search and brute force agree, and that every core is invalid."""
     model, case = find(name), CASES[name]
     seen: Counter[str] = Counter()
     for seed in seeds:
@@ -240,7 +240,7 @@ def test_agrees_on_more_histories(name: str, part: int) -> None:
 
 
 def monitored(name: str, seeds: range) -> None:
-    """No false alarm, and many a violation is found."""
+    """Assert that the monitor has no false positives and finds many violations."""
     model, found = find(name), 0
     for seed in seeds:
         (operations,) = model.partition(CASES[name].history(seed)).values()
@@ -252,13 +252,13 @@ def monitored(name: str, seeds: range) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_the_monitor_has_no_false_alarm(name: str) -> None:
+def test_the_monitor_has_no_false_positives(name: str) -> None:
     monitored(name, range(1_000))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
-def test_the_monitor_has_no_false_alarm_in_more_histories(name: str) -> None:
+def test_the_monitor_has_no_false_positives_in_more_histories(name: str) -> None:
     monitored(name, range(1_000, 1_000 + SLOW_HISTORIES // 5))
 
 
@@ -309,7 +309,7 @@ def test_time_passes_from_one_log_to_another() -> None:
     assert "had returned before the first" in result.reason
 
 
-def test_what_a_window_leaves_out_is_a_gap() -> None:
+def test_a_message_omitted_from_a_window_is_a_gap() -> None:
     operations = [
         Operation(0, 0, 0, 1, ("append", "a"), 3),
         Operation(1, 0, 2, 3, ("append", "b"), 9),
@@ -352,6 +352,6 @@ def test_an_index_that_goes_back_is_noticed_without_messages() -> None:
         ("group-log", ("size", None), "x"),
     ],
 )
-def test_what_means_nothing_is_refused_by_name(name: str, input: object, output: object) -> None:
+def test_malformed_operations_are_rejected_by_name(name: str, input: object, output: object) -> None:
     with pytest.raises(HistoryError, match="operation 7"):
         check(find(name), [Operation(7, 0, 0, 1, input, output)])

@@ -1,4 +1,4 @@
-"""The replay refuses every order that is none, and the model's own step says the same as the replay."""
+"""The replay rejects every invalid order, and agrees with the model's ``step``."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ def good_order() -> list[Operation]:
     return list(found.order)
 
 
-def test_the_order_of_a_good_run_stands() -> None:
+def test_the_order_of_a_valid_history_replays() -> None:
     assert replay_error(GOOD, good_order(), no_tick) is None
 
 
-def test_damaged_orders_are_refused() -> None:
+def test_invalid_orders_are_rejected() -> None:
     order = good_order()
     assert "never takes effect" in str(replay_error(GOOD, order[:-1], no_tick))
     assert "twice" in str(replay_error(GOOD, [*order, order[0]], no_tick))
@@ -45,7 +45,7 @@ def test_damaged_orders_are_refused() -> None:
     assert "does not allow" in str(replay_error(GOOD, spoilt, no_tick))
 
 
-def test_two_neighbours_exchanged_are_refused_where_that_matters() -> None:
+def test_swapping_dependent_neighbors_is_rejected() -> None:
     order, model = good_order(), Log()
     refused = 0
     for at in range(0, len(order) - 1, 3):
@@ -79,7 +79,7 @@ def test_earlier_logs_are_found_at_any_distance() -> None:
     for n in range(300):
         logs.append(Entries(logs[-1], n))
     for length in (0, 1, 2, 63, 64, 65, 299, 300):
-        assert logs[300].up_to(length) is logs[length]
+        assert logs[300].prefix_through(length) is logs[length]
         assert logs[300].window(length + 1, 5) == [*range(length, min(300, length + 5))]
     again = EMPTY
     for n in range(300):
@@ -109,6 +109,6 @@ def test_earlier_logs_are_found_at_any_distance() -> None:
         (("contains", "a"), 1),
     ],
 )
-def test_what_means_nothing_is_refused_by_name(input: object, output: object) -> None:
+def test_malformed_operations_are_rejected_by_name(input: object, output: object) -> None:
     with pytest.raises(HistoryError, match="operation 7"):
         check(Log(), [Operation(7, 0, 0, 1, input, output)])

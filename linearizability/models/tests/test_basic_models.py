@@ -109,15 +109,15 @@ def test_elements_are_checked_apart_unless_all_are_read() -> None:
 
 SENTENCES: dict[str, tuple[str, Calls, str]] = {
     "set": ("set", [(("add", 1), None), (("read", None), [])], "contradicts the order"),
-    "counter": ("counter", [(("read", None), 3)], "3 is no sum of the amounts"),
-    "queue": ("queue", [(("dequeue", None), 3)], "3 was dequeued, and nobody enqueued it"),
-    "register": ("register", [(("read", None), 3)], "3 was read, and nobody wrote it"),
+    "counter": ("counter", [(("read", None), 3)], "3 is not a sum of the added amounts"),
+    "queue": ("queue", [(("dequeue", None), 3)], "3 was dequeued but never enqueued"),
+    "register": ("register", [(("read", None), 3)], "3 was read but never written"),
     "register: back again": (
         "register",
         [(("write", 1), None), (("write", 2), None), (("read", None), 1)],
-        "1 was the value again after 2, though nobody wrote it again",
+        "the register held 1 again after 2, but it was written only once",
     ),
-    "stack": ("stack", [(("pop", None), 3)], "3 was popped, and nobody pushed it"),
+    "stack": ("stack", [(("pop", None), 3)], "3 was popped but never pushed"),
     "mutex": ("mutex", [(("acquire", None), False)], "acquire, refused"),
 }
 

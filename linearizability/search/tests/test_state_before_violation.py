@@ -136,7 +136,7 @@ def test_a_lock_with_two_holders_is_told_by_two_calls(count: int) -> None:
 SENTENCES: dict[str, tuple[list[tuple[Any, Any]], str]] = {
     "register": (
         [(("write", 1), None), (("write", 2), None), (("read", None), 1)],
-        "1 was the value again after 2, though nobody wrote it again",
+        "the register held 1 again after 2, but it was written only once",
     ),
     "cas-register": (
         [(("write", 1), None), (("cas", (1, 2)), True), (("read", None), 1)],
