@@ -70,11 +70,11 @@ def test_the_model_has_no_history_and_bounds() -> None:
     assert r"Next ==    \/ \E i" in model
 
 
-@pytest.mark.parametrize("edit", explorer.EDITS, ids=lambda edit: edit.what)
-def test_another_file_is_refused(edit: explorer.Edit) -> None:
+@pytest.mark.parametrize("edit", explorer.EDITS, ids=lambda edit: edit[0])
+def test_another_file_is_refused(edit: tuple[str, str, str]) -> None:
     import re
 
-    other = re.sub(edit.pattern, "", SKETCH, flags=re.MULTILINE | re.DOTALL)
+    other = re.sub(edit[1], "", SKETCH, flags=re.MULTILINE | re.DOTALL)
     with pytest.raises(InputError):
         bounded_model(other)
 

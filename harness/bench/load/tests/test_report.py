@@ -125,7 +125,7 @@ NOT_DONE = json.dumps({"type": "urn:telegraft:problem:not-done", "reason": "no-l
 
 
 @pytest.mark.parametrize(
-    ("command", "answered", "sent", "outcome"),
+    ("command", "response", "sent", "outcome"),
     [
         (SEND, answer(201, POSTED), True, "ok"),
         (SEND, answer(403, b'{"reason":"not-a-member","as_of":3}'), True, "ok"),
@@ -138,8 +138,8 @@ NOT_DONE = json.dumps({"type": "urn:telegraft:problem:not-done", "reason": "no-l
         (ReadMessages(1, 2, 0, 5), answer(504), True, "fail"),
     ],
 )
-def test_an_outcome_is_that_of_the_client(command, responses, sent, outcome):
-    assert completion_of(Exchange(0, command, 0.0, 1.0, responses, sent)).outcome == outcome
+def test_an_outcome_is_that_of_the_client(command, response, sent, outcome):
+    assert completion_of(Exchange(0, command, 0.0, 1.0, response, sent)).outcome == outcome
 
 
 def test_a_load_is_recorded_in_the_order_of_its_times():
