@@ -15,7 +15,7 @@ from impl.runtime.event_loop import current_time
 MAX_KEYS: Final = 10_000
 
 
-class Attempts:
+class RateLimiter:
     """A rate limiter for one kind of action, such as logins to an account."""
 
     def __init__(self, at_once: int, pause_s: float, kind: Kind = TOO_MANY_ATTEMPTS) -> None:
@@ -48,7 +48,7 @@ class Attempts:
         self._full_at.pop(key, None)
 
 
-def user_write_limiter(per_s: int) -> Attempts:
+def user_write_limiter(per_s: int) -> RateLimiter:
     """Create a node's limiter of ``per_s`` writes per user (0: unlimited). The burst always fits a full batch."""
     at_once = max(round(per_s * WRITES_AT_ONCE_S), BATCH_MAX_MESSAGES)
-    return Attempts(at_once, 1 / per_s if per_s else 0.0, TOO_MANY_WRITES)
+    return RateLimiter(at_once, 1 / per_s if per_s else 0.0, TOO_MANY_WRITES)
