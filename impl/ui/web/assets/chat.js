@@ -1,12 +1,12 @@
 // One chat: its list entry, its messages and its input field.
 
-import { isGone } from "./group.js";
-import { Log, isText } from "./log.js";
+import { isChatLost } from "./cluster.js";
+import { MessageLog, isText } from "./message_log.js";
 import { namesIn } from "./mentions.js";
-import { Past } from "./past.js";
-import { showPeople } from "./people.js";
-import { rowOf } from "./row.js";
-import { arrange, h, renewed } from "./view.js";
+import { HistoryWindow } from "./history_window.js";
+import { showMembers } from "./members_dialog.js";
+import { rowOf } from "./message_row.js";
+import { h, reuseIfEqual, setChildren } from "./dom.js";
 
 const PAGE = 60; // messages per request
 const TYPING_MS = 3000; // interval between typing notifications
@@ -16,9 +16,9 @@ export class Chat {
   constructor(chats, item) {
     this.chats = chats;
     this.id = item.chat_id;
-    this.log = new Log(); // the end of the chat
-    this.past = null; // older messages, while they are shown instead of the end
-    this.sought = 0; // the message to jump to
+    this.log = new MessageLog(); // the end of the chat
+    this.history = null; // older messages, while they are shown instead of the end
+    this.jumpTarget = 0; // the message to jump to
     this.firstNew = 0; // the first unread message when the chat was opened
     this.rows = new Map(); // elements by sequence number
     this.unsent = new WeakMap(); // elements by outbox message
@@ -29,7 +29,7 @@ export class Chat {
   }
 
   update(item) {
-    this.givenName = item.name;
+    this.storedName = item.name;
     this.other = item.user_id; // the other user of a direct chat, which has no name
     this.topic = item.topic;
     const isRecent = item.as_of >= (this.length ?? 0); // otherwise the item is stale
@@ -40,11 +40,11 @@ export class Chat {
       this.mentions = item.mentions;
     }
     if (this.title) this.title.replaceChildren(...this.heading());
-    if (this.log.entries.size && this.length > this.log.last) this.readOn();
+    if (this.log.entries.size && this.length > this.log.last) this.loadNewer();
   }
 
   get name() {
-    return this.other ? this.chats.nameOf(this.other) : this.givenName;
+    return this.other ? this.chats.nameOf(this.other) : this.storedName;
   }
 
   heading() {
@@ -53,11 +53,11 @@ export class Chat {
 
   /** Whether the user sees new messages. */
   get isShown() {
-    return this.chats.open === this && !this.past && document.visibilityState === "visible";
+    return this.chats.open === this && !this.history && document.visibilityState === "visible";
   }
 
   get shownLog() {
-    return this.past ?? this.log;
+    return this.history ?? this.log;
   }
 
   get isAtEnd() {
@@ -69,14 +69,14 @@ export class Chat {
     return h(
       "a",
       { href: `#${this.id}`, id: `chat-${this.id}`, "aria-current": this.chats.open === this ? "page" : null },
-      h("span", { className: "name" }, this.name, this.other && this.who("here").length > 0 && h("span", { className: "here", role: "img", "aria-label": "is here" })),
+      h("span", { className: "name" }, this.name, this.other && this.othersWho("here").length > 0 && h("span", { className: "online", role: "img", "aria-label": "online" })),
       this.mentions > 0 && h("span", { className: "unread", role: "img", "aria-label": "mentions you" }, "@"),
       this.unread > 0 && h("span", { className: "unread", role: "img", "aria-label": `${this.unread} new` }, this.unread > 99 ? "99+" : this.unread),
     );
   }
 
   build() {
-    this.messages = h("div", { className: "messages", role: "log", "aria-label": "Messages", tabIndex: 0, onscroll: () => this.scrolled() });
+    this.messages = h("div", { className: "messages", role: "log", "aria-label": "Messages", tabIndex: 0, onscroll: () => this.onScroll() });
     this.staysAtEnd = true; // keeps the scroll position when an on-screen keyboard opens
     new ResizeObserver(() => this.staysAtEnd && (this.messages.scrollTop = this.messages.scrollHeight)).observe(this.messages);
     this.waiting = h("div", { className: "waiting" });
@@ -88,7 +88,7 @@ export class Chat {
       maxLength: 4000,
       placeholder: "Write a message",
       "aria-label": "Message",
-      oninput: () => (this.grow(), this.type()),
+      oninput: () => (this.resizeInput(), this.reportTyping()),
       onkeydown: (event) => this.key(event),
     });
     this.element = h(
@@ -100,7 +100,7 @@ export class Chat {
         h("a", { href: "#", className: "back", "aria-label": "All chats" }, "‹"),
         (this.title = h("h2", null, this.heading())),
         (this.present = h("small", { className: "present" })),
-        this.other ? null : h("button", { className: "plain", onclick: () => showPeople(this) }, "People"),
+        this.other ? null : h("button", { className: "plain", onclick: () => showMembers(this) }, "Members"),
       ),
       this.messages,
       (this.writing = h("p", { className: "writing", role: "status" })),
@@ -114,16 +114,16 @@ export class Chat {
     this.firstNew = this.read && this.unread ? this.read + 1 : 0; // a user who has just joined starts at the end
     if (!this.log.entries.size) await this.load();
     else this.redraw();
-    if (this.sought) return this.goTo(this.sought);
-    if (this.firstNew && this.firstNew < this.log.first) await this.goTo((this.sought = this.firstNew));
+    if (this.jumpTarget) return this.goTo(this.jumpTarget);
+    if (this.firstNew && this.firstNew < this.log.first) await this.goTo((this.jumpTarget = this.firstNew));
     else this.showEnd();
     if (this.newLine.isConnected) this.newLine.scrollIntoView({ block: "start" });
     if (matchMedia("(pointer: fine)").matches) this.text.focus({ preventScroll: true });
   }
 
   showEnd() {
-    if (this.past) {
-      this.past = null;
+    if (this.history) {
+      this.history = null;
       this.redraw();
     }
     this.messages.scrollTop = this.messages.scrollHeight;
@@ -131,9 +131,9 @@ export class Chat {
   }
 
   async load() {
-    const [{ items, as_of }, roles] = await Promise.all([this.page(this.length + 1), this.ask("GET", "/roles")]);
+    const [{ items, as_of }, roles] = await Promise.all([this.page(this.length + 1), this.request("GET", "/roles")]);
     this.roles = roles;
-    this.log = new Log();
+    this.log = new MessageLog();
     this.rows.clear();
     this.length = Math.max(as_of, this.length);
     this.log.add(items);
@@ -141,76 +141,76 @@ export class Chat {
   }
 
   /** Make a request about this chat. If the chat is gone, reload the chat list, which notifies the user. */
-  async ask(method, path, options) {
+  async request(method, path, options) {
     try {
-      return await this.chats.group.ask(method, `/v1/chats/${this.id}${path}`, options);
+      return await this.chats.cluster.request(method, `/v1/chats/${this.id}${path}`, options);
     } catch (error) {
-      if (isGone(error)) this.chats.live.refresh();
+      if (isChatLost(error)) this.chats.stream.refresh();
       throw error;
     }
   }
 
   page(before, limit = PAGE) {
-    return this.ask("GET", `/messages?before=${before}&limit=${limit}`);
+    return this.request("GET", `/messages?before=${before}&limit=${limit}`);
   }
 
   /** Add newly posted messages. */
   receive(items) {
     const newest = items.at(-1);
-    const news = items.filter((item) => item.seq > this.length && item.author !== this.chats.me.user_id);
-    const texts = news.filter(isText).map((item) => item.text);
+    const fresh = items.filter((item) => item.seq > this.length && item.author !== this.chats.me.user_id);
+    const texts = fresh.filter(isText).map((item) => item.text);
     this.unread += texts.length;
     this.mentions += texts.filter((text) => namesIn(text).includes(this.chats.me.username)).length;
     this.length = Math.max(newest.seq, this.length);
     this.newestId = BigInt(newest.message_id);
     if (this.log.entries.size) {
-      if (items[0].seq > this.log.last + 1) return this.readOn();
-      if (items.some((item) => ROLES.has(item.kind))) this.readRoles();
+      if (items[0].seq > this.log.last + 1) return this.loadNewer();
+      if (items.some((item) => ROLES.has(item.kind))) this.loadRoles();
       const { isAtEnd } = this;
-      for (const item of items) this.past?.hear(item);
+      for (const item of items) this.history?.recordChange(item);
       this.redraw(this.log.add(items));
-      if (isAtEnd && !this.past) this.messages.scrollTop = this.messages.scrollHeight;
+      if (isAtEnd && !this.history) this.messages.scrollTop = this.messages.scrollHeight;
     }
-    const told = this.chats.people.get(this.id);
-    if (told) told.typing = told.typing.filter((id) => !items.some((item) => item.author === id));
-    this.drawPeople();
+    const presence = this.chats.presence.get(this.id);
+    if (presence) presence.typing = presence.typing.filter((id) => !items.some((item) => item.author === id));
+    this.drawPresence();
     if (this.isShown) this.markRead();
     this.chats.draw();
   }
 
   /** Return the other members who are ``here`` or ``typing``. */
-  who(what) {
-    return (this.chats.people.get(this.id)?.[what] ?? []).filter((id) => id !== this.chats.me.user_id);
+  othersWho(what) {
+    return (this.chats.presence.get(this.id)?.[what] ?? []).filter((id) => id !== this.chats.me.user_id);
   }
 
-  drawPeople() {
-    const [here, typing] = ["here", "typing"].map((what) => this.who(what).map((id) => this.chats.nameOf(id)));
+  drawPresence() {
+    const [here, typing] = ["here", "typing"].map((what) => this.othersWho(what).map((id) => this.chats.nameOf(id)));
     const others = here.length > 1 ? `with ${here.length} others` : `with ${here[0]}`;
-    this.present.textContent = !here.length ? "" : this.other ? "is here" : others;
+    this.present.textContent = !here.length ? "" : this.other ? "online" : others;
     this.present.title = here.join(", ");
     const who = typing.length > 2 ? typing.length : typing.join(" and ");
-    const news = typing.length ? `${who} ${typing.length > 1 ? "are" : "is"} typing …` : "";
-    if (this.writing.textContent !== news) this.writing.textContent = news; // screen readers announce every assignment
+    const status = typing.length ? `${who} ${typing.length > 1 ? "are" : "is"} typing …` : "";
+    if (this.writing.textContent !== status) this.writing.textContent = status; // screen readers announce every assignment
     if (this.other) this.chats.draw();
   }
 
   /** Load the roles, which determine the messages that the user can delete. */
-  async readRoles() {
-    this.roles = await this.ask("GET", "/roles");
+  async loadRoles() {
+    this.roles = await this.request("GET", "/roles");
     this.redraw();
   }
 
   /** Load the missing messages at the end. */
-  async readOn() {
-    if (this.isReadingOn) return;
-    this.isReadingOn = true;
+  async loadNewer() {
+    if (this.isLoadingNewer) return;
+    this.isLoadingNewer = true;
     try {
       while (this.log.last < this.length) {
-        const { items } = await this.ask("GET", `/messages?after=${this.log.last}&limit=250`);
+        const { items } = await this.request("GET", `/messages?after=${this.log.last}&limit=250`);
         this.receive(items);
       }
     } finally {
-      this.isReadingOn = false;
+      this.isLoadingNewer = false;
     }
   }
 
@@ -221,49 +221,49 @@ export class Chat {
     if (this.read >= this.length) return;
     this.read = this.length;
     clearTimeout(this.marking);
-    const mark = () => this.ask("PUT", "/marker", { body: { read: this.read } });
+    const mark = () => this.request("PUT", "/marker", { body: { read: this.read } });
     this.marking = setTimeout(() => mark().catch(() => {}), 500);
   }
 
   /** Load more messages when scrolled near either end, keeping the scroll position. */
-  async scrolled() {
-    const { past } = this;
-    this.staysAtEnd = this.isAtEnd && !past;
-    const goesBack = this.messages.scrollTop <= 200 && this.shownLog.first > 1;
-    if (this.isLoading || !(goesBack || (past && this.isAtEnd))) return;
+  async onScroll() {
+    const { history } = this;
+    this.staysAtEnd = this.isAtEnd && !history;
+    const needsOlder = this.messages.scrollTop <= 200 && this.shownLog.first > 1;
+    if (this.isLoading || !(needsOlder || (history && this.isAtEnd))) return;
     this.isLoading = true;
-    await this.readMore(past, goesBack).finally(() => (this.isLoading = false));
-    if (this.past !== past) return;
-    if (past?.joins(this.log)) {
-      this.past = null;
+    await this.loadMore(history, needsOlder).finally(() => (this.isLoading = false));
+    if (this.history !== history) return;
+    if (history?.mergeInto(this.log)) {
+      this.history = null;
       this.markRead();
     }
     const { scrollTop, scrollHeight } = this.messages;
     this.redraw();
-    this.messages.scrollTop = goesBack ? this.messages.scrollHeight - scrollHeight + scrollTop : scrollTop;
+    this.messages.scrollTop = needsOlder ? this.messages.scrollHeight - scrollHeight + scrollTop : scrollTop;
   }
 
-  async readMore(past, goesBack) {
-    if (!past) this.log.add((await this.page(this.log.first)).items);
-    else if (goesBack) await past.readBack();
-    else await past.readOn();
+  async loadMore(history, needsOlder) {
+    if (!history) this.log.add((await this.page(this.log.first)).items);
+    else if (needsOlder) await history.loadOlder();
+    else await history.loadNewer();
   }
 
   /** Jump to a message of any age, now or once the chat is open. */
   async find(seq) {
-    this.sought = seq;
+    this.jumpTarget = seq;
     if (this.chats.open === this && this.log.entries.size) await this.goTo(seq);
   }
 
   async goTo(seq) {
     if (!document.getElementById(`m${seq}`)) {
-      const past = new Past(async (around, limit) => (await this.ask("GET", `/messages?around=${around}&limit=${limit}`)).items);
-      await past.begin(seq);
-      if (this.sought !== seq) return; // superseded by another jump
-      this.past = past.joins(this.log) ? null : past;
+      const history = new HistoryWindow(async (around, limit) => (await this.request("GET", `/messages?around=${around}&limit=${limit}`)).items);
+      await history.begin(seq);
+      if (this.jumpTarget !== seq) return; // superseded by another jump
+      this.history = history.mergeInto(this.log) ? null : history;
       this.redraw();
     }
-    this.sought = 0;
+    this.jumpTarget = 0;
     const message = document.getElementById(`m${seq}`);
     message?.scrollIntoView({ block: "center" });
     message?.focus();
@@ -275,26 +275,26 @@ export class Chat {
   /** Redraw the messages whose sequence numbers are in ``changed`` (default: all). */
   redraw(changed = null) {
     this.title.replaceChildren(...this.heading());
-    this.drawPeople();
+    this.drawPresence();
     const rows = [];
     let before = null;
     for (const message of this.shownLog.shown()) {
       const old = this.rows.get(message.seq);
       const isSame = old && changed && !changed.has(message.seq);
-      const row = isSame ? old : renewed(this.rows, message.seq, rowOf(this, message, before));
+      const row = isSame ? old : reuseIfEqual(this.rows, message.seq, rowOf(this, message, before));
       if (before?.seq < this.firstNew && message.seq >= this.firstNew) rows.push(this.newLine);
       rows.push(row);
       before = message;
     }
-    arrange(this.messages, [...rows, this.past ? this.toEnd : this.waiting]);
-    this.drawWaiting();
+    setChildren(this.messages, [...rows, this.history ? this.toEnd : this.waiting]);
+    this.drawPending();
   }
 
   /** Draw the unacknowledged messages below the others. */
-  drawWaiting() {
+  drawPending() {
     const { isAtEnd } = this;
     const texts = this.chats.outbox.of(this.id).filter((one) => one.refusal || !["react", "delete"].includes(one.message.kind));
-    arrange(this.waiting, texts.map((one) => renewed(this.unsent, one, this.unsentRow(one))));
+    setChildren(this.waiting, texts.map((one) => reuseIfEqual(this.unsent, one, this.unsentRow(one))));
     if (isAtEnd) this.messages.scrollTop = this.messages.scrollHeight;
   }
 
@@ -304,41 +304,41 @@ export class Chat {
       { className: "message mine" },
       h("p", { className: "text" }, one.message.text ?? "a deletion"),
       one.refusal
-        ? h("p", { className: "problem" }, one.refusal, " ", h("button", { className: "plain", onclick: () => this.chats.outbox.drop(one) }, "Forget it"))
+        ? h("p", { className: "problem" }, one.refusal, " ", h("button", { className: "plain", onclick: () => this.chats.outbox.drop(one) }, "Discard"))
         : h("small", null, "sending …"),
     );
   }
 
   // --- Input ---
 
-  say(message, kind, text) {
+  sendAbout(message, kind, text) {
     this.chats.outbox.add(this.id, { text, kind, about: message.seq });
   }
 
-  write(kind, message) {
+  compose(kind, message) {
     this.subject = { kind, message };
     this.about.replaceChildren(
-      h("span", null, kind === "edit" ? "Editing" : `Answer to ${this.chats.nameOf(message.author)}: ${message.text.slice(0, 100)}`),
-      h("button", { type: "button", className: "plain", onclick: () => this.forget() }, "Cancel"),
+      h("span", null, kind === "edit" ? "Editing" : `Replying to ${this.chats.nameOf(message.author)}: ${message.text.slice(0, 100)}`),
+      h("button", { type: "button", className: "plain", onclick: () => this.cancelSubject() }, "Cancel"),
     );
     this.about.hidden = false;
     if (kind === "edit") this.text.value = message.text;
-    this.grow();
+    this.resizeInput();
     this.text.focus();
   }
 
-  forget() {
+  cancelSubject() {
     if (this.subject?.kind === "edit") this.text.value = "";
     this.subject = null;
     this.about.hidden = true;
-    this.grow();
+    this.resizeInput();
   }
 
   /** Report that the user is typing. */
-  type() {
+  reportTyping() {
     if (!this.text.value || Date.now() - (this.typedAt ?? 0) < TYPING_MS) return;
     this.typedAt = Date.now();
-    this.ask("PUT", "/typing", { patience_ms: 0 }).catch(() => {});
+    this.request("PUT", "/typing", { timeout_ms: 0 }).catch(() => {});
   }
 
   send() {
@@ -347,7 +347,7 @@ export class Chat {
     const subject = this.subject;
     this.text.value = "";
     this.typedAt = 0;
-    this.forget();
+    this.cancelSubject();
     this.chats.outbox.add(this.id, subject ? { text, kind: subject.kind, about: subject.message.seq } : { text });
     this.showEnd();
   }
@@ -356,14 +356,14 @@ export class Chat {
     if (event.key === "Enter" && !event.shiftKey && !event.isComposing) {
       event.preventDefault();
       this.send();
-    } else if (event.key === "Escape") this.forget();
+    } else if (event.key === "Escape") this.cancelSubject();
     else if (event.key === "ArrowUp" && !this.text.value && !event.altKey && !this.chats.outbox.of(this.id).length) {
       const mine = this.log.shown().filter((one) => one.author === this.chats.me.user_id && isText(one) && !one.isDeleted);
-      if (mine.length) this.write("edit", mine.at(-1));
+      if (mine.length) this.compose("edit", mine.at(-1));
     }
   }
 
-  grow() {
+  resizeInput() {
     this.text.style.height = "auto";
     const borders = this.text.offsetHeight - this.text.clientHeight; // height includes borders, scrollHeight does not
     this.text.style.height = `${this.text.scrollHeight + borders}px`; // the style sheet sets the maximum

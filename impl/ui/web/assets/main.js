@@ -1,27 +1,27 @@
 // Entry point: keeps the session and shows the login form, the chats or the cluster view (#nodes).
 
-import { Group, Refused, isGone, pause } from "./group.js";
-import { Chats } from "./chats.js";
-import { Nodes } from "./nodes.js";
-import { h, offer, say } from "./view.js";
+import { Cluster, RequestRejected, isChatLost, sleep } from "./cluster.js";
+import { ChatList } from "./chat_list.js";
+import { ClusterView } from "./cluster_view.js";
+import { h, showActionToast, showToast } from "./dom.js";
 
 const SESSION = "telegraft.session";
-const LEARN_MS = 3000; // timeout for discovering the other nodes
-const SERVED_MS = 2000; // timeout for checking whether a reload would succeed
-const group = new Group(location.origin);
+const DISCOVERY_TIMEOUT_MS = 3000; // timeout for discovering the other nodes
+const PROBE_TIMEOUT_MS = 2000; // timeout for checking whether a reload would succeed
+const cluster = new Cluster(location.origin);
 let session = null; // null until login
 let view = null;
 
 async function start() {
-  const others = group.ask("GET", "/v1/status", { patience_ms: Infinity }).then((status) => group.learn(status));
-  await Promise.race([others, pause(LEARN_MS)]); // until then, only the origin node is used
-  begin(JSON.parse(localStorage.getItem(SESSION) ?? "null"));
+  const others = cluster.request("GET", "/v1/status", { timeout_ms: Infinity }).then((status) => cluster.updateMembers(status));
+  await Promise.race([others, sleep(DISCOVERY_TIMEOUT_MS)]); // until then, only the origin node is used
+  setSession(JSON.parse(localStorage.getItem(SESSION) ?? "null"));
   addEventListener("hashchange", route);
 }
 
-function begin(kept) {
-  session = kept;
-  group.token = session?.token;
+function setSession(stored) {
+  session = stored;
+  cluster.token = session?.token;
   route();
 }
 
@@ -29,12 +29,12 @@ function route() {
   if (!session && location.hash !== "#nodes") {
     view?.stop();
     view = null;
-    return show(logIn());
+    return show(loginForm());
   }
-  const wanted = location.hash === "#nodes" ? Nodes : Chats;
+  const wanted = location.hash === "#nodes" ? ClusterView : ChatList;
   if (view instanceof wanted) return view.route?.();
   view?.stop();
-  view = new wanted(group, session, { logOut });
+  view = new wanted(cluster, session, { logOut });
   show(view.element);
 }
 
@@ -50,23 +50,23 @@ async function logOut({ hasEnded = false } = {}) {
   const { session_id } = JSON.parse(localStorage.getItem(SESSION) ?? "{}");
   localStorage.removeItem(SESSION);
   if (!hasEnded && session_id) {
-    await group.ask("DELETE", `/v1/sessions/${session_id}`, { patience_ms: 5000 }).catch(() => {});
+    await cluster.request("DELETE", `/v1/sessions/${session_id}`, { timeout_ms: 5000 }).catch(() => {});
   }
-  if (await isServed()) location.reload(); // also cancels the session's pending requests
-  else begin(null);
+  if (await isOriginUp()) location.reload(); // also cancels the session's pending requests
+  else setSession(null);
 }
 
 /** Whether the node that served this page responds. */
-function isServed() {
-  return fetch("/livez", { signal: AbortSignal.timeout(SERVED_MS) }).then(() => true, () => false);
+function isOriginUp() {
+  return fetch("/livez", { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) }).then(() => true, () => false);
 }
 
 async function reload() {
-  if (await isServed()) location.reload();
-  else say("The node that has served this page does not answer. Go on here, or open the page at another node.");
+  if (await isOriginUp()) location.reload();
+  else showToast("The node that served this page is not responding. Keep using this tab, or open the URL of another node.");
 }
 
-function logIn() {
+function loginForm() {
   const name = h("input", { name: "username", autocomplete: "username", autocapitalize: "none", spellcheck: false, required: true, maxLength: 64, autofocus: true });
   const password = h("input", { name: "password", type: "password", autocomplete: "current-password", required: true, maxLength: 256 });
   const problem = h("p", { className: "problem", role: "alert" });
@@ -81,13 +81,13 @@ function logIn() {
     buttons.forEach((button) => (button.disabled = true));
     try {
       const credentials = { username, password: password.value };
-      if (isNew) await group.ask("POST", "/v1/users", { body: credentials });
-      const created = await group.ask("POST", "/v1/sessions", { body: { ...credentials, label: "web page" } });
-      const kept = { ...created, username };
-      localStorage.setItem(SESSION, JSON.stringify(kept));
-      begin(kept); // no reload: the origin node may be down
+      if (isNew) await cluster.request("POST", "/v1/users", { body: credentials });
+      const created = await cluster.request("POST", "/v1/sessions", { body: { ...credentials, label: "web page" } });
+      const stored = { ...created, username };
+      localStorage.setItem(SESSION, JSON.stringify(stored));
+      setSession(stored); // no reload: the origin node may be down
     } catch (error) {
-      problem.textContent = error instanceof Refused ? error.message : "No node answers. Is the group running?";
+      problem.textContent = error instanceof RequestRejected ? error.message : "No node is responding. Is the cluster running?";
       buttons.forEach((button) => (button.disabled = false));
     }
   }
@@ -102,22 +102,22 @@ function logIn() {
     h("p", { className: "note" }, "New here? Choose a name, and a password of 10 characters or more."),
     problem,
     h("div", { className: "actions" }, ...buttons),
-    h("a", { href: "#nodes", className: "note" }, "Nodes at work"),
+    h("a", { href: "#nodes", className: "note" }, "Cluster status"),
   );
   return h("main", { className: "log-in" }, form);
 }
 
 addEventListener("unhandledrejection", ({ reason }) => {
-  if (reason instanceof Refused && reason.status === 401) logOut({ hasEnded: true });
-  else if (!isGone(reason)) say(reason?.message ?? "Something went wrong."); // the list of chats shows that
+  if (reason instanceof RequestRejected && reason.status === 401) logOut({ hasEnded: true });
+  else if (!isChatLost(reason)) showToast(reason?.message ?? "Something went wrong."); // the list of chats shows that
 });
 
 // The content security policy allows only the nodes that were members when the page was loaded.
 document.addEventListener("securitypolicyviolation", ({ blockedURI }) => {
-  const url = group.urls.find((one) => `${blockedURI}/`.startsWith(`${one}/`));
-  if (!url || group.blocked.has(url)) return;
-  group.blocked.add(url);
-  offer("The group has a new node. Reload to use it.", "Reload", reload);
+  const url = cluster.urls.find((one) => `${blockedURI}/`.startsWith(`${one}/`));
+  if (!url || cluster.blocked.has(url)) return;
+  cluster.blocked.add(url);
+  showActionToast("The cluster has a new node. Reload to use it.", "Reload", reload);
 });
 
 start();

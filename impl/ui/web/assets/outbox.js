@@ -4,11 +4,11 @@
 // Each is a separate item in localStorage, which all tabs share, so that tabs do not overwrite each
 // other's messages.
 
-import { Refused, newTransaction } from "./group.js";
+import { RequestRejected, newTransactionId } from "./cluster.js";
 
 export class Outbox {
-  constructor(group, userId, changed) {
-    this.group = group;
+  constructor(cluster, userId, changed) {
+    this.cluster = cluster;
     this.key = `telegraft.outbox.${userId}`;
     this.changed = changed; // called with the chat id, and the rejection if any
     this.waiting = this.stored();
@@ -39,7 +39,7 @@ export class Outbox {
   /** Queue a message: {text} or {text, kind, about}. */
   add(chatId, message) {
     const at = Math.max(Date.now(), (this.waiting.at(-1)?.at ?? 0) + 1); // monotonic even if the clock goes back
-    const one = { chatId, transaction: newTransaction(), message, refusal: null, at };
+    const one = { chatId, transaction: newTransactionId(), message, refusal: null, at };
     this.waiting.push(one);
     this.store(one);
     this.changed(chatId, null);
@@ -73,15 +73,15 @@ export class Outbox {
     const isDeletion = message.kind === "delete";
     const place = isDeletion ? message.about : transaction;
     try {
-      await this.group.ask(isDeletion ? "DELETE" : "PUT", `/v1/chats/${chatId}/messages/${place}`, {
+      await this.cluster.request(isDeletion ? "DELETE" : "PUT", `/v1/chats/${chatId}/messages/${place}`, {
         body: isDeletion ? undefined : message,
         transaction,
-        patience_ms: Infinity,
+        timeout_ms: Infinity,
         signal: this.ended.signal,
       });
       this.drop(one);
     } catch (error) {
-      if (!(error instanceof Refused) || error.status === 401) throw error; // 401: keep the message for the next session
+      if (!(error instanceof RequestRejected) || error.status === 401) throw error; // 401: keep the message for the next session
       one.refusal = error.message;
       this.store(one);
       this.changed(chatId, error);

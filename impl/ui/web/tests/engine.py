@@ -1,7 +1,6 @@
-"""The modules of the page without a browser, in an engine for JavaScript.
+"""Runs the web UI's modules in QuickJS, without a browser.
 
-``host.js`` stands for the browser, and ``document.js`` for its document. The clock is virtual: time passes when there
-is nothing else to do.
+``host.js`` stubs the browser APIs and ``document.js`` the DOM. The clock is virtual and advances only when idle.
 """
 
 import json
@@ -19,29 +18,29 @@ EXPORT = re.compile(r"^export ((?:async )?(?:class|function|const) (\w+))", re.M
 
 
 class Engine:
-    """One page that is open. Its modules are there by their names: ``log.Log`` is that of ``log.js``."""
+    """One open browser tab. Each module is a global named after its file, such as ``outbox`` for ``outbox.js``."""
 
-    def __init__(self, *modules, answer=None, kept=None):
-        """``answer`` takes a request as a dictionary and returns what ``fetch`` in ``host.js`` expects. ``kept``: the
-        storage of the browser, which all its pages share."""
+    def __init__(self, *modules, answer=None, storage=None):
+        """``answer`` maps a request dictionary to what ``fetch`` in ``host.js`` expects. ``storage`` is the
+        ``localStorage`` that tabs share."""
         self._context = quickjs.Context()
         self._answer = answer
         self._failure = None
         self._now_ms = 0
-        self._context.add_callable("answerOf", self._answer_of)
+        self._context.add_callable("respond", self._respond)
         self._context.add_callable("random", random.random)
-        self.kept = {} if kept is None else kept
-        self._context.add_callable("keptKeys", lambda: json.dumps(list(self.kept)))
-        self._context.add_callable("keptAt", lambda key: self.kept.get(key))
-        self._context.add_callable("keep", lambda key, value: self.kept.update({key: value}))
-        self._context.add_callable("forget", lambda key: self.kept.pop(key, None))
+        self.storage = {} if storage is None else storage
+        self._context.add_callable("storageKeys", lambda: json.dumps(list(self.storage)))
+        self._context.add_callable("storageGet", lambda key: self.storage.get(key))
+        self._context.add_callable("storageSet", lambda key, value: self.storage.update({key: value}))
+        self._context.add_callable("storageRemove", lambda key: self.storage.pop(key, None))
         self._context.eval(HOST)
         self._loaded = set()
         for name in modules:
             self._load(name)
 
     def _load(self, name):
-        """Run a module and those that it needs. None can import another here: each becomes what a function returns."""
+        """Evaluate a module and its imports. This engine has no ``import``, so each module is wrapped in a function."""
         if name in self._loaded:
             return
         self._loaded.add(name)
@@ -54,7 +53,7 @@ class Engine:
         module = name.removesuffix(".js")
         self._context.eval(f"const {module} = modules.{module} = (() => {{ {source}\nreturn {{ {names} }}; }})();")
 
-    def _answer_of(self, request):
+    def _respond(self, request):
         try:
             return json.dumps(self._answer(json.loads(request)))
         except Exception as error:
@@ -62,12 +61,12 @@ class Engine:
             raise
 
     def call(self, function, *values):
-        """What a function in JavaScript returns, called with plain values; all of them cross as JSON."""
+        """Call a JavaScript function and return its result. Values are passed as JSON."""
         returned = self._context.eval(f"JSON.stringify(({function})(...{json.dumps(values)}) ?? null)")
         return json.loads(returned)
 
     def run(self, for_ms):
-        """Let time pass."""
+        """Advance the clock, running due timers and promises."""
         self._now_ms += for_ms
         while True:
             while self._context.execute_pending_job():

@@ -1,21 +1,21 @@
-// What a browser gives to the modules of the page, without the document. Time passes only when the
-// test lets it (``engine.py``), and the test answers each request: ``answerOf`` is a function in Python.
+// Stubs for the browser APIs other than the DOM. The clock is virtual (see ``engine.py``), and the Python
+// callback ``respond`` answers each request.
 
-globalThis.modules = {}; // those of the page that are loaded, by name
-const timers = new Map(); // what is to be called, and when, by number
+globalThis.modules = {}; // the loaded modules, by name
+const timers = new Map(); // callback and due time, by timer id
 let now_ms = 0;
-let made = 0;
+let lastTimerId = 0;
 
 Date.now = () => now_ms;
 
 globalThis.setTimeout = (call, ms) => {
-  timers.set(++made, { at_ms: now_ms + ms, call });
-  return made;
+  timers.set(++lastTimerId, { at_ms: now_ms + ms, call });
+  return lastTimerId;
 };
 globalThis.clearTimeout = (number) => timers.delete(number);
 
 globalThis.setInterval = (call, ms) => {
-  const number = ++made;
+  const number = ++lastTimerId;
   const wait = () => timers.set(number, { at_ms: now_ms + ms, call: () => (wait(), call()) });
   wait();
   return number;
@@ -23,7 +23,7 @@ globalThis.setInterval = (call, ms) => {
 globalThis.clearInterval = globalThis.clearTimeout;
 globalThis.performance = { now: () => now_ms };
 
-/** Go to the next timer, unless it is later than a time. */
+/** Run the next timer if it is due by ``until_ms``. Return whether one ran. */
 globalThis.advance = (until_ms) => {
   const [number, next] = [...timers].reduce((one, other) => (other[1].at_ms < one[1].at_ms ? other : one), [0, { at_ms: Infinity }]);
   if (next.at_ms > until_ms) return false;
@@ -62,7 +62,7 @@ globalThis.AbortController = class {
   }
 };
 
-/** A promise that an abortion rejects. */
+/** Return a promise that is rejected when ``signal`` aborts. */
 function until(signal, begin) {
   return new Promise((resolve, reject) => {
     const stop = () => reject(new Error("aborted"));
@@ -72,10 +72,10 @@ function until(signal, begin) {
   });
 }
 
-/** ``answerOf`` gives {status, content}; {status, pieces, ends} for a stream; {isCut} for a lost connection; else silence. */
+/** ``respond`` gives {status, content}; {status, pieces, ends} for a stream; {isCut} for a lost connection; else silence. */
 globalThis.fetch = (url, { method = "GET", headers = {}, body = null, signal }) =>
   until(signal, (resolve, reject) => {
-    const { status, content, pieces, ends, isCut } = JSON.parse(answerOf(JSON.stringify({ method, url, headers, body })));
+    const { status, content, pieces, ends, isCut } = JSON.parse(respond(JSON.stringify({ method, url, headers, body })));
     if (isCut) reject(new TypeError("the connection is lost"));
     const read = () => until(signal, (take) => (pieces.length ? take({ value: pieces.shift() }) : ends && take({ done: true })));
     const stream = { pipeThrough: () => stream, getReader: () => ({ read }) };
@@ -85,11 +85,11 @@ globalThis.TextDecoderStream = class {};
 
 globalThis.localStorage = {
   get length() {
-    return JSON.parse(keptKeys()).length;
+    return JSON.parse(storageKeys()).length;
   },
-  key: (number) => JSON.parse(keptKeys())[number] ?? null,
-  getItem: (key) => keptAt(key) ?? null,
-  setItem: (key, value) => void keep(key, value),
-  removeItem: (key) => void forget(key),
+  key: (number) => JSON.parse(storageKeys())[number] ?? null,
+  getItem: (key) => storageGet(key) ?? null,
+  setItem: (key, value) => void storageSet(key, value),
+  removeItem: (key) => void storageRemove(key),
 };
 globalThis.crypto = { getRandomValues: (values) => values.map(() => Math.floor(random() * 2 ** 32)) };

@@ -7,7 +7,7 @@ from impl.ui.web.tests.engine import Engine
 OPEN = """(item) => {
   globalThis.chats = {
     me: { user_id: "7", username: "ann" },
-    people: new Map(),
+    presence: new Map(),
     outbox: { of: () => [] },
     nameOf: (id) => `user ${id}`,
     draw: () => {},
@@ -105,17 +105,17 @@ def test_the_numbers_of_new_messages_have_a_name_for_screen_readers(page):
 
 
 def test_a_chat_that_moves_up_in_the_list_keeps_the_focus():
-    page = Engine("chats.js", answer=lambda request: {})
+    page = Engine("chat_list.js", answer=lambda request: {})
     page.call(
         """(items) => {
-      globalThis.all = new chats.Chats(new group.Group("http://a"), { user_id: "7", username: "ann" }, {});
+      globalThis.all = new chat_list.ChatList(new cluster.Cluster("http://a"), { user_id: "7", username: "ann" }, {});
       document.body.append(all.element);
-      all.known(items);
+      all.updateList(items);
       document.getElementById("chat-5").focus();
     }""",
         [listed(1), {**listed(1), "chat_id": "6"}],
     )
     shown = "() => all.list.children.map((line) => [line.id, line === document.activeElement])"
     assert page.call(shown) == [["chat-6", False], ["chat-5", True]]
-    page.call("(item) => all.arrived(item)", {**entry(2), "message_id": "9"})
+    page.call("(item) => all.onMessage(item)", {**entry(2), "message_id": "9"})
     assert page.call(shown) == [["chat-5", True], ["chat-6", False]]

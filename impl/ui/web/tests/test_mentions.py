@@ -1,4 +1,4 @@
-"""The page counts the mentions that the service counts."""
+"""The web UI and the server find the same mentions."""
 
 from hypothesis import example, given
 from hypothesis import strategies as st

@@ -1,4 +1,4 @@
-"""What is written on the page is in the chat once and in its order, whatever becomes of requests and of the page."""
+"""The outbox sends each message once and in order, despite failed requests and reloads."""
 
 import json
 
@@ -8,55 +8,55 @@ from hypothesis import strategies as st
 from impl.ui.web.tests.engine import Engine
 
 OPEN = """() => {
-  const nodes = new group.Group("http://a");
-  nodes.learn({ node_id: 1, peers: { 1: "http://a", 2: "http://b" } });
+  const nodes = new cluster.Cluster("http://a");
+  nodes.updateMembers({ node_id: 1, peers: { 1: "http://a", 2: "http://b" } });
   globalThis.sent = new outbox.Outbox(nodes, "7", () => {});
 }"""
 WRITE = "(text) => sent.add('5', { text })"
-FATES = ["lost before", "lost after", "silence before", "silence after", "503", "504", "504 after"]
+OUTCOMES = ["lost before", "lost after", "silence before", "silence after", "503", "504", "504 after"]
 STEPS = st.one_of(st.just("write"), st.just("reload"), st.integers(1, 10_000))  # the last: milliseconds that pass
 
 
 class Service:
-    """Carries each transaction out once. ``fates``: what becomes of the first requests."""
+    """A fake service that applies each transaction once. ``outcomes`` lists what happens to the first requests."""
 
-    def __init__(self, fates=()):
-        self.fates = list(fates)
+    def __init__(self, outcomes=()):
+        self.outcomes = list(outcomes)
         self.texts = {}
         self.refused = set()
         self.urls = []
 
     def answer(self, request):
-        fate = self.fates.pop(0) if self.fates else "done"
+        outcome = self.outcomes.pop(0) if self.outcomes else "done"
         self.urls.append(request["url"])
         text = json.loads(request["body"])["text"]
         if text in self.refused:
             return {"status": 403, "content": {"detail": "you may not"}}
-        if fate == "done" or fate.endswith("after"):
+        if outcome == "done" or outcome.endswith("after"):
             self.texts.setdefault(request["headers"]["Idempotency-Key"], text)
-        if fate.startswith("lost"):
+        if outcome.startswith("lost"):
             return {"isCut": True}
-        if fate.startswith("silence"):
+        if outcome.startswith("silence"):
             return {}
-        return {"status": int(fate[:3]) if fate[:3].isdecimal() else 201, "content": {}}
+        return {"status": int(outcome[:3]) if outcome[:3].isdecimal() else 201, "content": {}}
 
 
-def opened(service, kept=None):
-    page = Engine("outbox.js", answer=service.answer, kept=kept)
+def opened(service, storage=None):
+    page = Engine("outbox.js", answer=service.answer, storage=storage)
     page.call(OPEN)
     return page
 
 
-@given(st.lists(st.sampled_from(FATES), max_size=8), st.lists(STEPS, max_size=8))
-def test_it_is_sent_once_and_in_its_order(fates, steps):
-    service, written = Service(fates), []
+@given(st.lists(st.sampled_from(OUTCOMES), max_size=8), st.lists(STEPS, max_size=8))
+def test_it_is_sent_once_and_in_its_order(outcomes, steps):
+    service, written = Service(outcomes), []
     page = opened(service)
     for step in steps:
         if step == "write":
             written.append(f"message {len(written)}")
             page.call(WRITE, written[-1])
         elif step == "reload":
-            page = opened(service, page.kept)
+            page = opened(service, page.storage)
         else:
             page.run(step)
     page.run(120_000)
@@ -72,7 +72,7 @@ def test_another_node_is_asked_when_one_is_silent():
     assert [url[:8] for url in service.urls] == ["http://a", "http://b"]
 
 
-def test_what_is_refused_holds_up_nothing_and_stays_until_one_forgets_it():
+def test_a_rejected_message_blocks_nothing_and_stays_until_discarded():
     service = Service()
     service.refused = {"rude"}
     page = opened(service)
@@ -80,20 +80,20 @@ def test_what_is_refused_holds_up_nothing_and_stays_until_one_forgets_it():
         page.call(WRITE, text)
     page.run(1000)
     assert list(service.texts.values()) == ["kind"]
-    page = opened(service, page.kept)
+    page = opened(service, page.storage)
     assert page.call("() => sent.of('5').map((one) => [one.message.text, one.refusal])") == [["rude", "you may not"]]
     page.call("() => sent.drop(sent.of('5')[0])")
-    assert page.kept == {}
+    assert page.storage == {}
 
 
-def test_what_is_written_as_the_session_ends_is_sent_after_the_next_log_in():
+def test_a_message_written_as_the_session_ends_is_sent_after_the_next_login():
     service = Service(["401"])
     page = opened(service)
     page.call(WRITE, "hello")
     page.run(1000)
     assert service.texts == {}
     assert page.call("() => sent.of('5').map((one) => one.refusal)") == [None]
-    opened(service, page.kept).run(1000)
+    opened(service, page.storage).run(1000)
     assert list(service.texts.values()) == ["hello"]
 
 
@@ -104,15 +104,15 @@ def test_nothing_is_sent_after_a_log_out():
     page.call("() => sent.stop()")
     page.run(120_000)
     assert service.texts == {}
-    assert len(page.kept) == 1, "it waits for the next log-in"
+    assert len(page.storage) == 1, "it waits for the next log-in"
 
 
 def test_each_tab_keeps_what_is_written_in_it():
-    service, kept = Service(["lost before", "lost before"]), {}
-    for page, text in [(opened(service, kept), "one"), (opened(service, kept), "two")]:
+    service, storage = Service(["lost before", "lost before"]), {}
+    for page, text in [(opened(service, storage), "one"), (opened(service, storage), "two")]:
         page.call(WRITE, text)
     assert service.texts == {}
-    opened(service, kept).run(1000)
+    opened(service, storage).run(1000)
     assert sorted(service.texts.values()) == ["one", "two"]
 
 
@@ -127,4 +127,4 @@ def test_messages_that_an_earlier_release_has_stored_are_sent_first():
     page.run(1000)
     assert list(service.texts)[:3] == [one["transaction"] for one in stored]
     assert list(service.texts.values()) == [f"message {number}" for number in range(4)]
-    assert page.kept == {}
+    assert page.storage == {}

@@ -1,4 +1,4 @@
-"""The page as browsers get it: complete, from here alone, and the newest each time."""
+"""The web UI's static files are complete, self-contained and always revalidated."""
 
 import re
 
@@ -23,7 +23,7 @@ async def get(path, peers=PEERS, **headers):
     return await call(create_app(service), "GET", path, user=None, headers=headers)
 
 
-async def test_it_may_load_nothing_from_elsewhere_and_talk_to_the_group_alone():
+async def test_the_content_security_policy_allows_only_the_cluster():
     answer = await get("/")
     assert (answer.status, answer.headers["content-type"]) == (200, "text/html; charset=utf-8")
     policy = dict(part.strip().split(" ", 1) for part in answer.headers["content-security-policy"].split(";"))
@@ -50,7 +50,7 @@ async def test_after_a_node_was_added_the_page_is_sent_again_with_its_new_policy
     assert (answer.status, added in answer.headers["content-security-policy"]) == (200, True)
 
 
-def test_whatever_the_files_name_is_there():
+def test_every_asset_is_referenced_and_every_reference_exists():
     named = set(re.findall(r'(?:src|href)="/page/([^"]+)"', TEXTS["index.html"]))
     for name, text in TEXTS.items():
         if name.endswith(".js"):
@@ -59,7 +59,7 @@ def test_whatever_the_files_name_is_there():
     assert TEXTS.keys() - named == {"index.html"}, "nothing is there for nobody"
 
 
-def test_newcomers_are_told_how_long_a_password_has_to_be():
+def test_the_login_form_states_the_minimum_password_length():
     assert f"a password of {PASSWORD_MIN_CHARACTERS} characters or more" in TEXTS["main.js"]
 
 

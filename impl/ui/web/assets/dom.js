@@ -16,7 +16,7 @@ export function h(tag, properties, ...children) {
  * Set an element's children. Existing ones are left untouched, so they keep focus and selection and screen readers
  * do not announce them again. If the focused child is replaced, its replacement gets the focus.
  */
-export function arrange(element, children) {
+export function setChildren(element, children) {
   const focused = element.contains(document.activeElement) ? document.activeElement : null;
   const wanted = new Set(children);
   for (const child of [...element.childNodes]) if (!wanted.has(child)) child.remove();
@@ -39,7 +39,7 @@ function refocus(lost) {
 }
 
 /** Return the element cached in ``elements`` for ``shown``, unless ``fresh`` looks different. */
-export function renewed(elements, shown, fresh) {
+export function reuseIfEqual(elements, shown, fresh) {
   const known = elements.get(shown);
   if (known?.isEqualNode(fresh)) return known;
   elements.set(shown, fresh);
@@ -65,28 +65,31 @@ const SECOND = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
 const DAY = new Intl.DateTimeFormat(undefined, { weekday: "long", day: "numeric", month: "long" });
 const DAY_AND_YEAR = new Intl.DateTimeFormat(undefined, { day: "numeric", month: "long", year: "numeric" });
 
-export function timeOf(date) {
-  return TIME.format(date);
-}
+export const formatTime = (date) => TIME.format(date);
+export const formatSeconds = (date) => SECOND.format(date);
 
-export function secondOf(date) {
-  return SECOND.format(date);
-}
-
-export function dayOf(date) {
+export function formatDay(date) {
   const days = Math.round((new Date().setHours(0, 0, 0, 0) - new Date(date).setHours(0, 0, 0, 0)) / 86_400_000);
   if (days === 0) return "Today";
   if (days === 1) return "Yesterday";
   return (days < 180 ? DAY : DAY_AND_YEAR).format(date);
 }
 
+/** Open a modal dialog that removes itself when it is closed, and return it. */
+export function showModal(properties, ...children) {
+  const dialog = h("dialog", properties, ...children);
+  dialog.addEventListener("close", () => dialog.remove());
+  document.body.append(dialog);
+  dialog.showModal();
+  return dialog;
+}
+
 /** Prompt for one line in a dialog; null if canceled. */
-export function ask(title, { label, value = "", action = "OK", maxLength = 200, note = "" }) {
+export function promptText(title, { label, value = "", action = "OK", maxLength = 200, note = "" }) {
   return new Promise((resolve) => {
     const input = h("input", { value, maxLength, required: true, autocomplete: "off", "aria-label": label });
-    const dialog = h(
-      "dialog",
-      { "aria-label": title, onclose: () => (dialog.remove(), resolve(dialog.returnValue === "yes" ? input.value.trim() : null)) },
+    const dialog = showModal(
+      { "aria-label": title, onclose: () => resolve(dialog.returnValue === "yes" ? input.value.trim() : null) },
       h(
         "form",
         { method: "dialog" },
@@ -101,26 +104,24 @@ export function ask(title, { label, value = "", action = "OK", maxLength = 200, 
         ),
       ),
     );
-    document.body.append(dialog);
-    dialog.showModal();
     input.select();
   });
 }
 
 /** Show a notice for some seconds. */
-export function say(text) {
-  const line = h("p", { className: "said", role: "status" }, text);
-  document.querySelector(".said:not(.offer)")?.remove();
+export function showToast(text) {
+  const line = h("p", { className: "toast", role: "status" }, text);
+  document.querySelector(".toast:not(.offer)")?.remove();
   document.body.append(line);
   setTimeout(() => line.remove(), 6000);
 }
 
 /** Show a notice with a button, until one of its buttons is pressed. */
-export function offer(text, label, action) {
+export function showActionToast(text, label, action) {
   const close = () => line.remove();
   const line = h(
     "div",
-    { className: "said offer", role: "status" },
+    { className: "toast offer", role: "status" },
     h("p", null, text),
     h("button", { onclick: () => (close(), action()) }, label),
     h("button", { className: "plain", onclick: close }, "Later"),

@@ -1,4 +1,4 @@
-"""The page is told each message once and in its order, wherever its stream is cut."""
+"""The event stream delivers each message once and in order, wherever the connection breaks."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -7,13 +7,13 @@ from impl.ui.web.tests.engine import Engine
 
 MESSAGES = 12
 OPEN = """() => {
-  const nodes = new group.Group("http://a");
-  nodes.learn({ node_id: 1, peers: { 1: "http://a", 2: "http://b" } });
-  globalThis.told = [];
-  globalThis.stream = new live.Live(nodes, {
-    chats: (items) => told.push(items.length),
-    message: ({ seq }) => told.push(seq),
-    people: ({ here }) => told.push(here),
+  const nodes = new cluster.Cluster("http://a");
+  nodes.updateMembers({ node_id: 1, peers: { 1: "http://a", 2: "http://b" } });
+  globalThis.received = [];
+  globalThis.stream = new event_stream.EventStream(nodes, {
+    chats: (items) => received.push(items.length),
+    message: ({ seq }) => received.push(seq),
+    people: ({ here }) => received.push(here),
     connected: () => {},
   });
   stream.start();
@@ -21,8 +21,8 @@ OPEN = """() => {
 
 
 class Nodes:
-    """Have a message at each position. ``cuts``: how many characters each of the first streams has, in pieces of how
-    many, and whether the client learns of its end."""
+    """Fake nodes with a message at each position. ``cuts`` gives, for each of the first streams, its length, its chunk
+    size, and whether the client sees it close."""
 
     def __init__(self, cuts=(), *, gap_after=None):
         self.cuts = list(cuts)
@@ -47,34 +47,34 @@ class Nodes:
 
 
 @given(st.lists(st.tuples(st.integers(0, 800), st.integers(1, 300), st.booleans()), max_size=6))
-def test_each_message_is_told_once_and_in_order(cuts):
+def test_each_message_is_delivered_once_and_in_order(cuts):
     nodes = Nodes(cuts)
-    page = Engine("live.js", answer=nodes.answer)
+    page = Engine("event_stream.js", answer=nodes.answer)
     page.call(OPEN)
     page.run(120_000)
-    told = page.call("() => told")
-    assert [one for one in told if one] == list(range(1, MESSAGES + 1))
-    assert told.count(0) == 1, "the list of chats is read when the first stream begins"
+    received = page.call("() => received")
+    assert [one for one in received if one] == list(range(1, MESSAGES + 1))
+    assert received.count(0) == 1, "the list of chats is read when the first stream begins"
     assert {url.partition("/v1")[0] for url in nodes.urls[:2]} == {"http://a", "http://b"}
 
 
-def test_who_is_there_changes_no_position():
+def test_presence_events_do_not_change_the_position():
     nodes = Nodes([(0, 1, True)])
-    page = Engine("live.js", answer=lambda request: with_people(nodes.answer(request)))
+    page = Engine("event_stream.js", answer=lambda request: with_people(nodes.answer(request)))
     page.call(OPEN)
     page.run(5000)
-    assert page.call("() => told") == [["7"], ["7"], 0, *range(1, MESSAGES + 1)]
+    assert page.call("() => received") == [["7"], ["7"], 0, *range(1, MESSAGES + 1)]
 
 
 def with_people(answer):
-    """The stream begins with somebody who is there."""
+    """Prepend a presence event to a stream."""
     if "pieces" in answer:
         answer["pieces"].insert(0, 'event: people\ndata: {"chat_id": "5", "here": ["7"], "typing": []}\n\n')
     return answer
 
 
 def test_after_a_gap_the_chats_are_read_again():
-    page = Engine("live.js", answer=Nodes(gap_after=3).answer)
+    page = Engine("event_stream.js", answer=Nodes(gap_after=3).answer)
     page.call(OPEN)
     page.run(5000)
-    assert page.call("() => told") == [0, 1, 2, 0, *range(4, MESSAGES + 1)]
+    assert page.call("() => received") == [0, 1, 2, 0, *range(4, MESSAGES + 1)]

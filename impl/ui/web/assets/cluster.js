@@ -1,10 +1,10 @@
 // The cluster client. Any node can serve any request, so it fails over to the next node.
 
-const ANSWER_MS = 6000; // longer than a node takes to report an unknown outcome
-const PAUSE_MS = [100, 300, 700, 1500, 3000];
+const REQUEST_TIMEOUT_MS = 6000; // longer than a node takes to report an unknown outcome
+const RETRY_DELAY_MS = [100, 300, 700, 1500, 3000];
 
 /** The service rejected a request; retrying will not help. */
-export class Refused extends Error {
+export class RequestRejected extends Error {
   constructor(status, problem) {
     super(problem.detail ?? problem.title ?? `status ${status}`);
     this.status = status;
@@ -13,22 +13,22 @@ export class Refused extends Error {
 }
 
 /** Whether a request was refused because the chat was deleted, or the user is not a member. */
-export function isGone(error) {
+export function isChatLost(error) {
   return error?.kind === "unknown-chat" || error?.kind === "not-a-member";
 }
 
 /** No node responded in time. */
-export class Unanswered extends Error {}
+export class NoResponse extends Error {}
 
-export function pause(ms) {
+export function sleep(ms) {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-export function newTransaction() {
+export function newTransactionId() {
   return crypto.getRandomValues(new Uint32Array(4)).reduce((id, part) => id + part.toString(36), "w");
 }
 
-export class Group {
+export class Cluster {
   constructor(url) {
     this.origin = url; // of the node that served this page
     this.urls = [url]; // of all nodes
@@ -44,11 +44,11 @@ export class Group {
   }
 
   /** Update the member list from a node's status. ``url`` is the one it was reached at; it may have several. */
-  learn(status, url = this.url) {
+  updateMembers(status, url = this.url) {
     this.ids.set(url, String(status.node_id));
     const { peers, configuration_index: configuration = 0 } = status;
     if (configuration < this.configuration) return; // this node's configuration is stale
-    const urls = configuration > this.configuration ? this.urls.filter((one) => this.isIn(peers, one)) : [...this.urls];
+    const urls = configuration > this.configuration ? this.urls.filter((one) => this.isMemberUrl(peers, one)) : [...this.urls];
     const known = new Set(urls.map((one) => this.ids.get(one)));
     for (const [id, other] of Object.entries(peers)) {
       if (!other || known.has(id) || urls.includes(other)) continue;
@@ -63,7 +63,7 @@ export class Group {
   }
 
   /** Whether a member has this URL. The page's origin may differ from the URL that the peers know. */
-  isIn(peers, url) {
+  isMemberUrl(peers, url) {
     const known = peers[this.ids.get(url)];
     return known === url || (Boolean(known) && url === this.origin);
   }
@@ -80,34 +80,34 @@ export class Group {
    * Return the response to a request. A write is retried under the same transaction id until a node reports its outcome,
    * so it takes effect only once.
    */
-  async ask(method, path, { body, transaction, patience_ms = 20_000, signal } = {}) {
+  async request(method, path, { body, transaction, timeout_ms = 20_000, signal } = {}) {
     const writes = method !== "GET";
     const headers = this.headers({
       ...(body && { "Content-Type": "application/json" }),
-      ...(writes && { "Idempotency-Key": transaction ?? newTransaction() }),
+      ...(writes && { "Idempotency-Key": transaction ?? newTransactionId() }),
     });
-    const giveUp = Date.now() + patience_ms;
+    const deadline = Date.now() + timeout_ms;
     for (let attempt = 0; ; attempt++) {
-      const limits = [AbortSignal.timeout(ANSWER_MS), ...(signal ? [signal] : [])];
+      const limits = [AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...(signal ? [signal] : [])];
       try {
-        const answer = await fetch(this.url + path, {
+        const response = await fetch(this.url + path, {
           method,
           headers,
           body: body && JSON.stringify(body),
           credentials: "omit",
           signal: AbortSignal.any(limits),
         });
-        const content = await answer.json();
-        if (answer.ok) return content;
-        if (answer.status < 500 && answer.status !== 429) throw new Refused(answer.status, content);
-        if (answer.status === 429 && patience_ms < 60_000) throw new Refused(answer.status, content);
+        const content = await response.json();
+        if (response.ok) return content;
+        if (response.status < 500 && response.status !== 429) throw new RequestRejected(response.status, content);
+        if (response.status === 429 && timeout_ms < 60_000) throw new RequestRejected(response.status, content);
         this.next(); // this node may be partitioned
       } catch (error) {
-        if (error instanceof Refused || signal?.aborted) throw error;
+        if (error instanceof RequestRejected || signal?.aborted) throw error;
         this.next();
       }
-      if (Date.now() > giveUp) throw new Unanswered("No node of the group answers.");
-      await pause(PAUSE_MS[Math.min(attempt, PAUSE_MS.length - 1)]);
+      if (Date.now() > deadline) throw new NoResponse("No node is responding.");
+      await sleep(RETRY_DELAY_MS[Math.min(attempt, RETRY_DELAY_MS.length - 1)]);
     }
   }
 }

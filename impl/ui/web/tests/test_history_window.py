@@ -13,33 +13,35 @@ from spec.chat import user_views
 
 ANN, TEA = 1, 2
 PAGE = 4
-SAID = st.tuples(st.sampled_from(["text", "text", *chat.ABOUT]), st.integers(2, 6), st.sampled_from(["a", "b c", "+"]))
+ACTIONS = st.tuples(
+    st.sampled_from(["text", "text", *chat.ABOUT]), st.integers(2, 6), st.sampled_from(["a", "b c", "+"])
+)
 
 JUMP = """(seq, end, page) => {
   const show = (one) => [one.seq, one.text, one.isDeleted];
   const ask = async (around, limit) => (await (await fetch(`${around} ${limit}`, {})).json()).items;
-  globalThis.rest = new log.Log();
+  globalThis.rest = new message_log.MessageLog();
   rest.add(end);
-  globalThis.old = new past.Past(ask, page);
-  globalThis.told = { jumped: null, joined: null };
+  globalThis.old = new history_window.HistoryWindow(ask, page);
+  globalThis.received = { jumped: null, joined: null };
   (async () => {
     await old.begin(seq);
-    told.jumped = old.shown().map(show);
-    while (old.first > 1) await old.readBack();
-    while (!old.joins(rest)) await old.readOn();
-    told.joined = rest.shown().map((one) => [...show(one), one.isEdited, [...one.reactions.keys()]]);
+    received.jumped = old.shown().map(show);
+    while (old.first > 1) await old.loadOlder();
+    while (!old.mergeInto(rest)) await old.loadNewer();
+    received.joined = rest.shown().map((one) => [...show(one), one.isEdited, [...one.reactions.keys()]]);
   })();
 }"""
-READ = "(items) => { const all = new log.Log(); all.add(items); return all.shown().map((one) => "
+READ = "(items) => { const all = new message_log.MessageLog(); all.add(items); return all.shown().map((one) => "
 SHORT = READ + "[one.seq, one.text, one.isDeleted]); }"
 WHOLE = READ + "[one.seq, one.text, one.isDeleted, one.isEdited, [...one.reactions.keys()]]); }"
 
 
-def chat_of(said):
-    """A chat in which ann has said all of this, as far as the service lets her."""
+def chat_of(actions):
+    """A chat in which ann has actions all of this, as far as the service lets her."""
     state, _ = chat.apply(chat.initial(), chat.CreateUser("t", "ann", ANN))
     state, _ = chat.apply(state, chat.CreateChat(ANN, "t", "tea", TEA))
-    for number, (kind, seq, text) in enumerate(said):
+    for number, (kind, seq, text) in enumerate(actions):
         about = chat.SendAbout(ANN, TEA, f"{number}", kind, seq, "" if kind == "delete" else text, 0)
         command = chat.Send(ANN, TEA, f"{number}", text, 0) if kind == "text" else about
         state, _ = chat.apply(state, command)
@@ -62,19 +64,19 @@ class Service:
 
 
 service = Service()
-page = Engine("past.js", answer=service.answer)
+page = Engine("history_window.js", answer=service.answer)
 
 
-@given(st.lists(SAID, min_size=8, max_size=30), st.data())
-def test_a_jump_shows_what_reading_everything_shows(said, data):
-    service.tea = tea = chat_of(said)
+@given(st.lists(ACTIONS, min_size=8, max_size=30), st.data())
+def test_a_jump_shows_what_reading_everything_shows(actions, data):
+    service.tea = tea = chat_of(actions)
     items = items_of(tea.messages)
     end = data.draw(st.integers(0, len(items) - 1), "messages before the end that is known")
     sought = data.draw(st.integers(1, len(items)), "sought")
     page.call(JUMP, sought, items[end:], PAGE)
     page.run(1)
-    told = page.call("() => told")
+    received = page.call("() => received")
     whole = {shown[0]: shown for shown in page.call(SHORT, items)}
-    assert all(shown == whole[shown[0]] for shown in told["jumped"])
-    assert told["joined"] == page.call(WHOLE, items)
-    assert sought in [shown[0] for shown in told["jumped"]] or sought not in whole
+    assert all(shown == whole[shown[0]] for shown in received["jumped"])
+    assert received["joined"] == page.call(WHOLE, items)
+    assert sought in [shown[0] for shown in received["jumped"]] or sought not in whole

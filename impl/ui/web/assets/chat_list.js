@@ -1,25 +1,25 @@
 // The user's chats: the list, and the one that is open.
 
 import { Chat } from "./chat.js";
-import { Live } from "./live.js";
+import { EventStream } from "./event_stream.js";
 import { Outbox } from "./outbox.js";
-import { arrange, ask, dayOf, h, renewed, say } from "./view.js";
-import { isGone, newTransaction } from "./group.js";
-import { showAccount } from "./account.js";
+import { formatDay, h, promptText, reuseIfEqual, setChildren, showToast } from "./dom.js";
+import { isChatLost, newTransactionId } from "./cluster.js";
+import { showAccount } from "./account_dialog.js";
 
-export class Chats {
-  constructor(group, session, { logOut }) {
-    this.group = group;
+export class ChatList {
+  constructor(cluster, session, { logOut }) {
+    this.cluster = cluster;
     this.me = session;
     this.chats = new Map(); // by id
-    this.people = new Map(); // present and typing users, by chat id
+    this.presence = new Map(); // present and typing users, by chat id
     this.names = new Map([[session.user_id, session.username]]); // usernames by id
-    this.asked = new Set(); // user ids already looked up
+    this.pendingIds = new Set(); // user ids waiting to be looked up
     this.list = h("nav", { "aria-label": "Chats" });
     this.lines = new WeakMap(); // list elements by chat
-    this.noChats = h("p", { className: "empty" }, "No chats yet: + begins one.");
+    this.noChats = h("p", { className: "empty" }, "No chats yet. Press + to create one.");
     this.state = h("p", { className: "state", role: "status" });
-    this.nothing = h("section", { className: "pane" }, h("p", { className: "empty" }, "Choose a chat, or begin one."));
+    this.nothing = h("section", { className: "pane" }, h("p", { className: "empty" }, "Select a chat or create one."));
     this.pane = this.nothing;
     this.element = h(
       "main",
@@ -50,32 +50,32 @@ export class Chats {
       ),
       this.pane,
     );
-    this.outbox = new Outbox(group, session.user_id, (chatId, refusal) => {
-      this.chats.get(chatId)?.drawWaiting();
-      if (isGone(refusal)) this.live.refresh();
+    this.outbox = new Outbox(cluster, session.user_id, (chatId, refusal) => {
+      this.chats.get(chatId)?.drawPending();
+      if (isChatLost(refusal)) this.stream.refresh();
     });
-    this.live = new Live(group, {
-      chats: (items) => this.known(items),
-      message: (item) => this.arrived(item),
-      people: (told) => {
-        this.people.set(told.chat_id, told);
-        this.chats.get(told.chat_id)?.drawPeople();
-        if (!told.here.length) this.live.refresh(); // not even this user: the chat may be deleted
+    this.stream = new EventStream(cluster, {
+      chats: (items) => this.updateList(items),
+      message: (item) => this.onMessage(item),
+      people: (presence) => {
+        this.presence.set(presence.chat_id, presence);
+        this.chats.get(presence.chat_id)?.drawPresence();
+        if (!presence.here.length) this.stream.refresh(); // not even this user: the chat may be deleted
       },
       connected: (isConnected) => (this.state.textContent = isConnected ? "" : "Connecting …"),
     });
     this.onKey = (event) => this.key(event);
-    this.onLook = () => this.open?.isShown && this.open.markRead();
+    this.onVisibilityChange = () => this.open?.isShown && this.open.markRead();
     addEventListener("keydown", this.onKey);
-    document.addEventListener("visibilitychange", this.onLook);
-    this.live.start();
+    document.addEventListener("visibilitychange", this.onVisibilityChange);
+    this.stream.start();
   }
 
   stop() {
-    this.live.stop();
+    this.stream.stop();
     this.outbox.stop();
     removeEventListener("keydown", this.onKey);
-    document.removeEventListener("visibilitychange", this.onLook);
+    document.removeEventListener("visibilitychange", this.onVisibilityChange);
   }
 
   get open() {
@@ -83,24 +83,24 @@ export class Chats {
   }
 
   /** Update the list of the user's chats. */
-  known(items) {
+  updateList(items) {
     const ids = new Set(items.map((item) => item.chat_id));
     for (const item of items) {
       const chat = this.chats.get(item.chat_id);
       if (chat) chat.update(item);
       else this.chats.set(item.chat_id, new Chat(this, item));
     }
-    for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.lose(chat);
+    for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.removeIfLost(chat);
     this.draw();
     this.route();
   }
 
   /** Handle a chat missing from the list: it was deleted, or the user is no longer a member. */
-  async lose(chat) {
-    const why = await this.group.ask("GET", `/v1/chats/${chat.id}/roles`).then(() => null, (error) => error);
-    if (!isGone(why) || !this.chats.delete(chat.id)) return; // or the list is stale
+  async removeIfLost(chat) {
+    const why = await this.cluster.request("GET", `/v1/chats/${chat.id}/roles`).then(() => null, (error) => error);
+    if (!isChatLost(why) || !this.chats.delete(chat.id)) return; // or the list is stale
     this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
-    say(why.kind === "unknown-chat" ? `${chat.name} was deleted.` : `You are not in ${chat.name} any more.`);
+    showToast(why.kind === "unknown-chat" ? `${chat.name} was deleted.` : `You are no longer a member of ${chat.name}.`);
     if (this.shown === chat.id) location.hash = "";
     this.draw();
   }
@@ -110,30 +110,30 @@ export class Chats {
     const text = this.words.value.trim();
     if (!text) return this.draw();
     this.list.replaceChildren(h("p", { className: "empty" }, "Searching …"));
-    const { items } = await this.group.ask("GET", `/v1/search?text=${encodeURIComponent(text)}&limit=50`);
+    const { items } = await this.cluster.request("GET", `/v1/search?text=${encodeURIComponent(text)}&limit=50`);
     if (this.words.value.trim() !== text) return;
     const found = items.filter((item) => this.chats.has(item.chat_id)).map((item) =>
       h(
         "a",
         { href: `#${item.chat_id}`, className: "found", onclick: () => this.chats.get(item.chat_id).find(item.seq) },
-        h("small", null, `${this.chats.get(item.chat_id).name}, ${this.nameOf(item.author)}, ${dayOf(new Date(item.sent_at))}`),
+        h("small", null, `${this.chats.get(item.chat_id).name}, ${this.nameOf(item.author)}, ${formatDay(new Date(item.sent_at))}`),
         h("span", { className: "name" }, item.text),
       ),
     );
-    this.list.replaceChildren(...(found.length ? found : [h("p", { className: "empty" }, "Nothing was found.")]));
+    this.list.replaceChildren(...(found.length ? found : [h("p", { className: "empty" }, "No results.")]));
   }
 
-  arrived(item) {
+  onMessage(item) {
     const chat = this.chats.get(item.chat_id);
     chat?.receive([item]);
     // This may have changed the members or the name of a chat.
-    if (!chat || !["text", "reply", "edit", "delete", "react"].includes(item.kind)) this.live.refresh();
+    if (!chat || !["text", "reply", "edit", "delete", "react"].includes(item.kind)) this.stream.refresh();
   }
 
   draw() {
     if (this.words.value) return;
     const chats = [...this.chats.values()].sort((a, b) => (b.newestId > a.newestId ? 1 : -1));
-    arrange(this.list, chats.length ? chats.map((chat) => renewed(this.lines, chat, chat.entry())) : [this.noChats]);
+    setChildren(this.list, chats.length ? chats.map((chat) => reuseIfEqual(this.lines, chat, chat.entry())) : [this.noChats]);
     const unread = chats.filter((chat) => chat.unread).length;
     document.title = unread ? `(${unread}) Telegraft` : "Telegraft";
   }
@@ -160,39 +160,39 @@ export class Chats {
 
   async join(id) {
     try {
-      await this.group.ask("PUT", `/v1/chats/${id}/members/me`);
+      await this.cluster.request("PUT", `/v1/chats/${id}/members/me`);
       this.shown = null;
-      await this.live.refresh();
+      await this.stream.refresh();
     } catch (error) {
-      say(error.kind === "unknown-chat" ? "There is no such chat any more." : error.message);
+      showToast(error.kind === "unknown-chat" ? "This chat no longer exists." : error.message);
       location.hash = "";
     }
   }
 
   async create() {
-    const name = await ask("New chat", { label: "Name", action: "Create", note: "Everybody who has its link may join. You can make it private." });
+    const name = await promptText("New chat", { label: "Name", action: "Create", note: "Anyone with the link can join. You can make it private." });
     if (!name) return;
-    const chat = await this.group.ask("POST", "/v1/chats", { body: { name }, transaction: newTransaction() });
+    const chat = await this.cluster.request("POST", "/v1/chats", { body: { name }, transaction: newTransactionId() });
     location.hash = chat.chat_id;
-    await this.live.refresh();
+    await this.stream.refresh();
   }
 
   /** Return a user's name. Chats are redrawn when missing names arrive. */
   nameOf(id) {
-    if (!this.names.has(id) && !this.asked.has(id)) {
-      if (!this.asked.size) setTimeout(() => this.lookUp(), 20);
-      this.asked.add(id);
+    if (!this.names.has(id) && !this.pendingIds.has(id)) {
+      if (!this.pendingIds.size) setTimeout(() => this.lookUp(), 20);
+      this.pendingIds.add(id);
     }
     return this.names.get(id) ?? "…";
   }
 
   async lookUp() {
-    const ids = [...this.asked].slice(0, 250);
-    const { items } = await this.group.ask("GET", `/v1/users?ids=${ids.join(",")}`);
+    const ids = [...this.pendingIds].slice(0, 250);
+    const { items } = await this.cluster.request("GET", `/v1/users?ids=${ids.join(",")}`);
     for (const id of ids) this.names.set(id, "a closed account");
     for (const user of items) this.names.set(user.user_id, user.name ? `${user.name} (${user.username})` : user.username);
-    for (const id of ids) this.asked.delete(id);
-    if (this.asked.size) setTimeout(() => this.lookUp(), 20);
+    for (const id of ids) this.pendingIds.delete(id);
+    if (this.pendingIds.size) setTimeout(() => this.lookUp(), 20);
     this.open?.redraw();
     this.draw();
   }

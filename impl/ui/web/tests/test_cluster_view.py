@@ -1,16 +1,16 @@
-"""The view of the nodes shows the group as it is, and notes what changes between two looks."""
+"""The cluster view shows each node's state and logs the changes between polls."""
 
 import pytest
 
 from impl.ui.web.tests.engine import Engine
 
-OPEN = "() => { globalThis.shown = new nodes.Nodes(new group.Group('http://n1')); }"
+OPEN = "() => { globalThis.shown = new cluster_view.ClusterView(new cluster.Cluster('http://n1')); }"
 ROWS = "() => shown.rows.children.map((row) => row.children.slice(0, 2).map((cell) => cell.textContent))"
 NOTES = "() => shown.events.children.map((line) => line.lastChild.textContent)"
 
 
 class Cluster:
-    """Three nodes. Each knows the group as of some configuration."""
+    """Three fake nodes, each with its own view of the configuration."""
 
     def __init__(self):
         self.asked = []
@@ -51,17 +51,17 @@ def cluster():
 
 @pytest.fixture
 def page(cluster):
-    page = Engine("group.js", "nodes.js", answer=cluster.answer)
+    page = Engine("cluster.js", "cluster_view.js", answer=cluster.answer)
     page.call(OPEN)
     page.run(2500)
     assert page.call(ROWS) == [["1", "leader"], ["2", "follower"], ["3", "follower"]]
     return page
 
 
-def test_a_leader_that_is_elected_again_between_two_looks_is_noted(cluster, page):
+def test_a_reelection_between_two_polls_is_logged(cluster, page):
     cluster.statuses[1]["term"] = 3
     page.run(2000)
-    assert page.call(NOTES) == ["Node 1 leads in term 3.", "Node 1 leads in term 1."]
+    assert page.call(NOTES) == ["Node 1 is the leader in term 3.", "Node 1 is the leader in term 1."]
 
 
 def test_a_removed_node_is_dropped_though_one_that_lags_still_names_it(cluster, page):
@@ -86,23 +86,23 @@ def test_a_node_that_is_added_is_shown_as_a_learner_until_it_has_a_vote(cluster,
     assert page.call(ROWS)[-1] == ["4", "follower"]
 
 
-def test_behind_one_address_the_group_is_asked_there_alone(cluster):
+def test_a_cluster_behind_one_address_is_polled_only_there(cluster):
     for status in cluster.statuses.values():
         status["peers"] = dict.fromkeys("123", "http://n1")
-    page = Engine("group.js", "nodes.js", answer=cluster.answer)
+    page = Engine("cluster.js", "cluster_view.js", answer=cluster.answer)
     page.call(OPEN)
     for node_id in (2, 3, 1):
         page.run(1000)
         cluster.statuses[1]["node_id"] = node_id
-    assert page.call("() => shown.group.urls") == ["http://n1"]
+    assert page.call("() => shown.cluster.urls") == ["http://n1"]
 
 
-def test_faults_of_a_run_are_shown_while_they_last_and_stand_among_the_elections(cluster):
+def test_faults_are_shown_while_active_and_logged_in_order_with_elections(cluster):
     begun = {"id": 4, "what": "kill -9 of <b>node 1</b>", "began_ms": 3100, "ended_ms": None}
     cluster.faults = [{"id": 3, "what": "SIGSTOP of node 2", "began_ms": -9000, "ended_ms": -7000}]
-    page = Engine("group.js", "nodes.js", answer=cluster.answer)
+    page = Engine("cluster.js", "cluster_view.js", answer=cluster.answer)
     page.call(OPEN)
-    under_way = "() => [shown.faults.hidden, ...shown.underWay.children.map((line) => line.textContent)]"
+    under_way = "() => [shown.faults.hidden, ...shown.activeFaults.children.map((line) => line.textContent)]"
     page.run(2500)
     assert page.call(under_way) == [False, "None"]
     cluster.faults.append(begun)
@@ -115,8 +115,8 @@ def test_faults_of_a_run_are_shown_while_they_last_and_stand_among_the_elections
     assert page.call(NOTES) == [
         "Healed: kill -9 of <b>node 1</b>.",
         "Fault: kill -9 of <b>node 1</b>.",
-        "Node 2 leads in term 2.",
-        "Node 1 leads in term 1.",
+        "Node 2 is the leader in term 2.",
+        "Node 1 is the leader in term 1.",
         "Healed: SIGSTOP of node 2.",
         "Fault: SIGSTOP of node 2.",
     ]
@@ -131,17 +131,17 @@ def test_the_time_of_a_write_is_that_of_the_latest_leader(cluster, page):
     cluster.statuses[1]["write_ms"] = 900.4  # it does not know yet that it was replaced
     cluster.statuses[2] |= {"role": "leader", "term": 2, "write_ms": 4.2}
     page.run(1000)
-    assert page.call(shown) == "A write takes: 4.2 ms"
+    assert page.call(shown) == "Write latency: 4.2 ms"
     cluster.statuses[2]["write_ms"] = 123.4
     page.run(1000)
-    assert page.call(shown) == "A write takes: 123 ms"
+    assert page.call(shown) == "Write latency: 123 ms"
 
 
-def test_a_node_that_is_silent_is_said_once_not_to_answer(cluster, page):
+def test_a_silent_node_is_logged_as_unreachable_once(cluster, page):
     cluster.silent = 3
     page.run(5000)
-    assert page.call(ROWS)[-1] == ["3", "does not answer"]
-    assert page.call(NOTES).count("Node 3 does not answer.") == 1
+    assert page.call(ROWS)[-1] == ["3", "unreachable"]
+    assert page.call(NOTES).count("Node 3 is unreachable.") == 1
 
 
 def test_without_a_run_no_faults_are_shown_and_none_are_asked_for_again(cluster, page):
@@ -150,18 +150,18 @@ def test_without_a_run_no_faults_are_shown_and_none_are_asked_for_again(cluster,
     assert cluster.faults_asked == 1
 
 
-def test_the_log_in_leads_to_the_nodes():
+def test_the_login_form_links_to_the_cluster_view():
     page = Engine("main.js", answer=lambda request: {})
     page.run(5000)
     assert page.call("() => document.body.querySelectorAll('a').map((link) => link.href)") == ["#nodes"]
 
 
-def test_a_node_that_the_browser_blocks_is_not_said_to_be_down(cluster, page):
+def test_a_node_that_the_browser_blocks_is_not_reported_as_down(cluster, page):
     cluster.statuses[1] = cluster.status(1, (1, 2, 3, 4), 9)
-    page.call("() => { shown.group.blocked.add('http://n4'); }")
+    page.call("() => { shown.cluster.blocked.add('http://n4'); }")
     page.run(3000)
     assert page.call(ROWS)[-1] == ["4", "reload to see it"]
-    assert "Node 4 does not answer." not in page.call(NOTES)
+    assert "Node 4 is unreachable." not in page.call(NOTES)
 
 
 @pytest.mark.parametrize("is_served", [True, False])

@@ -1,13 +1,13 @@
 // A window of older messages that the user has jumped to.
 //
-// A chat's ``Log`` holds only its end. This window is loaded in separate pages, with edits already applied,
-// and grows in both directions until it meets the ``Log``.
+// A chat's ``MessageLog`` holds only its end. This window is loaded in separate pages, with edits already applied,
+// and grows in both directions until it meets the ``MessageLog``.
 
-import { Log } from "./log.js";
+import { MessageLog } from "./message_log.js";
 
 const PAGE = 60; // messages per request; even, so that pages are contiguous
 
-export class Past extends Log {
+export class HistoryWindow extends MessageLog {
   /** ``read(seq, limit)`` must return the messages around ``seq``. */
   constructor(read, page = PAGE) {
     super();
@@ -19,16 +19,16 @@ export class Past extends Log {
     this.add(await this.read(seq, this.page));
   }
 
-  async readBack() {
+  async loadOlder() {
     this.add(await this.read(Math.max(this.first - this.page / 2, 1), this.page));
   }
 
-  async readOn() {
+  async loadNewer() {
     this.add(await this.read(this.last + 1 + this.page / 2, this.page));
   }
 
   /** Merge the messages into ``end`` if there is no gap between them. Return whether they are now in it. */
-  joins(end) {
+  mergeInto(end) {
     if (this.last + 1 < end.first) return false;
     end.add([...this.entries.values()]);
     return true;

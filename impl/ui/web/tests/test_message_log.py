@@ -1,4 +1,4 @@
-"""The page shows of a chat what the terminal shows of it."""
+"""The web UI and the terminal client show the same messages for a chat log."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -10,19 +10,19 @@ from impl.ui.web.tests.engine import Engine
 
 ENTRIES = st.tuples(
     st.sampled_from(["react", "react", "react", "text", "topic", *ABOUT]),
-    st.integers(1, 2),  # who says it, and about which message: much is said about few
+    st.integers(1, 2),  # who says it, and about which message: much is actions about few
     st.integers(1, 2),
     st.sampled_from(["+1", "a b", "", "2 x"]),  # an empty text was deleted
 )
 
 SHOWN = """(pages) => {
-  const read = new log.Log();
+  const read = new message_log.MessageLog();
   for (const page of pages) read.add(page.map((item) => JSON.parse(item)));
   const counted = ({ reactions }) => [...reactions].map(([text, people]) => [text, people.size]);
   return read.shown().map((one) => [one.seq, one.text, one.isEdited, one.isDeleted, counted(one)]);
 }"""
 
-engine = Engine("log.js")
+engine = Engine("message_log.js")
 
 
 def log_of(entries):
@@ -50,7 +50,7 @@ def pages(draw):
 
 
 @given(pages())
-def test_the_page_shows_what_the_terminal_shows(pages):
+def test_the_web_ui_shows_the_same_messages_as_the_terminal(pages):
     read = ChatLog()
     assert all(read.add(page) for page in pages)
     shown = [

@@ -1,7 +1,7 @@
 // The messages of a chat, with the edits, deletions and reactions that came later.
 //
 // A chat is a log with consecutive sequence numbers. Edits, deletions and reactions are entries that refer to an earlier
-// one. ``Log`` holds a gap-free suffix of the log, so it has every later entry about its messages.
+// one. ``MessageLog`` holds a gap-free suffix of the log, so it has every later entry about its messages.
 
 /** Kinds of entries that are shown as part of another one, as in impl/client/message_view.py. */
 const CHANGES = new Set(["edit", "delete", "react"]);
@@ -11,7 +11,7 @@ export function isText({ kind }) {
   return kind === "text" || kind === "reply";
 }
 
-export class Log {
+export class MessageLog {
   constructor() {
     this.entries = new Map(); // by sequence number
     this.about = new Map(); // sequence number -> the entries that refer to it, in order
@@ -32,13 +32,13 @@ export class Log {
       this.last = Math.max(this.last, item.seq);
       changed.add(item.seq);
       if (CHANGES.has(item.kind)) changed.add(item.about);
-      this.hear(item);
+      this.recordChange(item);
     }
     return changed;
   }
 
   /** Record an entry that refers to a loaded message. The entry itself may be far outside the loaded range. */
-  hear(item) {
+  recordChange(item) {
     const known = this.about.get(item.about) ?? [];
     if (!CHANGES.has(item.kind) || known.some(({ seq }) => seq === item.seq)) return;
     this.about.set(item.about, [...known, item].sort((a, b) => a.seq - b.seq));

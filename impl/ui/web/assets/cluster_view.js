@@ -1,0 +1,175 @@
+// The cluster view: each node's role, applied index and latency, a log of changes and, during a harness run,
+// the injected faults.
+
+import { sleep } from "./cluster.js";
+import { formatSeconds, h, reuseIfEqual, setChildren } from "./dom.js";
+
+const POLL_MS = 1000;
+const REQUEST_TIMEOUT_MS = 800; // plus REPORT_MS is below POLL_MS, so polls never overlap
+const REPORT_MS = 100; // time for the browser to report a blocked request
+const CHART_SECONDS = 60; // seconds in the chart
+const MAX_CHANGES = 100;
+const HEADINGS = ["Node", "Role", "Term", "Applied index", "Latency"];
+const WIDTH = 600;
+const HEIGHT = 90;
+
+export class ClusterView {
+  constructor(cluster) {
+    this.cluster = cluster;
+    this.states = new Map(); // by URL
+    this.rates = []; // entries per second
+    this.rows = h("tbody");
+    this.isHarnessRun = true; // assume a harness run until a node reports otherwise
+    this.knownFaults = new Map(); // faults by id
+    this.activeFaults = h("ul", { className: "faults" });
+    this.lines = new Map(); // elements by fault id
+    this.faults = h("section", { hidden: true }, h("h2", null, "Active faults"), this.activeFaults);
+    this.times = []; // timestamps of the event lines, newest first
+    this.events = h("ol", { className: "events", "aria-label": "Events" });
+    this.line = svg("polyline", { fill: "none", stroke: "currentColor", "stroke-width": 2 });
+    this.rate = h("b", null, "0");
+    this.writeTime = h("b");
+    this.writes = h("span", { hidden: true }, "Write latency: ", this.writeTime);
+    const chart = svg("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "img", "aria-label": "Log entries per second over the last 60 seconds" });
+    chart.append(this.line);
+    const heads = HEADINGS.map((text) => h("th", { scope: "col" }, text));
+    this.element = h(
+      "main",
+      { className: "nodes" },
+      h("header", null, h("a", { href: "#", className: "back", "aria-label": "Back" }, "‹"), h("h1", null, "Nodes")),
+      h("table", null, h("thead", null, h("tr", null, heads)), this.rows),
+      h("p", { className: "figures" }, h("span", null, "Entries per second: ", this.rate), this.writes),
+      chart,
+      this.faults,
+      h("section", null, h("h2", null, "Events"), this.events),
+    );
+    this.timer = setInterval(() => this.poll(), POLL_MS);
+    this.poll();
+  }
+
+  stop() {
+    clearInterval(this.timer);
+  }
+
+  async poll() {
+    await Promise.all([this.pollFaults(), ...this.cluster.urls.map((url) => this.pollNode(url))]);
+    this.dropRemoved();
+    this.events.setAttribute("role", "log"); // set late, so that screen readers skip the initial content
+    const applied = Math.max(...[...this.states.values()].map((state) => state.applied_index ?? 0));
+    const now = performance.now();
+    if (this.last?.applied) {
+      this.rates.push(Math.max(applied - this.last.applied, 0) / ((now - this.last.at) / 1000));
+      if (this.rates.length > CHART_SECONDS) this.rates.shift();
+    }
+    this.last = { applied, at: now };
+    this.draw();
+  }
+
+  /** Poll the faults. In a harness run the proxy responds, even if its node is down; otherwise nodes respond with null. */
+  async pollFaults() {
+    if (!this.isHarnessRun) return;
+    let faults;
+    try {
+      const response = await fetch("/page/faults.json", { cache: "no-store", credentials: "omit", signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
+      faults = response.ok ? await response.json() : null;
+    } catch {
+      return; // retried at the next poll
+    }
+    this.isHarnessRun = faults !== null;
+    this.faults.hidden = !this.isHarnessRun;
+    for (const { id, what, began_ms, ended_ms } of faults ?? []) {
+      const before = this.knownFaults.get(id);
+      if (!before) this.logEvent(`Fault: ${what}.`, began_ms);
+      if (ended_ms && !before?.ended_ms) this.logEvent(`Healed: ${what}.`, ended_ms);
+      this.knownFaults.set(id, { ended_ms });
+    }
+    const activeFaults = (faults ?? []).filter(({ ended_ms }) => !ended_ms);
+    const lines = activeFaults.map(({ id, what, began_ms }) =>
+      reuseIfEqual(this.lines, id, h("li", null, `${what}, since ${formatSeconds(new Date(began_ms))}`)),
+    );
+    setChildren(this.activeFaults, lines.length ? lines : [reuseIfEqual(this.lines, null, h("li", { className: "note" }, "None"))]);
+  }
+
+  dropRemoved() {
+    const { urls } = this.cluster;
+    for (const url of [...this.states.keys()].filter((one) => !urls.includes(one))) {
+      this.states.delete(url);
+      const id = this.nameOf(url);
+      this.logEvent(urls.some((one) => this.nameOf(one) === id) ? `Node ${id} changed its address.` : `Node ${id} was removed.`);
+    }
+  }
+
+  async pollNode(url) {
+    const began = performance.now();
+    const before = this.states.get(url) ?? {};
+    let state;
+    try {
+      const response = await fetch(`${url}/v1/status`, { credentials: "omit", signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
+      state = { ...(await response.json()), latency_ms: performance.now() - began };
+      this.cluster.updateMembers(state, url);
+    } catch {
+      await sleep(REPORT_MS);
+      const role = this.cluster.blocked.has(url) ? "reload to see it" : "unreachable";
+      state = { ...before, role, latency_ms: null };
+    }
+    if (!this.cluster.urls.includes(url)) return; // it was removed meanwhile
+    this.states.set(url, state);
+    const name = `Node ${this.nameOf(url)}`;
+    if (before.role !== state.role || before.term !== state.term) {
+      if (state.role === "leader" && state.term !== before.term) this.logEvent(`${name} is the leader in term ${state.term}.`);
+      else if (state.role === "unreachable") this.logEvent(`${name} is unreachable.`);
+      else if (before.role === "unreachable") this.logEvent(`${name} is reachable again.`);
+    }
+  }
+
+  nameOf(url) {
+    return this.cluster.ids.get(url) ?? url;
+  }
+
+  /** Insert a line into the event log in time order. */
+  logEvent(text, at_ms = Date.now()) {
+    const later = this.times.filter((one) => one > at_ms).length;
+    this.times.splice(later, 0, at_ms);
+    const line = h("li", null, h("time", null, formatSeconds(new Date(at_ms))), " ", text);
+    this.events.insertBefore(line, this.events.children[later] ?? null);
+    if (this.times.length <= MAX_CHANGES) return;
+    this.times.pop();
+    this.events.lastChild.remove();
+  }
+
+  draw() {
+    const states = [...this.states.entries()].sort(([a], [b]) => this.nameOf(a).localeCompare(this.nameOf(b), undefined, { numeric: true }));
+    this.rows.replaceChildren(
+      ...states.map(([url, state]) =>
+        h(
+          "tr",
+          { className: state.role === "unreachable" ? "gone" : state.role === "leader" && "leader" },
+          h("th", { scope: "row", title: url }, this.nameOf(url)),
+          h("td", null, displayRole(state)),
+          h("td", { "data-head": HEADINGS[2] }, state.term),
+          h("td", { "data-head": HEADINGS[3] }, state.applied_index),
+          h("td", { "data-head": HEADINGS[4] }, state.latency_ms !== null && `${Math.round(state.latency_ms)} ms`),
+        ),
+      ),
+    );
+    const most = Math.max(10, ...this.rates);
+    const points = this.rates.map((rate, at) => `${(at / (CHART_SECONDS - 1)) * WIDTH},${HEIGHT - 2 - (rate / most) * (HEIGHT - 4)}`);
+    this.line.setAttribute("points", points.join(" "));
+    const leaders = states.map(([, state]) => state).filter(({ role }) => role === "leader");
+    const { write_ms } = leaders.sort((one, other) => other.term - one.term)[0] ?? {};
+    this.writes.hidden = !write_ms;
+    this.writeTime.textContent = `${write_ms < 10 ? write_ms : Math.round(write_ms)} ms`;
+    this.rate.textContent = String(Math.round(this.rates.at(-1) ?? 0));
+  }
+}
+
+/** Return the label for a node: its Raft role if it is a voter, and otherwise its membership. */
+function displayRole({ role, membership = "voter", latency_ms }) {
+  return membership === "voter" || latency_ms === null ? role : membership;
+}
+
+function svg(tag, attributes) {
+  const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  return element;
+}

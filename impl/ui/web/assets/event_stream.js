@@ -1,0 +1,91 @@
+// Subscribes to new messages with server-sent events, from any available node.
+//
+// The position is the id of the last message seen. It is valid on every node, so failover neither loses nor duplicates
+// messages. EventSource is not used, because it cannot send a token.
+
+import { RequestRejected, sleep } from "./cluster.js";
+
+const IDLE_TIMEOUT_MS = 15_000; // longer than a node's keep-alive interval
+const RETRY_DELAY_MS = 300;
+const PAGE = 250;
+
+export class EventStream {
+  constructor(cluster, { chats, message, people, connected }) {
+    this.cluster = cluster;
+    this.callbacks = { chats, message, people, connected };
+    this.position = null;
+    this.ended = new AbortController();
+  }
+
+  async start() {
+    while (!this.ended.signal.aborted) {
+      try {
+        await this.listen();
+      } catch (error) {
+        if (error instanceof RequestRejected) throw error;
+      }
+      this.callbacks.connected(false);
+      this.cluster.next();
+      await sleep(RETRY_DELAY_MS);
+    }
+  }
+
+  stop() {
+    this.ended.abort();
+  }
+
+  async listen() {
+    const silence = new AbortController();
+    const headers = this.cluster.headers(this.position && { "Last-Event-ID": this.position });
+    let timer = setTimeout(() => silence.abort(), IDLE_TIMEOUT_MS);
+    try {
+      const signal = AbortSignal.any([this.ended.signal, silence.signal]);
+      const response = await fetch(`${this.cluster.url}/v1/events?people=true`, { headers, credentials: "omit", signal });
+      if (response.status === 401) throw new RequestRejected(401, await response.json());
+      if (!response.ok) return;
+      let buffer = "";
+      for (const reader = response.body.pipeThrough(new TextDecoderStream()).getReader(); ; ) {
+        const { value, done } = await reader.read();
+        if (done) return;
+        clearTimeout(timer);
+        timer = setTimeout(() => silence.abort(), IDLE_TIMEOUT_MS);
+        const events = (buffer + value).split("\n\n");
+        buffer = events.pop();
+        for (const event of events) await this.handle(parseFields(event));
+      }
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  async handle({ event = "message", id, data }) {
+    if (data === undefined) return;
+    const isFirst = this.position === null;
+    if (id) this.position = id;
+    if (event === "message") this.callbacks.message(JSON.parse(data));
+    else if (event === "people") this.callbacks.people(JSON.parse(data));
+    else if (event === "position") {
+      this.callbacks.connected(true);
+      if (isFirst) await this.refresh();
+    } else if (event === "gap") await this.refresh();
+  }
+
+  /** Read the list of the user's chats. */
+  async refresh() {
+    const chats = [];
+    for (let after = "0"; after !== null; ) {
+      const page = await this.cluster.request("GET", `/v1/users/me/chats?after=${after}&limit=${PAGE}`, {
+        timeout_ms: Infinity,
+        signal: this.ended.signal,
+      });
+      chats.push(...page.items);
+      after = page.next;
+    }
+    this.callbacks.chats(chats);
+  }
+}
+
+function parseFields(event) {
+  const lines = event.split("\n").filter((line) => !line.startsWith(":"));
+  return Object.fromEntries(lines.map((line) => [line.slice(0, line.indexOf(":")), line.slice(line.indexOf(":") + 1).trim()]));
+}
