@@ -95,7 +95,7 @@ def test_verdicts_of_porcupine_are_compared(recorded: Path) -> None:
     corpora = read_corpora(recorded, quick=False)[:2]
     ours = [TimedVerdict(True, 0.1), TimedVerdict(False, 0.1)]
     require_same_verdicts(corpora, ours, ours)
-    with pytest.raises(BenchmarkError, match="jepsen/etcd_001: valid for us: False; for Porcupine: True"):
+    with pytest.raises(BenchmarkError, match="jepsen/etcd_001: the verdicts differ: valid=False, Porcupine True"):
         require_same_verdicts(corpora, ours, [TimedVerdict(True, 0.1), TimedVerdict(True, 0.1)])
 
 
@@ -172,7 +172,7 @@ def test_a_build_that_fails_is_reported(checkout: Path, tmp_path: Path, monkeypa
 
 
 def test_rounds_are_compared(checkout: Path, recorded: Path) -> None:
-    with pytest.raises(BenchmarkError, match="etcd_001: valid for us: False; for Porcupine: True"):
+    with pytest.raises(BenchmarkError, match="etcd_001: the verdicts differ: valid=False, Porcupine True"):
         measure(read_corpora(recorded, quick=False), checkout, rounds=1, log=lambda line: None)
     rows = measure(read_corpora(recorded, quick=False)[:1], checkout, rounds=3, log=lambda line: None)
     assert rows[0].porcupine_ms == 2.0

@@ -208,7 +208,7 @@ def test_the_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("options", "words"),
     [
-        (["--only", "recorded", "--plot", "x.svg"], "there is no growth to draw"),
+        (["--only", "recorded", "--plot", "x.svg"], "does not measure growth"),
         (["--only", "growth", "--plot", "no/such/folder/x.svg"], "is not a folder"),
         (["--only", "everything"], "'everything' is not one of"),
     ],

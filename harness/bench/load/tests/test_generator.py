@@ -69,7 +69,7 @@ def test_a_response_ends_at_its_length_and_not_before(whole, body):
 
 
 def test_a_response_without_a_length_is_refused():
-    with pytest.raises(InvalidHttp, match="how long"):
+    with pytest.raises(InvalidHttp, match="no Content-Length"):
         message_length(b"HTTP/1.1 200 OK\r\n\r\n")
 
 
