@@ -28,7 +28,7 @@ def save(config: NodeConfig, file: Path) -> Snapshot:
         with TemporaryDirectory(prefix=f"{file.name}.", dir=file.parent) as folder:
             with closing(opened.machine.open_snapshot()) as state:
                 base = RaftLog(opened.entries, opened.base).base_at(state.applied_index)
-                store = SnapshotStore(disk, Path(folder), opened.identity, has_accounts=opened.has_accounts)
+                store = SnapshotStore(disk, Path(folder), opened.identity, has_accounts=opened.snapshots.has_accounts)
                 writer = store.create(base)
                 state.write_to(writer.write)
                 made = writer.finish()

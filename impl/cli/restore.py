@@ -25,7 +25,6 @@ from impl.chat.node.data_directory import DATABASE
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_reader
 from impl.chat.store.logical_state import RETENTION_MS
 from impl.chat.store.snapshots import SnapshotUnusable, StateSnapshot, prepare_state
-from impl.node.data_directory import SNAPSHOTS
 from impl.raft.configuration import founding
 from impl.raft.messages import Base, Configuration, HardState, NodeId
 from impl.runtime.config import ConfigError, NodeConfig, load_config
@@ -33,7 +32,7 @@ from impl.runtime.output import done, explain
 from impl.storage.disk import Disk, RealDisk
 from impl.storage.errors import DiskFull, SnapshotDamaged, StorageError, StorageFailed
 from impl.storage.identity import IDENTITY_FILE, LOCK_FILE, Identity
-from impl.storage.initialization import format_directory
+from impl.storage.initialization import SNAPSHOTS_FOLDER, format_directory
 from impl.storage.snapshot_file import Header, payload, read_header
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.wal import Wal
@@ -197,7 +196,7 @@ def take_over(disk: Disk, directory: Path, backup: Path, header: Header, identit
     try:
         assert prepared.path is not None
         horizon_ms = prepared.progress.time_ms - RETENTION_MS
-        store = SnapshotStore(disk, directory / SNAPSHOTS, identity, has_accounts=header.has_accounts)
+        store = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=header.has_accounts)
         writer = store.create(base)
         try:
             with StateSnapshot(open_reader(prepared.path), origin, horizon_ms) as state:

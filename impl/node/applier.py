@@ -3,7 +3,7 @@
 One task applies entries, answers the queries whose read index has been reached, and then runs jobs
 (``between_batches``). A received snapshot replaces the unapplied entries before it.
 
-*Threads.* Short queries and small batches run on the event loop. A worker would be slower: each SQL statement releases
+*Threads.* Short queries and small batches run on the event loop. A worker would be slower: each database call releases
 the GIL and must reacquire it from the busy node (3x slower for 512 messages). Long queries and disk writes go to a
 worker, one call at a time, while other entries and queries wait. Everything goes there if ``Application.may_block`` is
 set or the disk may be hanging, because any statement can read uncached pages.
@@ -21,7 +21,6 @@ from __future__ import annotations
 
 import heapq
 import math
-import sqlite3
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
@@ -33,7 +32,7 @@ import structlog
 import trio
 
 from impl.node.admission_control import within_bytes
-from impl.node.disk_io import RETRY_S, DiskRoom, RunBlocking, is_full
+from impl.node.disk_io import RETRY_S, DiskRoom, RunBlocking
 from impl.node.futures import DeadlineExceeded, Slot, Slots, Tokens
 from impl.node.service import NotDone
 from impl.node.state_machine import Application, StateMachine
@@ -106,6 +105,8 @@ class Applying(Generic[M]):
         self._restore = restore
         self._run_blocking = run_blocking
         self._application = application
+        self.storage_errors = application.storage_errors
+        self._disk_errors = OSError, *application.storage_errors
         self._disk_room = room
         self._slots: Slots[Any] = Slots(tokens)
         self._on_applied = applied
@@ -139,7 +140,7 @@ class Applying(Generic[M]):
         if is_at_once and not self._entries and not self._queries and self._can_run_inline(()):
             try:
                 replies = self.machine.apply(entries, commit=False)
-            except sqlite3.Error:
+            except self.storage_errors:
                 pass  # the task retries and handles the error
             else:
                 self._after_apply(entries, replies)
@@ -166,7 +167,7 @@ class Applying(Generic[M]):
             and self._is_idle
             and self._can_run_inline((query,))
         ):
-            with suppress(sqlite3.Error):  # the task retries and handles the error
+            with suppress(*self.storage_errors):  # the task retries and handles the error
                 reply = self.machine.query(query)
                 self._answered += 1
                 return reply
@@ -300,8 +301,8 @@ class Applying(Generic[M]):
         while True:
             try:
                 result = await attempt()
-            except (sqlite3.OperationalError, OSError) as error:
-                if not await self._run_blocking(is_full, error, self._application.state_file):
+            except self._disk_errors as error:
+                if not await self._run_blocking(self._application.is_disk_full, error):
                     raise
                 self._disk_room.lacks(WRITER, error)
                 await self._answer_until(trio.current_time() + RETRY_S)
@@ -346,8 +347,8 @@ class Applying(Generic[M]):
     def _query(self, query: Any) -> Any:
         try:
             return self.machine.query(query)
-        except sqlite3.OperationalError as error:
-            if not is_full(error, self._application.state_file):
+        except self.storage_errors as error:
+            if not self._application.is_disk_full(error):
                 raise
             return NotDone("disk-full", "this node's disk is too full to run the query; try another node")
 

@@ -14,7 +14,6 @@ the applied index has lost acknowledged entries and possibly votes.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from pathlib import Path
 from typing import Generic, TypeVar
 
 import msgspec
@@ -25,20 +24,11 @@ from impl.raft.messages import NOBODY, Base, Entry, HardState
 from impl.runtime.config import NodeConfig
 from impl.storage.disk import Disk
 from impl.storage.errors import EntriesLost, NotFormatted, SnapshotNeeded, WrongIdentity
-from impl.storage.identity import (
-    IDENTITY_FILE,
-    Identity,
-    note_accounts,
-    read_identity,
-    read_identity_file,
-    settled_directory_id,
-)
+from impl.storage.identity import IDENTITY_FILE, Identity, read_identity, settled_directory_id
 from impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
 from impl.storage.peer_pins import Pins
 from impl.storage.snapshots import Snapshot, SnapshotStore
 from impl.storage.wal import Wal
-
-SNAPSHOTS = SNAPSHOTS_FOLDER
 
 M = TypeVar("M", bound=StateMachine)
 
@@ -50,7 +40,6 @@ class OpenDirectory(msgspec.Struct, Generic[M], frozen=True):
 
     identity: Identity
     directory_id: str
-    has_accounts: bool
     pins: Pins
     wal: Wal
     hard_state: HardState
@@ -83,10 +72,8 @@ def open_directory(
         if recovered.cut_bytes:
             log.warning("torn tail cut from the log: a write was under way at the crash", bytes=recovered.cut_bytes)
         directory_id = settled_directory_id(disk, config.data_dir)
-        file = read_identity_file(disk, config.data_dir)
-        has_accounts = file is not None and file.has_accounts
         pins = Pins(disk, config.data_dir)
-        snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS, identity, has_accounts=has_accounts)
+        snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity)
         newest = snapshots.newest()
         hard_state, base, entries = recovered.hard_state, recovered.base, recovered.entries
         if (applied_index := stored_index(identity)) > last_index(base, entries):
@@ -101,15 +88,7 @@ def open_directory(
     except BaseException:
         wal.close()
         raise
-    return OpenDirectory(
-        identity, directory_id, has_accounts, pins, wal, hard_state, base, entries, snapshots, newest, machine
-    )
-
-
-def record_has_accounts(disk: Disk, directory: Path, snapshots: SnapshotStore) -> None:
-    """Record, in the directory and in new snapshots, that a release with accounts bootstrapped the cluster."""
-    note_accounts(disk, directory)
-    snapshots.has_accounts = True
+    return OpenDirectory(identity, directory_id, pins, wal, hard_state, base, entries, snapshots, newest, machine)
 
 
 def owner_of(disk: Disk, config: NodeConfig) -> Identity:

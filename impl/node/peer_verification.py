@@ -16,15 +16,14 @@ configuration names its incarnation, or its configuration names ours. Then:
 Peers report the directory and incarnation that they know for this node, both when connecting and when rejecting it. On
 a mismatch the node is *superseded*: it logs an error and stays inactive until the operator replaces it.
 
-Before accepting entries, a joining node also records from its peers whether a release with accounts bootstrapped the
-cluster (``impl.storage.identity``).
+The application may record more about each peer of this cluster before it is accepted (``Application.record_peer``). A
+node that has not joined yet counts every peer as one of its cluster.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Awaitable, Callable
 from typing import NamedTuple, NoReturn
 
 import msgspec
@@ -32,6 +31,7 @@ import structlog
 import trio
 
 from impl.node.disk_io import RunBlocking
+from impl.node.state_machine import Application
 from impl.raft.messages import Configuration, NodeId
 from impl.storage.errors import DiskFull
 from impl.storage.identity import Identity
@@ -97,14 +97,9 @@ class Admission:
         directory_id: str,
         pins: Pins,
         run_blocking: RunBlocking,
-        *,
-        has_accounts: bool = False,
-        note_accounts: Callable[[], None] = lambda: None,
+        record_peer: Callable[[Hello], Awaitable[None]] = Application.record_peer,
     ) -> None:
-        """``note_accounts`` durably records that a release with accounts bootstrapped the cluster."""
         self.directory_id = directory_id
-        self.has_accounts = has_accounts
-        """Whether a release with accounts is known to have bootstrapped the cluster."""
         self.superseded = False
         """Whether a peer knows another directory under this node's id and incarnation."""
         self.reported = UNKNOWN
@@ -112,7 +107,7 @@ class Admission:
         self._identity = identity
         self._pins = pins
         self._run_blocking = run_blocking
-        self._note_accounts = note_accounts
+        self._record_peer = record_peer
         self._one_at_a_time = trio.Lock()
         self._present: dict[NodeId, MemberAt] = {}  # newest incarnation shown by each accepted peer
         self._refused: Counter[NodeId] = Counter()
@@ -149,9 +144,8 @@ class Admission:
             news = self._pins.news(shown, others)
             if news:
                 await self._remember(shown, news)
-            if hello.has_accounts and not self.has_accounts and (is_of_this_group or not configuration.members):
-                await self._write(shown, self._note_accounts)
-                self.has_accounts = True
+            if is_of_this_group or not configuration.members:
+                await self._write(shown, self._record_peer(hello))
         if is_of_this_group:
             self.reported = max(self.reported, MemberAt(hello.configuration_index, hello.expects))
         self._check_superseded(hello)
@@ -167,14 +161,14 @@ class Admission:
             self._present[shown.node_id] = shows
 
     async def _remember(self, shown: Pin, news: list[Pin]) -> None:
-        await self._write(shown, partial(self._pins.add, news))
+        await self._write(shown, self._run_blocking(self._pins.add, news))
         for pin in news:
             log.info("met", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
 
-    async def _write(self, shown: Pin, write: Callable[[], None]) -> None:
+    async def _write(self, shown: Pin, write: Awaitable[None]) -> None:
         """Persist information about a peer. Raises ``NotAdmitted`` if the disk is full."""
         try:
-            await self._run_blocking(write)
+            await write
         except DiskFull as error:
             log.warning("a peer is refused until its directory can be recorded", peer=shown.node_id, error=str(error))
             raise NotAdmitted from error

@@ -15,7 +15,6 @@ removed with the next. A snapshot that does not fit on the disk is dropped and r
 
 from __future__ import annotations
 
-import sqlite3
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -234,11 +233,11 @@ class Snapshotting:
         return snapshot
 
     async def _take_for_backup(self) -> Snapshot | None:
-        """Take a snapshot for a backup. An unreadable state must stop the node, not just the backup, so on a database
+        """Take a snapshot for a backup. An unreadable state must stop the node, not just the backup, so on a storage
         error the background task is made to retry and hit it too."""
         try:
             return await self.take()
-        except sqlite3.Error:
+        except self._applying.storage_errors:
             self._take_at_once()
             return None
 

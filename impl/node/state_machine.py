@@ -6,12 +6,12 @@ state machine, and carries optional callbacks. The node treats commands, queries
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from impl.raft.messages import Entry
+from impl.storage.errors import lacks_room
 
 if TYPE_CHECKING:
     from impl.transport.framing import Hello
@@ -37,8 +37,8 @@ class SnapshotSource(Protocol):
 class StateMachine(Protocol):
     """A deterministic state machine. The node calls one method at a time, from any thread.
 
-    If a method raises ``OSError`` or ``sqlite3.OperationalError`` because the disk is full, it must have had no effect:
-    the node retries it. Any other exception stops the node.
+    If a method raises ``OSError`` or one of ``Application.storage_errors`` because the disk is full, it must have had
+    no effect: the node retries it. Any other exception stops the node.
     """
 
     @property
@@ -80,9 +80,13 @@ class StateMachine(Protocol):
     def close(self) -> None: ...
 
 
+async def _ignore(hello: Hello) -> None:
+    pass
+
+
 @dataclass(frozen=True, kw_only=True)
 class Application:
-    """Everything that the node knows about an application besides its state machine. No callback may block."""
+    """What the node needs to know besides the state machine. Callbacks must not block unless noted."""
 
     to_entry: Callable[[Any], bytes]
     """Return a command's non-empty log payload. Called on the leader; may raise ``NotDone`` to reject the command."""
@@ -99,14 +103,18 @@ class Application:
     """The state machine may wait for another process, so it always runs on a worker thread."""
     is_short: Callable[[Any], bool] = lambda query: True
     """Return whether a query is cheap enough to run on the event loop."""
-    state_file: Path | None = None
-    """The state machine's SQLite file, if any. The node probes next to it to tell a full disk from a failed one."""
+    storage_errors: tuple[type[Exception], ...] = ()
+    """The exceptions of the state machine's storage engine, if it has one."""
+    is_disk_full: Callable[[Exception], bool] = lacks_room
+    """Return whether an ``OSError`` or a storage error means that the disk is full. May block."""
     has_subscribers: Callable[[], bool] = lambda: False
     """Return whether clients of this node wait for new entries, so that a follower must apply them without delay."""
 
-    schema: int = 1
-    """The newest command version that this node can apply. Announced to peers, like ``has_program``."""
-    has_program: bool = False
+    announce: Callable[[Hello], Hello] = lambda hello: hello
+    """Fill in the application's fields of the handshake that this node sends to a peer."""
+    record_peer: Callable[[Hello], Awaitable[None]] = _ignore
+    """Durably record what a peer of this cluster announces, before its messages are delivered. If this raises
+    ``DiskFull``, the peer is rejected and retries."""
     on_peer: Callable[[Hello], None] = lambda hello: None
     """Called with the announcement of each accepted peer."""
     on_applied: Callable[[], None] = lambda: None

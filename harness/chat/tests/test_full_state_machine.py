@@ -9,8 +9,8 @@ import pytest
 from harness.chat.node_main import on_faulty_disk
 from harness.cluster.disk_control import DiskControl, DiskState
 from impl.chat.commands import CreateUser, ListChats, Rejected, encode_command
+from impl.chat.node.data_directory import is_disk_full
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.disk_io import is_full
 from impl.raft.messages import NORMAL, Entry
 from impl.tests.cleanup import closed_after_test
 from model_checks.mutants import injected
@@ -24,7 +24,7 @@ def test_it_applies_nothing_answers_from_what_it_has_and_goes_on(tmp_path):
         machine = closed_after_test(ChatStateMachine.open(":memory:"))
         with pytest.raises(sqlite3.OperationalError) as full:
             machine.apply([ann])
-        assert is_full(full.value)
+        assert is_disk_full(full.value)
         assert machine.query(ListChats(1)) == Rejected("unknown-user", 0)
         control.release("test")
         now_s[0] += 1.0

@@ -34,6 +34,9 @@ from impl.runtime.config import is_reachable
 from impl.storage.checksummed_file import replace_file
 from impl.storage.disk import Disk
 from impl.storage.errors import disk_operation
+from impl.storage.identity import note_accounts
+from impl.storage.snapshots import SnapshotStore
+from impl.transport.framing import Hello
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
@@ -61,14 +64,26 @@ log = structlog.get_logger()
 class AuthBootstrap:
     """Makes a new, reachable cluster require logins, and restricts a reachable one that does not."""
 
-    def __init__(self, node: Node[AnyMachine], disk: Disk) -> None:
+    def __init__(self, node: Node[AnyMachine], disk: Disk, snapshots: SnapshotStore) -> None:
         self._node = node
         self._machine = node.machine
         self._file = node.config.data_dir / CLAIM_FILE
         self._disk = disk
+        self._snapshots = snapshots
         self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
         self._recent = ANY_INDEX, -math.inf  # a read index, and when it was requested
+
+    @property
+    def has_accounts(self) -> bool:
+        """Whether a release with accounts is known to have bootstrapped the cluster."""
+        return self._snapshots.has_accounts
+
+    async def record_peer(self, hello: Hello) -> None:
+        """Adopt a peer's ``has_accounts`` flag, in the identity file and for new snapshots. Raises ``DiskFull``."""
+        if hello.has_accounts and not self.has_accounts:
+            await self._node.run_blocking(note_accounts, self._disk, self._node.config.data_dir)
+            self._snapshots.has_accounts = True
 
     async def stale_index(self, deadline: float) -> int:
         """Return the lowest index at which a stale read without a session may be answered. Raises ``NotDone``.
@@ -98,7 +113,7 @@ class AuthBootstrap:
 
     def refuses_users(self, *, is_forwarded: bool = False) -> bool:
         """Return whether to reject users because a development cluster is exposed, directly or through a proxy."""
-        if not (self.is_reachable or is_forwarded) or not self._node.admission.has_accounts:
+        if not (self.is_reachable or is_forwarded) or not self._snapshots.has_accounts:
             return False
         return not self._machine.needs_sessions and not self._is_new
 

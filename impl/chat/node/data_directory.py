@@ -1,12 +1,16 @@
 """Opens a data directory with the chat's state machine, in this process or in a separate one.
 
 If ``chat.db`` does not match the log, it is set aside and rebuilt from the newest snapshot. A separate process
-(``impl.chat.out_of_process``) leaves the file to the node until that is done.
+(``impl.chat.out_of_process``) leaves the file to the node until that is done. ``is_disk_full`` classifies the
+database's errors for the node.
 """
 
 from __future__ import annotations
 
+import os
+import sqlite3
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
@@ -19,14 +23,24 @@ from impl.chat.store.database import Origin
 from impl.node.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
-from impl.storage.disk import Disk
-from impl.storage.identity import Identity
+from impl.storage.disk import FILE_MODE, Disk
+from impl.storage.errors import lacks_room
+from impl.storage.identity import Identity, read_identity_file
 from impl.storage.initialization import STATE_FILE
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
 
 DATABASE = STATE_FILE
+
+FULL_CODES = frozenset({sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE})
+"""SQLite's out-of-space codes for the database or its -wal file. The transaction rolls back and can be retried."""
+
+UNCLEAR_CODES = frozenset({sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_CANTOPEN})
+"""SQLite's codes for a failed write or open, which may or may not mean that the disk is full."""
+
+PROBE_BYTES = 64 * 1024
+"""Larger than a page with its header, so the probe fails wherever SQLite's write did."""
 
 log = structlog.get_logger()
 
@@ -55,7 +69,10 @@ def open_chat_directory(disk: Disk, config: NodeConfig, database: Path | str) ->
             _start_plugin(machine, config.state_machine)
         return machine
 
-    return open_directory(disk, config, open_machine, lambda identity: applied_in(database, origin_of(identity)))
+    file = read_identity_file(disk, config.data_dir)
+    opened = open_directory(disk, config, open_machine, lambda identity: applied_in(database, origin_of(identity)))
+    opened.snapshots.has_accounts = file is not None and file.has_accounts
+    return opened
 
 
 def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> OpenDirectory[AnyMachine]:
@@ -92,3 +109,38 @@ def _start_plugin(machine: ChatStateMachine, program: Path) -> None:
         machine.close()
         words = f"the state machine {program} does not start: its process {error}"
         raise ConfigError(f"{words}. See the node's log for its output") from error
+
+
+def is_disk_full(error: Exception, database: Path | None = None) -> bool:
+    """Return whether a write failed for lack of space.
+
+    SQLite reports an exhausted quota or a file size limit as a generic write error, so such errors are resolved with a
+    temporary probe file next to ``database``.
+    """
+    if isinstance(error, OSError):
+        return lacks_room(error)
+    code = getattr(error, "sqlite_errorcode", None)
+    return code in FULL_CODES or (code in UNCLEAR_CODES and database is not None and not _can_grow(database))
+
+
+def _can_grow(database: Path) -> bool:
+    """Return whether a file can grow beyond the size of both the database and its journal."""
+    probe = database.with_name(database.name + ".probe")
+    length = 0
+    for file in (database, database.with_name(database.name + "-wal")):
+        with suppress(OSError):
+            length = max(length, file.stat().st_size)
+    try:
+        descriptor = os.open(probe, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
+        try:
+            data = os.urandom(PROBE_BYTES)
+            while data:
+                written = os.pwrite(descriptor, data, length)
+                data, length = data[written:], length + written
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+            os.unlink(probe)
+    except OSError as error:
+        return not lacks_room(error)
+    return True

@@ -48,7 +48,7 @@ from impl.chat.commands.batch_entry import (
 )
 from impl.chat.commands.replies import masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
-from impl.chat.node.data_directory import DATABASE, open_configured
+from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.maintenance import Erasure, advance_log_time, make_checkpoints
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.rules.user_views import COUNTED
@@ -124,6 +124,7 @@ class ChatNode:
         self.feed = Feed(machine, self._query_for_feed)
         self.certificate_days: Callable[[], int | None] = lambda: None
         """Returns the days until this node's first certificate expires; None without TLS."""
+        has_program = config.state_machine is not None
         application = Application(
             to_entry=self._to_entry,
             encode_command=encode_command,
@@ -133,17 +134,19 @@ class ChatNode:
             hides_outcome=masks_stored_response,
             may_block=machine.custom is not None,
             is_short=is_short,
-            state_file=machine.path,
+            storage_errors=(sqlite3.Error,),
+            is_disk_full=partial(is_disk_full, database=machine.path),
             has_subscribers=self.feed.has_subscribers,
-            schema=SCHEMA_VERSION,
-            has_program=config.state_machine is not None,
+            announce=lambda hello: msgspec.structs.replace(
+                hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=self._auth.has_accounts
+            ),
+            record_peer=lambda hello: self._auth.record_peer(hello),
             on_peer=lambda hello: self._versions.met(hello),
             on_applied=self.feed.applied,
             on_restored=self.feed.begin_anew,
         )
         self.raft = raft = Node(
             config,
-            disk,
             random,
             opened,
             application,
@@ -153,8 +156,8 @@ class ChatNode:
         )
         self._clock_ms = clock_ms
         self._snowflakes = Snowflakes(clock_ms, group=raft.identity.group)
-        self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=application.has_program)
-        self._auth = AuthBootstrap(raft, disk)
+        self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
+        self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots)
         self._erasure = Erasure(raft, clock_ms)
         self._search = SearchWorker(raft.applying, run_blocking or InThread(1))
         self._batches = RequestKind(

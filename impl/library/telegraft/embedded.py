@@ -420,7 +420,7 @@ async def open_node(
     with _as_config_error():
         security = peer_security(config)
     opened = await trio.to_thread.run_sync(_recover, machine, config, bootstrap)
-    member = core.Node(config, RealDisk(), random, opened, _APPLICATION)
+    member = core.Node(config, random, opened, _APPLICATION)
     node, network = Node(member, config.keep_responses), member.tcp_network(random, security)
     failure: BaseException | None = None
     try:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import errno
+import os
 import resource
 import sqlite3
 from collections.abc import Sequence
+from functools import partial
 
 import pytest
 import trio
@@ -28,11 +30,11 @@ from impl.chat.commands import (
     Users,
     encode_command,
 )
+from impl.chat.node.data_directory import is_disk_full
 from impl.chat.node.node import MAX_ITEMS_IN_PLACE, is_short
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import Progress
-from impl.node import disk_io
 from impl.node.applier import (
     COMMIT_ENTRIES,
     COMMIT_PERIOD_S,
@@ -41,7 +43,7 @@ from impl.node.applier import (
     MAX_INLINE_ENTRIES,
     Applying,
 )
-from impl.node.disk_io import HANGS_AFTER_S, DiskRoom, is_full
+from impl.node.disk_io import HANGS_AFTER_S, DiskRoom
 from impl.node.futures import Tokens
 from impl.node.service import NotDone
 from impl.node.tests.chatting import application
@@ -114,7 +116,12 @@ class Task:
             Tokens(),
             lambda _, replies: self.replies.extend(replies),
             lambda _: None,
-            application(may_block=self.machine.custom is not None, is_short=is_short, state_file=self.machine.path),
+            application(
+                may_block=self.machine.custom is not None,
+                is_short=is_short,
+                storage_errors=(sqlite3.Error,),
+                is_disk_full=partial(is_disk_full, database=self.machine.path),
+            ),
         )
 
     def _restore(self, machine: ChatStateMachine, base: Base):
@@ -451,7 +458,7 @@ def test_what_is_worked_out_in_place_is_short(short, long):
     ids=str,
 )
 def test_a_full_disk_is_told_from_a_broken_one(error, full):
-    assert is_full(error) is full
+    assert is_disk_full(error) is full
 
 
 def test_a_file_that_may_not_grow_is_told_from_a_broken_disk(tmp_path, monkeypatch):
@@ -463,19 +470,19 @@ def test_a_file_that_may_not_grow_is_told_from_a_broken_disk(tmp_path, monkeypat
         with pytest.raises(sqlite3.OperationalError) as failed:
             machine.apply([ANN])
         assert failed.value.sqlite_errorcode == sqlite3.SQLITE_IOERR_WRITE
-        assert is_full(failed.value, machine.path)
-        assert is_full(sqlite_error(sqlite3.SQLITE_CANTOPEN), machine.path)
-        assert not is_full(sqlite_error(sqlite3.SQLITE_CORRUPT), machine.path), "room would not help"
+        assert is_disk_full(failed.value, machine.path)
+        assert is_disk_full(sqlite_error(sqlite3.SQLITE_CANTOPEN), machine.path)
+        assert not is_disk_full(sqlite_error(sqlite3.SQLITE_CORRUPT), machine.path), "room would not help"
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
-    assert not is_full(failed.value, machine.path), "there is room, so the disk is broken"
+    assert not is_disk_full(failed.value, machine.path), "there is room, so the disk is broken"
     assert not list(tmp_path.glob("*.probe"))
 
     def sync(_):
         raise OSError(errno.EDQUOT, "Disk quota exceeded")
 
     with monkeypatch.context() as late:
-        late.setattr(disk_io.os, "fsync", sync)
-        assert is_full(failed.value, machine.path), "some file systems say so at the sync"
+        late.setattr(os, "fsync", sync)
+        assert is_disk_full(failed.value, machine.path), "some file systems say so at the sync"
     assert isinstance(machine.apply([ANN])[0], UserCreated)
     machine.close()

@@ -21,13 +21,13 @@ from harness.simulation.memory_cluster import InlineRunner, MemoryCluster
 from impl.chat.store.snapshots import decode_header, read_blocks
 from impl.node import snapshot_transfer
 from impl.node.applier import MAX_APPLY_ENTRIES
-from impl.node.data_directory import SNAPSHOTS
 from impl.node.node import BLOCKING_THREADS
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting, open_chat
 from impl.raft.events import StoreChunk
 from impl.raft.messages import Base
 from impl.storage.errors import DiskFull
+from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.snapshots import SnapshotStore, SnapshotWriter
 
 SELDOM = {**OFTEN, "snapshot_entries": 100_000}
@@ -55,7 +55,7 @@ def damage(cluster, node):
 
 def files(cluster, node):
     """Of the snapshots of a node, complete or not."""
-    return cluster.disks[node.config.node_id].list_directory(node.config.data_dir / SNAPSHOTS)
+    return cluster.disks[node.config.node_id].list_directory(node.config.data_dir / SNAPSHOTS_FOLDER)
 
 
 async def in_vain(chat, node, text):
