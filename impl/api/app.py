@@ -20,32 +20,26 @@ from starlette.routing import Route
 
 from impl.api import error_mapping, openapi
 from impl.api.auth import loopback_guard
-from impl.api.auth.sessions import Authenticator, Caller
-from impl.api.endpoints.accounts import AccountEndpoints, Guards
-from impl.api.endpoints.chats import Endpoints
-from impl.api.endpoints.cluster import ClusterEndpoints
-from impl.api.endpoints.node import NodeEndpoints
-from impl.api.endpoints.plugin import PluginEndpoints
-from impl.api.endpoints.subscriptions import SubscriptionEndpoints
-from impl.api.endpoints.user_views import UserViewEndpoints
-from impl.api.middleware import Edge, urls_of
-from impl.api.parameters import CALLER, only_parameters
+from impl.api.auth.sessions import Authenticator
+from impl.api.endpoints.base import Context, EndpointGroup
+from impl.api.middleware import ApiMiddleware, urls_of
+from impl.api.parameters import CALLER, check_query_names
 from impl.api.rate_limiter import RateLimiter, user_write_limiter
-from impl.api.request_body import no_body, parse_body
-from impl.api.routing import Operation
+from impl.api.request_body import parse_body, require_no_body
+from impl.api.routing import Operation, operations_of
 from impl.chat.service import ChatService
 from impl.http import problems
 from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
-from impl.http.limits import MADE_ID_BYTES, REQUEST_TIMEOUT_S
+from impl.http.limits import GENERATED_ID_BYTES, REQUEST_TIMEOUT_S
 from impl.http.problems import Problem
 from impl.node.service import ClusterService, NotDone, OutcomeUnknown
-from impl.ui.web import static_files as page
+from impl.ui.web import static_files
 
 Endpoint = Callable[[Request], Awaitable[Response]]
 
 
 def make_random_id() -> str:
-    return os.urandom(MADE_ID_BYTES).hex()
+    return os.urandom(GENERATED_ID_BYTES).hex()
 
 
 def create_app(
@@ -68,39 +62,21 @@ def create_app(
     per-user rate limiter ``writes`` (default: unlimited) are shared with the fast path. ``proxies`` lists the addresses
     whose ``X-Forwarded-For`` header is trusted.
     """
-    guards = Guards.new()
-    writes = writes or user_write_limiter(0)
     feed = getattr(service, "feed", None)
+    context = Context(request_timeout_s, make_id, writes or user_write_limiter(0), cluster, metrics, feed)
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
-    others = (
-        ClusterEndpoints(cluster, request_timeout_s=request_timeout_s),
-        NodeEndpoints(service, metrics),
-        openapi.Description(),
-    )
-
-    def rooms(caller: Caller | None) -> tuple[object, ...]:
-        """Return the endpoint objects, bound to the caller's session if there is one."""
-        asked = service if caller is None else caller.service
-        endpoints = Endpoints(asked, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes)
-        return (
-            endpoints,
-            AccountEndpoints(asked, guards, request_timeout_s=request_timeout_s, make_id=make_id),
-            UserViewEndpoints(asked, request_timeout_s=request_timeout_s, writes=writes),
-            PluginEndpoints(asked, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes),
-            SubscriptionEndpoints(feed, 0 if caller is None else caller.service.session_id, endpoints),
-            *others,
-        )
-
     by_path: dict[str, dict[str, Endpoint]] = {}
-    for operation in openapi.OPERATIONS:
-        by_path.setdefault(operation.path, {})[operation.method] = _endpoint(operation, service, authenticator, rooms)
+    for group in openapi.ENDPOINT_GROUPS:
+        for operation in operations_of(group):
+            endpoint = _endpoint(group, operation, service, context, authenticator)
+            by_path.setdefault(operation.path, {})[operation.method] = endpoint
 
     app = Starlette(
         routes=[
             *(ExactRoute(path, _by_method(methods), methods=list(methods)) for path, methods in by_path.items()),
-            *page.routes(lambda: urls_of(service)),
+            *static_files.routes(lambda: urls_of(service)),
         ],
-        middleware=[Middleware(Edge, service=service, make_id=make_id, allowed_origins=allowed_origins)],
+        middleware=[Middleware(ApiMiddleware, service=service, make_id=make_id, allowed_origins=allowed_origins)],
         exception_handlers={
             Problem: _handle_problem,
             NotDone: _handle_problem,
@@ -132,39 +108,34 @@ def _by_method(methods: dict[str, Endpoint]) -> Endpoint:
 
 
 def _endpoint(
+    group: type[EndpointGroup],
     operation: Operation,
     service: ChatService,
+    context: Context,
     authenticator: Authenticator,
-    rooms: Callable[[Caller | None], tuple[object, ...]],
 ) -> Endpoint:
     """Build an operation's handler, which authenticates, validates the request and encodes the response."""
-
-    def function(caller: Caller | None) -> Callable[..., Awaitable[BaseModel | bytes | Response]]:
-        room = next(room for room in rooms(caller) if hasattr(room, operation.endpoint))
-        found: Callable[..., Awaitable[BaseModel | bytes | Response]] = getattr(room, operation.endpoint)
-        return found
-
-    anonymous_endpoint = function(None)
+    method: Callable[..., Awaitable[BaseModel | bytes | Response]] = getattr(group, operation.endpoint)
 
     async def respond(request: Request) -> Response:
         if not operation.is_public:
             loopback_guard.check(service, [name for name, _ in request.scope["headers"]])
         authorization = _values(request, b"authorization")
-        caller = await authenticator.find(authorization) if authorization and not operation.is_public else None
+        caller = await authenticator.authenticate(authorization) if authorization and not operation.is_public else None
         if caller is not None:
             request.scope[CALLER] = caller.user_id
         if operation.admin_only:
             await authenticator.check_operator(caller, changes=operation.method != "GET")
-        only_parameters(request, operation.query_names)
+        check_query_names(request, operation.query_names)
         if operation.request is None:
-            await no_body(request)
-        taken = {name: part.read(request) for name, part in operation.parts.items()}
+            await require_no_body(request)
+        arguments = {name: parameter.read(request) for name, parameter in operation.arguments.items()}
         if operation.request is not None:
-            taken["body"] = await parse_body(request, operation.request, operation.body_max_bytes)
-        answer = await (anonymous_endpoint if caller is None else function(caller))(**taken)
-        if isinstance(answer, Response):
-            return answer
-        encoded = answer if isinstance(answer, bytes) else answer.model_dump_json().encode()
+            arguments["body"] = await parse_body(request, operation.request, operation.body_max_bytes)
+        result = await method(group(service if caller is None else caller.service, context), **arguments)
+        if isinstance(result, Response):
+            return result
+        encoded = result if isinstance(result, bytes) else result.model_dump_json().encode()
         headers = {"Cache-Control": operation.cache_control}
         if operation.has_etag:
             etag = etag_of(encoded)
@@ -178,14 +149,14 @@ def _endpoint(
 
 def _values(request: Request, name: bytes) -> list[bytes]:
     """Return all values of the header with this lowercase name."""
-    return [value for named, value in request.scope["headers"] if named == name]
+    return [value for key, value in request.scope["headers"] if key == name]
 
 
 # --- exception handlers ----------------------------------------------------------------------------------------------
 
 
 async def _handle_problem(request: Request, error: Exception) -> Response:
-    assert isinstance(error, error_mapping.Refusal)
+    assert isinstance(error, error_mapping.ApiError)
     is_cluster_change = request.url.path.startswith("/v1/cluster")
     return error_mapping.problem_of(error, is_cluster_change=is_cluster_change).response()
 
@@ -204,5 +175,4 @@ async def _handle_http_exception(request: Request, error: Exception) -> Response
 
 async def _handle_middleware_error(request: Request, error: Exception) -> Response:
     """Return 500 for an exception in the middleware itself, which handles all others. The server logs it."""
-    problem = Problem(problems.INTERNAL, "This is a bug of the node; its log says more.", headers=problems.NO_CACHE)
-    return problem.response()
+    return Problem(problems.INTERNAL, problems.INTERNAL_DETAIL, headers=problems.NO_CACHE).response()

@@ -30,37 +30,37 @@ class CommonHeaders:
     def __init__(self, service: ChatService, make_id: Callable[[], str]) -> None:
         self._leadership = leadership_of(service)
         self._make_id = make_id
-        self._known: Leadership | None = None
-        self._of_node: Headers = ()
+        self._cached_for: Leadership | None = None
+        self._node_headers: Headers = ()
         self._lines = b""
 
     def request_id(self, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
         """Return the client's request id, or generate one."""
         return client_request_id(headers) or self._make_id().encode("ascii")
 
-    def beside(self, own: Sequence[tuple[bytes, bytes]], request_id: bytes) -> list[tuple[bytes, bytes]]:
+    def extend(self, own: Sequence[tuple[bytes, bytes]], request_id: bytes) -> list[tuple[bytes, bytes]]:
         """Return a response's ``own`` headers followed by the common ones."""
-        if (now := self._leadership()) != self._known:
-            self._learn(now)
-        stated = {name.lower() for name, _ in own}
-        caching = (header for header in CACHING if header[0] not in stated)
-        return [*own, (_REQUEST_ID_NAME, request_id), *self._of_node, *caching]
+        if (now := self._leadership()) != self._cached_for:
+            self._rebuild(now)
+        present = {name.lower() for name, _ in own}
+        caching = (header for header in CACHING if header[0] not in present)
+        return [*own, (_REQUEST_ID_NAME, request_id), *self._node_headers, *caching]
 
     def lines(self, request_id: bytes) -> bytes:
         """Return the common headers encoded as HTTP/1.1 lines."""
-        if (now := self._leadership()) != self._known:
-            self._learn(now)
+        if (now := self._leadership()) != self._cached_for:
+            self._rebuild(now)
         return b"%b: %b\r\n%b" % (_REQUEST_ID_NAME, request_id, self._lines)
 
-    def _learn(self, now: Leadership) -> None:
+    def _rebuild(self, now: Leadership) -> None:
         named = [(wire.NODE_HEADER, str(now.node_id)), (wire.TERM_HEADER, str(now.term))]
         if now.leader_id:
             named.append((wire.LEADER_ID_HEADER, str(now.leader_id)))
         if now.leader_url:
             named.append((wire.LEADER_HEADER, now.leader_url))
-        self._known = now
-        self._of_node = encoded(named)
-        self._lines = header_lines((*self._of_node, *CACHING))
+        self._cached_for = now
+        self._node_headers = encoded(named)
+        self._lines = header_lines((*self._node_headers, *CACHING))
 
 
 def client_request_id(headers: Iterable[tuple[bytes, bytes]]) -> bytes | None:

@@ -32,10 +32,10 @@ if TYPE_CHECKING:
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
 """Methods that change nothing (RFC 9110, section 9.2.1)."""
 
-WRITING_QUERIES = frozenset({"/v1/cluster/snapshot", "/v1/socket"})
+UNSAFE_GET_PATHS = frozenset({"/v1/cluster/snapshot", "/v1/socket"})
 """``GET`` paths with side effects: taking a snapshot, and sending messages over a WebSocket."""
 
-OWN_SITES = frozenset({"same-origin", "none"})
+TRUSTED_SITES = frozenset({"same-origin", "none"})
 """Accepted values of ``Sec-Fetch-Site``; ``none`` means that the user typed the address."""
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
@@ -64,21 +64,21 @@ def reject_cross_site(
     ``urls`` returns the URLs of the cluster's nodes. These and ``allowed_origins`` are accepted regardless of other
     headers.
     """
-    if method in SAFE_METHODS and path not in WRITING_QUERIES:
+    if method in SAFE_METHODS and path not in UNSAFE_GET_PATHS:
         return
     sites, origins = headers.getlist("Sec-Fetch-Site"), headers.getlist("Origin")
     if origins and (all(origin in allowed_origins for origin in origins) or member_origin(headers, urls())):
         return
-    if any(site not in OWN_SITES for site in sites):
-        raise _refusal(", ".join(origins))
+    if any(site not in TRUSTED_SITES for site in sites):
+        raise _forbidden(", ".join(origins))
     for origin in origins:
         page = _split(origin)
         host = _split(f"{page.scheme}://{headers.get('Host', '')}")
-        is_ours = page.scheme == "https" or _is_ours(page.hostname or "", urls())
+        is_safe = page.scheme == "https" or _is_rebinding_safe(page.hostname or "", urls())
         if not sites and (not page.hostname or _address(page) != _address(host)):
-            raise _refusal(origin, ", or have the proxy pass the browser's Host on, with its port" if is_ours else "")
-        if not is_ours:
-            raise _refusal(origin)
+            raise _forbidden(origin, ", or have the proxy forward the Host header with its port" if is_safe else "")
+        if not is_safe:
+            raise _forbidden(origin)
 
 
 def member_origin(headers: Headers, urls: Iterable[str]) -> str:
@@ -87,7 +87,7 @@ def member_origin(headers: Headers, urls: Iterable[str]) -> str:
     if len(origins) != 1:
         return ""
     page = _split(origins[0])
-    return origins[0] if page.hostname and _place(page) in map(_place, map(_split, urls)) else ""
+    return origins[0] if page.hostname and _origin_key(page) in map(_origin_key, map(_split, urls)) else ""
 
 
 def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
@@ -99,12 +99,12 @@ def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
     )
 
 
-def _refusal(origin: str, other_remedy: str = "") -> Problem:
+def _forbidden(origin: str, other_remedy: str = "") -> Problem:
     """Build the 403 problem. ``other_remedy`` is appended to the advice about ``allowed_origins``."""
     site = origin[:200] or "another site"
-    detail = f"A browser sent this for a page of {site!r}: pages of other sites may change nothing here."
+    detail = f"Rejected a cross-site request from {site!r}: other sites may not make changes."
     if _split(origin).hostname:
-        detail += f" If the page is yours, name its origin in the node's option allowed_origins{other_remedy}."
+        detail += f" If the site is yours, add its origin to the node's option allowed_origins{other_remedy}."
     return Problem(problems.FOREIGN_PAGE, detail)
 
 
@@ -121,13 +121,13 @@ def _address(url: SplitResult) -> tuple[str | None, int | None]:
     return url.hostname, url.port or DEFAULT_PORTS.get(url.scheme)
 
 
-def _place(url: SplitResult) -> tuple[str, str | None, int | None]:
+def _origin_key(url: SplitResult) -> tuple[str, str | None, int | None]:
     """Return a URL's scheme, host and port, treating ``localhost`` as 127.0.0.1."""
     host, port = _address(url)
     return url.scheme, "127.0.0.1" if host == "localhost" else host, port
 
 
-def _is_ours(name: str, urls: Iterable[str]) -> bool:
+def _is_rebinding_safe(name: str, urls: Iterable[str]) -> bool:
     try:
         ipaddress.ip_address(name)
     except ValueError:

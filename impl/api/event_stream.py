@@ -34,7 +34,7 @@ class EventStream:
         """Start the stream with ``first``, the events already read after the client's ``position``."""
         position = min(position, listener.position)
         self._listener = listener
-        self._beginning = b"retry: %d\n%b%b" % (RETRY_MS, _event("position", position, {}), _encoded(first))
+        self._preamble = b"retry: %d\n%b%b" % (RETRY_MS, _event("position", position, {}), _encoded(first))
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
         """Send ``head``, then events until the client disconnects or the subscription ends. Raises
@@ -42,12 +42,12 @@ class EventStream:
         listener = self._listener
         listener.wake = stream.wake
         try:
-            await stream.send(head + self._beginning)
+            await stream.send(head + self._preamble)
             while listener.has_news or listener.in_chats or await stream.pause():
-                news = await listener.read()
-                told, listener.in_chats = listener.in_chats, {}
-                if news or told:
-                    await stream.send(_encoded(news) + b"".join([_people(one) for one in told.values()]))
+                events = await listener.read()
+                presence, listener.in_chats = listener.in_chats, {}
+                if events or presence:
+                    await stream.send(_encoded(events) + b"".join([_presence_event(one) for one in presence.values()]))
                 elif listener.is_quiet:
                     await stream.send(KEEP_ALIVE)
                 else:
@@ -55,27 +55,27 @@ class EventStream:
                 listener.quiet_since = trio.current_time()
         except Ended as end:
             await stream.send(_event("end", listener.position, {"reason": end.reason}))
-        except NotDone as refusal:
-            await stream.send(_event("end", listener.position, {"reason": refusal.reason}))
+        except NotDone as error:
+            await stream.send(_event("end", listener.position, {"reason": error.reason}))
         finally:
             listener.close()
 
 
-def _encoded(news: Sequence[Live] | Gap) -> bytes:
-    if isinstance(news, Gap):
-        return _event("gap", news.position, {"after": str(news.after), "position": str(news.position)})
-    return b"".join([event.encoded(_message) for event in news])
+def _encoded(events: Sequence[Live] | Gap) -> bytes:
+    if isinstance(events, Gap):
+        return _event("gap", events.position, {"after": str(events.after), "position": str(events.position)})
+    return b"".join([event.encoded(_message) for event in events])
 
 
-def people(told: InChat) -> bytes:
+def encode_presence(presence: InChat) -> bytes:
     """Encode a chat's present and typing users as JSON."""
-    here, typing = (b",".join([b'"%d"' % user_id for user_id in users]) for users in (told.here, told.typing))
-    return b'{"chat_id":"%d","here":[%b],"typing":[%b]}' % (told.chat_id, here, typing)
+    here, typing = (b",".join([b'"%d"' % user_id for user_id in users]) for users in (presence.here, presence.typing))
+    return b'{"chat_id":"%d","here":[%b],"typing":[%b]}' % (presence.chat_id, here, typing)
 
 
-def _people(told: InChat) -> bytes:
+def _presence_event(presence: InChat) -> bytes:
     """Encode a presence event. It has no id, so the client's position does not change."""
-    return b"event: people\ndata: %b\n\n" % people(told)
+    return b"event: people\ndata: %b\n\n" % encode_presence(presence)
 
 
 def _message(chat_id: int, message: Message) -> bytes:

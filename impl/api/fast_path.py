@@ -28,7 +28,8 @@ from impl.api import error_mapping, schemas
 from impl.api.auth.loopback_guard import is_forwarded
 from impl.api.auth.sessions import Authenticator
 from impl.api.common_headers import CommonHeaders, client_request_id
-from impl.api.endpoints.chats import Endpoints, expect
+from impl.api.endpoints.base import Context, expect
+from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.parameters import CONSISTENCIES
 from impl.api.rate_limiter import RateLimiter, user_write_limiter
 from impl.api.routing import Operation, operations_of
@@ -37,15 +38,21 @@ from impl.chat.commands import Posted
 from impl.chat.service import ChatService, overload, users_refused_by
 from impl.http import wire
 from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
-from impl.http.limits import MADE_ID_BYTES, PAGE_DEFAULT_ITEMS, PAGE_MAX_ITEMS, REQUEST_TIMEOUT_S, TEXT_MAX_CHARACTERS
+from impl.http.limits import (
+    GENERATED_ID_BYTES,
+    PAGE_DEFAULT_ITEMS,
+    PAGE_MAX_ITEMS,
+    REQUEST_TIMEOUT_S,
+    TEXT_MAX_CHARACTERS,
+)
 from impl.http.parser import Fields, Head
 from impl.http.problems import Problem
-from impl.http.responses import Answer, encoded, header_lines
+from impl.http.responses import CompleteResponse, encoded, header_lines
 from impl.node.service import NotDone, OutcomeUnknown
 
 Model = TypeVar("Model", bound=BaseModel)
 
-Begin: TypeAlias = Callable[[ChatService, int, bytes, bytes], commands.Send | Awaitable[bytes] | None]
+RequestParser: TypeAlias = Callable[[ChatService, int, bytes, bytes], commands.Send | Awaitable[bytes] | None]
 """Parses a request, given the caller's service and id, the target and the body. Returns the command for a single
 message, an unstarted coroutine for other operations, or None if the request is not in the plain form."""
 
@@ -73,14 +80,14 @@ class _PlainMessage(msgspec.Struct, forbid_unknown_fields=True, gc=False):
 
 _decode_message = msgspec.json.Decoder(_PlainMessage).decode
 
-_ID_MASK = (1 << 8 * MADE_ID_BYTES) - 1
-_made_ids = count(int.from_bytes(os.urandom(MADE_ID_BYTES), "big"))
+_ID_MASK = (1 << 8 * GENERATED_ID_BYTES) - 1
+_id_counter = count(int.from_bytes(os.urandom(GENERATED_ID_BYTES), "big"))
 
 
 def make_request_id() -> str:
     """Return the next id from a randomly seeded counter, which avoids a system call per request. Do not use it for
     transaction ids, which must be unguessable."""
-    return (next(_made_ids) & _ID_MASK).to_bytes(MADE_ID_BYTES).hex()
+    return (next(_id_counter) & _ID_MASK).to_bytes(GENERATED_ID_BYTES).hex()
 
 
 class ParsedHeaders:
@@ -91,7 +98,7 @@ class ParsedHeaders:
     def __init__(self, fields: Fields) -> None:
         headers = dict(fields.headers)
         self.is_unusual = len(headers) < len(fields.headers) or b"origin" in headers
-        self.is_page = b"sec-fetch-site" in headers
+        self.is_from_browser = b"sec-fetch-site" in headers
         self.is_forwarded = is_forwarded(headers)
         self.authorization = headers.get(_AUTHORIZATION)
         self.user = _id(headers.get(_USER, b""))
@@ -113,51 +120,56 @@ class FastPath:
     ) -> None:
         """Take the same arguments as ``create_app``, except that ``make_id`` generates only request ids."""
         self._authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
-        self._writes = writes = writes or user_write_limiter(0)
-        self._endpoints = Endpoints(service, request_timeout_s=request_timeout_s, make_id=make_id, writes=writes)
+        self._writes = writes or user_write_limiter(0)
+        self._context = Context(request_timeout_s, make_id, self._writes)
+        self._endpoints = ChatEndpoints(service, self._context)
         self._timeout_s = request_timeout_s
         self._common = CommonHeaders(service, make_id)
         self._make_id = make_id
         self._service = service
         self._refuses_users = users_refused_by(service)
-        operations = {operation.endpoint: operation for operation in operations_of(Endpoints)}
-        self._ways: dict[str, tuple[Operation, Begin]] = {
+        operations = {operation.endpoint: operation for operation in operations_of(ChatEndpoints)}
+        self._routes: dict[str, tuple[Operation, RequestParser]] = {
             "PUT": (operations["send"], self._send),
             "POST": (operations["send_many"], self._send_many),
             "GET": (operations["read"], self._read),
         }
 
-    async def __call__(self, head: Head, body: bytes) -> Answer | None:
-        if head.method not in self._ways:
+    async def __call__(self, head: Head, body: bytes) -> CompleteResponse | None:
+        if head.method not in self._routes:
             return None
-        operation, begin = self._ways[head.method]
-        stated = head.fields.noted
-        if type(stated) is not ParsedHeaders:
-            stated = head.fields.noted = ParsedHeaders(head.fields)
-        if stated.is_unusual or len(body) > operation.body_max_bytes or (stated.is_page and head.method != "GET"):
+        operation, parse = self._routes[head.method]
+        headers = head.fields.fast_path_cache
+        if type(headers) is not ParsedHeaders:
+            headers = head.fields.fast_path_cache = ParsedHeaders(head.fields)
+        if (
+            headers.is_unusual
+            or len(body) > operation.body_max_bytes
+            or (headers.is_from_browser and head.method != "GET")
+        ):
             return None
-        if self._refuses_users(is_forwarded=stated.is_forwarded):
+        if self._refuses_users(is_forwarded=headers.is_forwarded):
             return None  # the application sends the error
-        actor, service = stated.user, self._service
-        if stated.authorization is not None:
-            caller = self._authenticator.known(stated.authorization)
+        actor, service = headers.user, self._service
+        if headers.authorization is not None:
+            caller = self._authenticator.cached(headers.authorization)
             if caller is None:
                 return None  # the application looks up the token
             actor, service = caller
-        call = None if actor is None else begin(service, actor, head.target, body)
+        call = None if actor is None else parse(service, actor, head.target, body)
         if call is None:
             return None
 
-        request_id = stated.request_id or self._make_id().encode("ascii")
+        request_id = headers.request_id or self._make_id().encode("ascii")
         try:
-            if isinstance(call, commands.Send):  # same steps as ``Endpoints.send``
+            if isinstance(call, commands.Send):  # same steps as ``ChatEndpoints.send``
                 self._writes.count(call.actor)
                 reply = await service.execute(call, timeout_s=self._timeout_s)
                 content = schemas.sent(reply if type(reply) is Posted else expect(call, reply, Posted))
             else:
                 content = await call
-        except (Problem, NotDone, OutcomeUnknown) as refusal:
-            return self._problem(error_mapping.problem_of(refusal), request_id)
+        except (Problem, NotDone, OutcomeUnknown) as error:
+            return self._problem(error_mapping.problem_of(error), request_id)
         except Exception:
             path = head.target.partition(b"?")[0].decode("ascii")
             return self._problem(error_mapping.unexpected(request_id, head.method, path), request_id)
@@ -165,22 +177,23 @@ class FastPath:
         if operation.has_etag:
             etag = etag_of(content)
             lines += b"etag: %b\r\n" % etag
-            if etag_matches(etag, stated.if_none_match):
-                return Answer(304, lines, b"")
-        return Answer(operation.status, _JSON + lines, content)
+            if etag_matches(etag, headers.if_none_match):
+                return CompleteResponse(304, lines, b"")
+        return CompleteResponse(operation.status, _JSON + lines, content)
 
-    def _endpoints_of(self, service: ChatService) -> Endpoints:
-        return self._endpoints if service is self._service else self._endpoints.of(service)
+    def _endpoints_of(self, service: ChatService) -> ChatEndpoints:
+        return self._endpoints if service is self._service else ChatEndpoints(service, self._context)
 
-    def _problem(self, problem: Problem, request_id: bytes) -> Answer:
+    def _problem(self, problem: Problem, request_id: bytes) -> CompleteResponse:
         own = encoded([("Content-Type", wire.PROBLEM_MEDIA_TYPE), *problem.headers.items()])
-        return Answer(problem.kind.status, header_lines(own) + self._common.lines(request_id), problem.body())
+        return CompleteResponse(problem.kind.status, header_lines(own) + self._common.lines(request_id), problem.body())
 
-    # --- the three operations: see ``Begin`` -------------------------------------------------------------------------
+    # --- the three operations: see ``RequestParser``
+    # -------------------------------------------------------------------------
 
     def _send(self, _service: ChatService, actor: int, target: bytes, content: bytes) -> commands.Send | None:
         found = _SEND_TARGET.fullmatch(target)
-        if found is None or (chat := _id(found[1])) is None or _strings(content) != 2:
+        if found is None or (chat := _id(found[1])) is None or _count_strings(content) != 2:
             return None
         try:
             text = _decode_message(content).text
@@ -191,11 +204,11 @@ class FastPath:
     def _send_many(self, service: ChatService, actor: int, target: bytes, content: bytes) -> Awaitable[bytes] | None:
         if target != b"/v1/messages":
             return None
-        refusal = overload(self._service, content.count(b'"txn_id"'))
-        if refusal is not None:
-            return _refused(refusal)
-        body = _parsed(content, schemas.NewMessages)
-        if body is None or _strings(content) != 1 + 6 * len(body.messages):
+        error = overload(self._service, content.count(b'"txn_id"'))
+        if error is not None:
+            return _raise(error)
+        body = _parse_body(content, schemas.NewMessages)
+        if body is None or _count_strings(content) != 1 + 6 * len(body.messages):
             return None
         return self._endpoints_of(service).send_many(actor, body)
 
@@ -216,11 +229,11 @@ def _id(text: bytes) -> int | None:
     return schemas.parse_id(text.decode("latin-1"))
 
 
-async def _refused(refusal: NotDone) -> bytes:
-    raise refusal
+async def _raise(error: NotDone) -> bytes:
+    raise error
 
 
-def _parsed(body: bytes, model: type[Model]) -> Model | None:
+def _parse_body(body: bytes, model: type[Model]) -> Model | None:
     """Parse the body with the model, or return None if it is invalid."""
     try:
         parsed: Model = model.__pydantic_validator__.validate_json(body)  # half the time of ``model_validate_json``
@@ -229,7 +242,7 @@ def _parsed(body: bytes, model: type[Model]) -> Model | None:
     return parsed
 
 
-def _strings(body: bytes) -> int:
+def _count_strings(body: bytes) -> int:
     """Count the strings in a JSON text, including keys. Return -1 if the count is unreliable."""
     if b"\\" not in body:
         return body.count(b'"') // 2

@@ -8,6 +8,7 @@ where the platform supports them.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
@@ -21,7 +22,7 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 
 from impl.chat.node.node import ChatStatistics
-from impl.http.counters import HttpStatistics
+from impl.http.counters import HttpCounters
 from impl.node.group_commit import SYNC_BUCKETS_S
 from impl.node.service import NodeStatus
 from impl.transport.tcp import NetworkStatistics
@@ -32,29 +33,23 @@ GROUP = "0"
 """The ``group`` label. Each process runs one Raft group."""
 
 
+@dataclass(eq=False)
 class NodeCollector(Collector):
-    """The Prometheus collector for one node."""
+    """The Prometheus collector for one node. Each field returns a component's current statistics."""
 
-    def __init__(
-        self,
-        node: Callable[[], ChatStatistics],
-        network: Callable[[], NetworkStatistics],
-        status: Callable[[], NodeStatus],
-        http: Callable[[], HttpStatistics],
-    ) -> None:
-        self._node = node
-        self._network = network
-        self._status = status
-        self._http = http
+    node: Callable[[], ChatStatistics]
+    network: Callable[[], NetworkStatistics]
+    status: Callable[[], NodeStatus]
+    http: Callable[[], HttpCounters]
 
     def collect(self) -> Iterator[Metric]:
-        node, status = self._node(), self._status()
+        node, status = self.node(), self.status()
         raft = node.raft
         driver, applying, snapshots, persistence = node.driver, node.applying, node.snapshots, node.persistence
         counters = {
             "telegraft_server_leader_changes_seen": ("Leader changes seen by this node.", driver.leader_changes),
             "telegraft_server_proposals_committed": ("The commit index.", raft.commit_index),
-            "telegraft_server_proposals_applied": ("Entries applied: the applied index.", status.applied_index),
+            "telegraft_server_proposals_applied": ("The applied index.", status.applied_index),
             "telegraft_server_proposals_failed": ("Requests that ended as not done or unknown.", node.requests.failed),
             "telegraft_server_requests_repeated": ("Request retries.", node.requests.repeated),
             "telegraft_server_read_indexes": ("Read indexes confirmed for queries.", node.reads.confirmed),
@@ -71,7 +66,7 @@ class NodeCollector(Collector):
             "telegraft_server_forwarded_requests": ("Requests forwarded to the leader.", node.requests.forwarded),
             "telegraft_server_snapshots_taken": ("Snapshots taken here.", snapshots.taken),
             "telegraft_server_snapshots_failed": ("Snapshots that failed.", snapshots.failed),
-            "telegraft_server_snapshots_lost": ("Newest snapshots found damaged or gone.", snapshots.lost),
+            "telegraft_server_snapshots_lost": ("Latest snapshots found corrupt or missing.", snapshots.lost),
             "telegraft_server_snapshots_restored": ("States replaced by a received snapshot.", applying.restored),
             "telegraft_server_snapshot_sent_bytes": ("Snapshot bytes sent.", node.transfers.sent_bytes),
             "telegraft_server_snapshot_received_bytes": ("Snapshot bytes received.", node.transfers.received_bytes),
@@ -81,7 +76,7 @@ class NodeCollector(Collector):
         }  # fmt: skip
         gauges = {
             "telegraft_server_has_leader": ("1 if this node knows a leader.", int(raft.leader_id != 0)),
-            "telegraft_server_is_leader": ("1 if this node leads.", int(raft.role == "leader")),
+            "telegraft_server_is_leader": ("1 if this node is the leader.", int(raft.role == "leader")),
             "telegraft_server_is_learner": ("1 if this node is a learner.", int(status.membership == "learner")),
             "telegraft_server_is_superseded": (
                 "1 if another data directory has superseded this node: replace it.",
@@ -105,8 +100,8 @@ class NodeCollector(Collector):
             "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", node.machine.database_bytes),
         }  # fmt: skip
         for family, values in ((CounterMetricFamily, counters), (GaugeMetricFamily, gauges)):
-            yield from labelled(
-                family, "group", {name: (words, {GROUP: value}) for name, (words, value) in values.items()}
+            yield from labeled(
+                family, "group", {name: (help_text, {GROUP: value}) for name, (help_text, value) in values.items()}
             )
         yield self._syncs(node)
         writes = SummaryMetricFamily(
@@ -123,16 +118,16 @@ class NodeCollector(Collector):
         histogram = HistogramMetricFamily(
             "telegraft_disk_wal_fsync_duration_seconds", "Time to write and sync a log frame.", labels=("group",)
         )
-        below = 0
+        cumulative = 0
         buckets = []
         for bound, count in zip((*SYNC_BUCKETS_S, None), node.persistence.sync_counts, strict=True):
-            below += count
-            buckets.append(("+Inf" if bound is None else str(bound), float(below)))
+            cumulative += count
+            buckets.append(("+Inf" if bound is None else str(bound), float(cumulative)))
         histogram.add_metric((GROUP,), buckets, node.persistence.sync_seconds)
         return histogram
 
     def _peers(self, node: ChatStatistics) -> Iterator[Metric]:
-        network, members = self._network(), node.raft.peers.items()
+        network, members = self.network(), node.raft.peers.items()
         links = network.links.items()
         sent = {peer: link.sent_bytes for peer, link in links}
         dropped = {peer: link.dropped_messages for peer, link in links}
@@ -160,11 +155,11 @@ class NodeCollector(Collector):
                 lost,
             ),
         }
-        yield from labelled(CounterMetricFamily, "peer", counters)
-        yield from labelled(GaugeMetricFamily, "peer", gauges)
+        yield from labeled(CounterMetricFamily, "peer", counters)
+        yield from labeled(GaugeMetricFamily, "peer", gauges)
 
     def _clients(self) -> Iterator[Metric]:
-        http = self._http()
+        http = self.http()
         counters = {
             "telegraft_http_connections": ("Connections accepted.", http.connections),
             "telegraft_http_refused_connections": ("Connections refused at the limit.", http.refused_connections),
@@ -183,20 +178,20 @@ class NodeCollector(Collector):
                 "The connection limit per client address.",
                 http.address_connections_max,
             ),
-            "telegraft_http_open_requests": ("Requests in progress, /metrics among them.", http.open_requests),
+            "telegraft_http_open_requests": ("Requests in progress, including this scrape.", http.open_requests),
         }
-        for name, (words, count) in counters.items():
-            yield CounterMetricFamily(name, words, value=count)
-        for name, (words, value) in gauges.items():
-            yield GaugeMetricFamily(name, words, value=value)
-        answers = ("Requests answered, by status.", dict(sorted(http.answers.items())))
-        yield from labelled(CounterMetricFamily, "status", {"telegraft_http_requests": answers})
+        for name, (help_text, count) in counters.items():
+            yield CounterMetricFamily(name, help_text, value=count)
+        for name, (help_text, value) in gauges.items():
+            yield GaugeMetricFamily(name, help_text, value=value)
+        responses = ("Responses, by status.", dict(sorted(http.responses.items())))
+        yield from labeled(CounterMetricFamily, "status", {"telegraft_http_requests": responses})
 
 
-def labelled(family: Family, label: str, metrics: Mapping[str, tuple[str, Mapping[Any, float]]]) -> Iterator[Metric]:
+def labeled(family: Family, label: str, metrics: Mapping[str, tuple[str, Mapping[Any, float]]]) -> Iterator[Metric]:
     """Yield metrics with one label from a mapping of name -> (help text, {label value: sample})."""
-    for name, (words, values) in metrics.items():
-        metric = family(name, words, labels=(label,))
+    for name, (help_text, values) in metrics.items():
+        metric = family(name, help_text, labels=(label,))
         for value, number in values.items():
             metric.add_metric((str(value),), number)
         yield metric
@@ -206,9 +201,9 @@ def metrics_of(
     node: Callable[[], ChatStatistics],
     network: Callable[[], NetworkStatistics],
     status: Callable[[], NodeStatus],
-    http: Callable[[], HttpStatistics],
+    http: Callable[[], HttpCounters],
 ) -> Callable[[], bytes]:
-    """A function that returns the answer to ``GET /metrics``."""
+    """Return a function that renders the body of ``GET /metrics``."""
     registry = CollectorRegistry()
     registry.register(NodeCollector(node, network, status, http))
     ProcessCollector(registry=registry)

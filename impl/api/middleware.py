@@ -22,7 +22,7 @@ from impl.http.problems import Problem
 from impl.http.responses import encoded
 
 
-class Edge:
+class ApiMiddleware:
     """ASGI middleware around the router."""
 
     def __init__(
@@ -44,18 +44,18 @@ class Edge:
         started = False
 
         headers = Headers(scope=scope)
-        page = member_origin(headers, self._urls()) if "Origin" in headers else ""
+        origin = member_origin(headers, self._urls()) if "Origin" in headers else ""
 
         async def send_with_headers(message: Message) -> None:
             nonlocal started
             if message["type"] == "http.response.start":
-                message["headers"] = self._common.beside(list(message.get("headers", ())), request_id)
-                if page:
-                    message["headers"] += encoded(cors_headers(page))
+                message["headers"] = self._common.extend(list(message.get("headers", ())), request_id)
+                if origin:
+                    message["headers"] += encoded(cors_headers(origin))
                 started = True
             await send(message)
 
-        if page and scope["method"] == "OPTIONS" and "Access-Control-Request-Method" in headers:
+        if origin and scope["method"] == "OPTIONS" and "Access-Control-Request-Method" in headers:
             await Response(status_code=204, headers=dict(PREFLIGHT))(scope, receive, send_with_headers)
             return
         try:
@@ -66,10 +66,10 @@ class Edge:
         except Disconnected:
             return
         except Exception:
-            bug = unexpected(request_id, scope["method"], scope["path"])
+            problem = unexpected(request_id, scope["method"], scope["path"])
             if started:
                 return  # the response has started, so the server closes the connection
-            await bug.response()(scope, receive, send_with_headers)
+            await problem.response()(scope, receive, send_with_headers)
 
     def _urls(self) -> list[str]:
         return urls_of(self._service)

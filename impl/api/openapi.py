@@ -16,7 +16,8 @@ from pydantic.json_schema import models_json_schema
 
 from impl.api import schemas as bodies
 from impl.api.endpoints.accounts import AccountEndpoints
-from impl.api.endpoints.chats import Endpoints
+from impl.api.endpoints.base import EndpointGroup
+from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.endpoints.cluster import ClusterEndpoints
 from impl.api.endpoints.node import NodeEndpoints
 from impl.api.endpoints.plugin import PluginEndpoints
@@ -29,7 +30,7 @@ from impl.http.problems import HEADERS, METHOD_NOT_ALLOWED, Kind
 PATH = "/v1/openapi.json"
 
 
-class Description:
+class OpenApiEndpoints(EndpointGroup):
     """The endpoints that serve the OpenAPI document."""
 
     @operation("GET", PATH, is_public=True, cache_control="no-cache")
@@ -43,18 +44,20 @@ class Description:
         return document()
 
 
-OPERATIONS = operations_of(
+ENDPOINT_GROUPS: tuple[type[EndpointGroup], ...] = (
     AccountEndpoints,
-    Endpoints,
+    ChatEndpoints,
     UserViewEndpoints,
     SubscriptionEndpoints,
     PluginEndpoints,
     ClusterEndpoints,
     NodeEndpoints,
-    Description,
+    OpenApiEndpoints,
 )
 
-_LOG_IN = (
+OPERATIONS = operations_of(*ENDPOINT_GROUPS)
+
+_LOGIN_HELP = (
     "`POST /v1/users` creates a user, and `POST /v1/sessions` exchanges a username and password for a token. "
     "Send it in the header `Authorization: Bearer <token>`. `needs_sessions` in `GET /v1/status` shows whether "
     "login is required."
@@ -77,7 +80,7 @@ def document() -> bytes:
     _, schemas = models_json_schema([(model, "serialization") for model in ordered], ref_template=_REF)
     paths: dict[str, dict[str, Any]] = {}
     for one in OPERATIONS:
-        paths.setdefault(template(one.path), {})[one.method.lower()] = _described(one)
+        paths.setdefault(template(one.path), {})[one.method.lower()] = _describe(one)
     return json.dumps(
         {
             "openapi": "3.1.0",
@@ -85,7 +88,7 @@ def document() -> bytes:
                 "title": "Telegraft",
                 "version": "1",
                 "description": (
-                    f"A replicated chat service. {_LOG_IN} 503 means that the request was not executed. 504 "
+                    f"A replicated chat service. {_LOGIN_HELP} 503 means that the request was not executed. 504 "
                     "means that the outcome is unknown: retry with the same transaction id to get the stored "
                     f"response. An unsupported method gets 405 with an Allow header ({METHOD_NOT_ALLOWED.type})."
                 ),
@@ -93,7 +96,7 @@ def document() -> bytes:
             "paths": paths,
             "components": {
                 "schemas": schemas["$defs"],
-                "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "description": _LOG_IN}},
+                "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "description": _LOGIN_HELP}},
             },
             "security": [{}, {"token": []}],
         },
@@ -106,7 +109,7 @@ def template(path: str) -> str:
     return _CONVERTOR.sub("}", path)
 
 
-def _described(operation: Operation) -> dict[str, Any]:
+def _describe(operation: Operation) -> dict[str, Any]:
     described: dict[str, Any] = {
         "operationId": operation.endpoint,
         "summary": operation.summary,
@@ -131,7 +134,7 @@ def _responses(operation: Operation) -> dict[str, Any]:
     content = {"content": {operation.media_type: {"schema": schema}}} if operation.status >= 200 else {}
     responses: dict[str, Any] = {
         str(operation.status): {
-            "description": "Done.",
+            "description": "Success.",
             **content,
             "headers": _headers("Cache-Control", *(["ETag"] if operation.has_etag else [])),
             "links": _links(operation),

@@ -11,21 +11,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, get_args
 
-from impl.api.request_body import FORMS
-from impl.api.routing import Part
+from impl.api.request_body import PATTERN_ERRORS
+from impl.api.routing import Parameter
 from impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
 from impl.chat import commands
 from impl.chat.search_index import MAX_WORDS, words_in
-from impl.http import problems, wire
-from impl.http.limits import (
-    ADDRESS_MAX_CHARACTERS,
-    PAGE_DEFAULT_ITEMS,
-    PAGE_MAX_ITEMS,
-    SEARCH_MAX_CHARACTERS,
-    SYNC_WAIT_MAX_S,
-    USERNAME_MAX_CHARACTERS,
-    USERNAME_PATTERN,
-)
+from impl.http import limits, problems, wire
 from impl.http.problems import INVALID_REQUEST, Problem, invalid, unauthenticated
 from impl.node.service import Consistency
 
@@ -85,19 +76,19 @@ def identify(request: Request) -> int:
 
 _CALLER_PROBLEMS = (problems.UNAUTHENTICATED, problems.UNKNOWN_USER)
 
-Caller = Annotated[int, Part(identify, (_USER,), _CALLER_PROBLEMS)]
+Caller = Annotated[int, Parameter(identify, (_USER,), _CALLER_PROBLEMS)]
 """The id of the calling user."""
 
-Writer = Annotated[int, Part(identify, (_USER,), (*_CALLER_PROBLEMS, problems.TOO_MANY_WRITES))]
+Writer = Annotated[int, Parameter(identify, (_USER,), (*_CALLER_PROBLEMS, problems.TOO_MANY_WRITES))]
 """The id of the calling user, for operations subject to the write rate limit (``impl.api.rate_limiter``)."""
 
 
 def _identify_if_present(request: Request) -> int:
-    is_said = CALLER in request.scope or wire.USER_HEADER in request.headers
-    return identify(request) if is_said else 0
+    is_present = CALLER in request.scope or wire.USER_HEADER in request.headers
+    return identify(request) if is_present else 0
 
 
-AnyCaller = Annotated[int, Part(_identify_if_present, (_USER,), _CALLER_PROBLEMS)]
+AnyCaller = Annotated[int, Parameter(_identify_if_present, (_USER,), _CALLER_PROBLEMS)]
 """The id of the calling user, or 0 for an anonymous request."""
 
 
@@ -105,11 +96,11 @@ def _client_address(request: Request) -> str:
     address: str = request.client.host if request.client else ""
     forwarded = ",".join(request.headers.getlist("X-Forwarded-For")).split(",")
     while address in request.app.state.proxies and forwarded:  # each proxy appends its client's address
-        address = forwarded.pop().strip()[:ADDRESS_MAX_CHARACTERS] or address
+        address = forwarded.pop().strip()[: limits.ADDRESS_MAX_CHARACTERS] or address
     return address
 
 
-ClientAddress = Annotated[str, Part(_client_address, (), ())]
+ClientAddress = Annotated[str, Parameter(_client_address, (), ())]
 """The client's IP address, taken from ``X-Forwarded-For`` behind a trusted proxy."""
 
 
@@ -117,13 +108,13 @@ def _identify_for_ids(request: Request) -> int | None:
     return identify(request) if "ids" in request.query_params and "username" not in request.query_params else None
 
 
-CallerForIds = Annotated[int | None, Part(_identify_for_ids, (_USER,), _CALLER_PROBLEMS)]
+CallerForIds = Annotated[int | None, Parameter(_identify_for_ids, (_USER,), _CALLER_PROBLEMS)]
 """The calling user for a lookup by ids; None for a lookup by name, which needs no caller."""
 
 # --- ids in the path ---------------------------------------------------------------------------------------------
 
 
-def _path_id(name: str, unknown: Callable[[str], Problem], kind: problems.Kind) -> Part:
+def _path_id(name: str, unknown: Callable[[str], Problem], kind: problems.Kind) -> Parameter:
     """Declare an id path parameter. ``unknown`` builds the 404 problem for a malformed id."""
 
     def read(request: Request) -> int:
@@ -133,7 +124,7 @@ def _path_id(name: str, unknown: Callable[[str], Problem], kind: problems.Kind) 
             raise unknown(text)
         return parsed
 
-    return Part(read, (_parameter("path", name, _ID_SCHEMA, required=True),), (kind,))
+    return Parameter(read, (_parameter("path", name, _ID_SCHEMA, required=True),), (kind,))
 
 
 ChatId = Annotated[int, _path_id("chat", problems.unknown_chat, problems.UNKNOWN_CHAT)]
@@ -162,99 +153,79 @@ def _header_txn_id(request: Request) -> str | None:
 
 def _checked_txn_id(text: str, field: str) -> str:
     if _TXN_ID.fullmatch(text) is None:
-        other = _NOT_VISIBLE.search(text)
-        found = (
-            "this one is empty"
-            if not text
-            else f"this one has U+{ord(other.group()):04X} ({_name(other.group())}) as character {other.start() + 1}"
-            if other
-            else f"this one has {len(text)}"
-        )
+        found = f"this one has {len(text)}" if text else "this one is empty"
+        if other := _NOT_VISIBLE.search(text):
+            name = unicodedata.name(other[0], "a control character")  # Unicode gives control characters no names
+            found = f"this one has U+{ord(other[0]):04X} ({name}) as character {other.start() + 1}"
         raise invalid([(field, f"a transaction id has 1 to 128 visible ASCII characters, {found}")])
     return text
 
 
-def _name(character: str) -> str:
-    return unicodedata.name(character, "a control character")  # Unicode gives control characters no names
-
-
 PathTxnId = Annotated[
-    str, Part(_path_txn_id, (_parameter("path", "txn_id", _TXN_SCHEMA, required=True),), _TXN_PROBLEMS)
+    str, Parameter(_path_txn_id, (_parameter("path", "txn_id", _TXN_SCHEMA, required=True),), _TXN_PROBLEMS)
 ]
 HeaderTxnId = Annotated[
-    str | None, Part(_header_txn_id, (_parameter("header", wire.TXN_HEADER, _TXN_SCHEMA),), _TXN_PROBLEMS)
+    str | None, Parameter(_header_txn_id, (_parameter("header", wire.TXN_HEADER, _TXN_SCHEMA),), _TXN_PROBLEMS)
 ]
 """The transaction id header. If it is absent (None), the server generates an id and the client cannot retry safely."""
 
 # --- the query ---------------------------------------------------------------------------------------------------
 
 
+_LIMIT_RANGE = (limits.PAGE_DEFAULT_ITEMS, 1, limits.PAGE_MAX_ITEMS)
+
+
+def _integers(request: Request, *errors: tuple[str, str], **ranges: tuple[int, int, int]) -> list[int]:
+    """Parse integer query parameters, given as ``name=(default, minimum, maximum)``. Raises ``Problem`` (422) that
+    lists all invalid ones, followed by any ``errors`` that the caller has found."""
+    values, found = [], []
+    for name, (default, low, high) in ranges.items():
+        text = request.query_params.get(name, str(default))
+        if _INTEGER.fullmatch(text) is None:
+            found.append((name, f"{text[:64]!r} is not an integer: send a decimal number from {low} to {high}"))
+        elif not low <= int(text) <= high:
+            found.append((name, f"{text[:64]} is out of range: send a number from {low} to {high}"))
+        else:
+            values.append(int(text))
+    if found or errors:
+        raise invalid([*found, *errors])
+    return values
+
+
 def _page(request: Request) -> commands.Page:
-    errors: list[tuple[str, str]] = []
-    after = _integer(request, "after", 0, 0, wire.ID_MAX, errors)
-    limit = _integer(request, "limit", PAGE_DEFAULT_ITEMS, 1, PAGE_MAX_ITEMS, errors)
-    if errors:
-        raise invalid(errors)
-    return commands.Page(after, limit)
+    return commands.Page(*_integers(request, after=(0, 0, wire.ID_MAX), limit=_LIMIT_RANGE))
 
 
-def _before(request: Request) -> int | None:
-    if "before" not in request.query_params:
+def _sequence_number(name: str, excludes: set[str], advice: str, request: Request) -> int | None:
+    """Parse an optional sequence number that cannot be combined with the parameters ``excludes``."""
+    if name not in request.query_params:
         return None
-    errors: list[tuple[str, str]] = []
-    before = _integer(request, "before", 1, 1, wire.ID_MAX, errors)
-    if "after" in request.query_params:
-        errors.append(("before", "send either before or after"))
-    if errors:
-        raise invalid(errors)
-    return before
+    conflicts = [(name, advice)] if request.query_params.keys() & excludes else []
+    return _integers(request, *conflicts, **{name: (1, 1, wire.ID_MAX)})[0]
 
 
-def _around(request: Request) -> int | None:
-    if "around" not in request.query_params:
-        return None
-    errors: list[tuple[str, str]] = []
-    around = _integer(request, "around", 1, 1, wire.ID_MAX, errors)
-    if request.query_params.keys() & {"after", "before"}:
-        errors.append(("around", "send only one of around, before and after"))
-    if errors:
-        raise invalid(errors)
-    return around
+_before = partial(_sequence_number, "before", {"after"}, "send either before or after")
+_around = partial(_sequence_number, "around", {"after", "before"}, "send only one of around, before and after")
 
 
 def _newest_first(request: Request) -> tuple[int, int]:
-    errors: list[tuple[str, str]] = []
-    before = _integer(request, "before", wire.ID_MAX, 1, wire.ID_MAX, errors)
-    limit = _integer(request, "limit", PAGE_DEFAULT_ITEMS, 1, PAGE_MAX_ITEMS, errors)
-    if errors:
-        raise invalid(errors)
+    before, limit = _integers(request, before=(wire.ID_MAX, 1, wire.ID_MAX), limit=_LIMIT_RANGE)
     return before, limit
 
 
 def _words(request: Request) -> frozenset[str]:
     text = request.query_params.get("text", "")
-    words = words_in(text[:SEARCH_MAX_CHARACTERS])
-    if len(text) > SEARCH_MAX_CHARACTERS or not 1 <= len(words) <= MAX_WORDS:
-        wanted = f"send 1 to {MAX_WORDS} words of letters or digits, in {SEARCH_MAX_CHARACTERS} characters at most"
+    words = words_in(text[: limits.SEARCH_MAX_CHARACTERS])
+    if len(text) > limits.SEARCH_MAX_CHARACTERS or not 1 <= len(words) <= MAX_WORDS:
+        wanted = (
+            f"send 1 to {MAX_WORDS} words of letters or digits, in {limits.SEARCH_MAX_CHARACTERS} characters at most"
+        )
         raise invalid([("text", f"{wanted}; this has {len(words)} words, in {len(text):,} characters")])
     return words
 
 
-def _page_of_list(request: Request) -> commands.Page | None:
+def _list_page(request: Request) -> commands.Page | None:
     return _page(request) if request.query_params.keys() & {"after", "limit"} else None
-
-
-def _integer(request: Request, name: str, default: int, low: int, high: int, errors: list[tuple[str, str]]) -> int:
-    text = request.query_params.get(name)
-    if text is None:
-        return default
-    if _INTEGER.fullmatch(text) is None:
-        errors.append((name, f"{text[:64]!r} is not an integer: send a decimal number from {low} to {high}"))
-        return default
-    value = int(text)
-    if not low <= value <= high:
-        errors.append((name, f"{text[:64]} is out of range: send a number from {low} to {high}"))
-    return value
 
 
 def _consistency(request: Request) -> Consistency:
@@ -269,7 +240,7 @@ def _position(request: Request) -> int:
     return _parsed_position("since", request.query_params.get("since"))
 
 
-def _position_of_events(request: Request) -> int:
+def _event_position(request: Request) -> int:
     last = request.headers.get("Last-Event-ID")
     return _parsed_position("Last-Event-ID", last) if last else _position(request)
 
@@ -302,11 +273,7 @@ def _only_chat(request: Request) -> int:
 
 
 def _wait(request: Request) -> int:
-    errors: list[tuple[str, str]] = []
-    wait_s = _integer(request, "wait", 0, 0, SYNC_WAIT_MAX_S, errors)
-    if errors:
-        raise invalid(errors)
-    return wait_s
+    return _integers(request, wait=(0, 0, limits.SYNC_WAIT_MAX_S))[0]
 
 
 def _is_true(name: str, request: Request) -> bool:
@@ -321,8 +288,8 @@ def _user_ids(request: Request) -> tuple[int, ...] | None:
     if text is None:
         return None
     parts = text.split(",")
-    if len(parts) > PAGE_MAX_ITEMS:
-        raise invalid([("ids", f"at most {PAGE_MAX_ITEMS} ids are allowed, these are {len(parts):,}")])
+    if len(parts) > limits.PAGE_MAX_ITEMS:
+        raise invalid([("ids", f"at most {limits.PAGE_MAX_ITEMS} ids are allowed, this has {len(parts):,}")])
     ids = []
     for part in parts:
         parsed = parse_id(part)
@@ -334,26 +301,28 @@ def _user_ids(request: Request) -> tuple[int, ...] | None:
 
 def _username(request: Request) -> str | None:
     text = request.query_params.get("username")
-    if text is not None and (len(text) > USERNAME_MAX_CHARACTERS or re.fullmatch(USERNAME_PATTERN, text) is None):
-        wanted = f"1 to {USERNAME_MAX_CHARACTERS} characters; {FORMS[USERNAME_PATTERN]}"
+    if text is not None and (
+        len(text) > limits.USERNAME_MAX_CHARACTERS or re.fullmatch(limits.USERNAME_PATTERN, text) is None
+    ):
+        wanted = f"1 to {limits.USERNAME_MAX_CHARACTERS} characters; {PATTERN_ERRORS[limits.USERNAME_PATTERN]}"
         raise invalid([("username", f"{text[:64]!r} is not a valid username: {wanted}")])
     return text
 
 
-def _query(read: Callable[[Request], Any], *more: problems.Kind, **schemas: dict[str, Any]) -> Part:
+def _query(read: Callable[[Request], Any], *more: problems.Kind, **schemas: dict[str, Any]) -> Parameter:
     parameters = tuple(_parameter("query", name, schema) for name, schema in schemas.items())
-    return Part(read, parameters, (INVALID_REQUEST, *more))
+    return Parameter(read, parameters, (INVALID_REQUEST, *more))
 
 
 _ID = ID_PATTERN.strip("^$")
-_LIMIT = {"type": "integer", "minimum": 1, "maximum": PAGE_MAX_ITEMS}
+_LIMIT = {"type": "integer", "minimum": 1, "maximum": limits.PAGE_MAX_ITEMS}
 
 Page = Annotated[
     commands.Page,
     _query(
         _page,
         after={"type": "integer", "minimum": 0, "maximum": wire.ID_MAX, "default": 0},
-        limit={**_LIMIT, "default": PAGE_DEFAULT_ITEMS},
+        limit={**_LIMIT, "default": limits.PAGE_DEFAULT_ITEMS},
     ),
 ]
 """A page of messages: those above the sequence number ``after``."""
@@ -368,42 +337,27 @@ NewestFirst = Annotated[
     tuple[int, int],
     _query(
         _newest_first,
-        before={
-            "type": "string",
-            "pattern": ID_PATTERN,
-            "description": "Return messages older than this message id.",
-        },
-        limit={**_LIMIT, "default": PAGE_DEFAULT_ITEMS},
+        before={**_ID_SCHEMA, "description": "Return messages older than this message id."},
+        limit={**_LIMIT, "default": limits.PAGE_DEFAULT_ITEMS},
     ),
 ]
 """A newest-first page of messages across chats: the exclusive upper message id, and the limit."""
 
-Words = Annotated[
-    frozenset[str],
-    Part(
-        _words,
-        (
-            _parameter(
-                "query",
-                "text",
-                {
-                    "type": "string",
-                    "minLength": 1,
-                    "maxLength": SEARCH_MAX_CHARACTERS,
-                    "description": f"1 to {MAX_WORDS} words of letters and digits; other characters separate words.",
-                },
-                required=True,
-            ),
-        ),
-        (INVALID_REQUEST,),
-    ),
+_SEARCH_TEXT = {
+    "type": "string",
+    "minLength": 1,
+    "maxLength": limits.SEARCH_MAX_CHARACTERS,
+    "description": f"1 to {MAX_WORDS} words of letters and digits; other characters separate words.",
+}
+SearchTerms = Annotated[
+    frozenset[str], Parameter(_words, (_parameter("query", "text", _SEARCH_TEXT, required=True),), (INVALID_REQUEST,))
 ]
 """The search terms."""
 
-PageOfList = Annotated[
+ListPage = Annotated[
     commands.Page | None,
     _query(
-        _page_of_list,
+        _list_page,
         after={"type": "string", "pattern": "^[0-9]{1,19}$", "description": "Return items with greater ids."},
         limit=_LIMIT,
     ),
@@ -425,10 +379,10 @@ _POSITION = {"type": "string", "pattern": "^[0-9]{1,19}$", "description": "The i
 Position = Annotated[int, _query(_position, since=_POSITION)]
 """The id of the last message that a subscriber has seen. By default, the subscription starts now."""
 
-PositionOfEvents = Annotated[
+EventPosition = Annotated[
     int,
-    Part(
-        _position_of_events,
+    Parameter(
+        _event_position,
         (_parameter("header", "Last-Event-ID", _POSITION), _parameter("query", "since", _POSITION)),
         (INVALID_REQUEST,),
     ),
@@ -437,19 +391,23 @@ PositionOfEvents = Annotated[
 
 SocketKey = Annotated[
     str,
-    Part(_socket_key, (_parameter("header", "Sec-WebSocket-Key", {"type": "string"}),), (problems.UPGRADE_REQUIRED,)),
+    Parameter(
+        _socket_key, (_parameter("header", "Sec-WebSocket-Key", {"type": "string"}),), (problems.UPGRADE_REQUIRED,)
+    ),
 ]
 """The key that a client sends to open a WebSocket."""
 
-OnlyChat = Annotated[int, _query(_only_chat, chat={"type": "string", "pattern": ID_PATTERN})]
+ChatFilter = Annotated[int, _query(_only_chat, chat={"type": "string", "pattern": ID_PATTERN})]
 """The chat to subscribe to, or 0 for all of the caller's chats."""
 
-Wait = Annotated[int, _query(_wait, wait={"type": "integer", "minimum": 0, "maximum": SYNC_WAIT_MAX_S, "default": 0})]
+Wait = Annotated[
+    int, _query(_wait, wait={"type": "integer", "minimum": 0, "maximum": limits.SYNC_WAIT_MAX_S, "default": 0})
+]
 """The long-polling timeout in seconds."""
 
 Fresh = Annotated[bool, _query(partial(_is_true, "fresh"), fresh={"type": "boolean", "default": False})]
 
-WithPeople = Annotated[bool, _query(partial(_is_true, "people"), people={"type": "boolean", "default": False})]
+WantsPresence = Annotated[bool, _query(partial(_is_true, "people"), people={"type": "boolean", "default": False})]
 """Whether the subscriber also receives presence and typing events."""
 
 UserIds = Annotated[
@@ -458,24 +416,27 @@ UserIds = Annotated[
         _user_ids,
         ids={
             "type": "string",
-            "pattern": f"^{_ID}(,{_ID}){{0,{PAGE_MAX_ITEMS - 1}}}$",
-            "description": f"1 to {PAGE_MAX_ITEMS} comma-separated user ids.",
+            "pattern": f"^{_ID}(,{_ID}){{0,{limits.PAGE_MAX_ITEMS - 1}}}$",
+            "description": f"1 to {limits.PAGE_MAX_ITEMS} comma-separated user ids.",
         },
     ),
 ]
 Username = Annotated[
     str | None,
-    _query(_username, username={"type": "string", "maxLength": USERNAME_MAX_CHARACTERS, "pattern": USERNAME_PATTERN}),
+    _query(
+        _username,
+        username={"type": "string", "maxLength": limits.USERNAME_MAX_CHARACTERS, "pattern": limits.USERNAME_PATTERN},
+    ),
 ]
 
 
-def only_parameters(request: Request, known: tuple[str, ...]) -> None:
+def check_query_names(request: Request, known: tuple[str, ...]) -> None:
     """Raise ``Problem`` (400) for an unknown or repeated query parameter, so that typos are not silently ignored."""
     seen = set()
     for name, _ in request.query_params.multi_items():
         if name not in known:
-            knows = f"it knows {', '.join(known)}" if known else "it knows none"
-            raise Problem(problems.UNKNOWN_PARAMETER, f"There is no parameter {name[:64]!r} here: {knows}.")
+            expected = f"expected one of {', '.join(known)}" if known else "this endpoint takes none"
+            raise Problem(problems.UNKNOWN_PARAMETER, f"Unknown parameter {name[:64]!r}; {expected}.")
         if name in seen:
             raise Problem(problems.UNKNOWN_PARAMETER, f"The parameter {name!r} appears twice: send it once.")
         seen.add(name)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from impl.http.limits import BATCH_MAX_MESSAGES, WRITES_AT_ONCE_S
+from impl.http.limits import BATCH_MAX_MESSAGES, WRITE_BURST_S
 from impl.http.problems import TOO_MANY_ATTEMPTS, TOO_MANY_WRITES, Kind, Problem
 from impl.runtime.event_loop import current_time
 
@@ -18,23 +18,23 @@ MAX_KEYS: Final = 10_000
 class RateLimiter:
     """A rate limiter for one kind of action, such as logins to an account."""
 
-    def __init__(self, at_once: int, pause_s: float, kind: Kind = TOO_MANY_ATTEMPTS) -> None:
-        """Allow bursts of ``at_once`` actions and refill one every ``pause_s`` (0 disables the limit). ``kind`` is the
+    def __init__(self, burst: int, refill_s: float, kind: Kind = TOO_MANY_ATTEMPTS) -> None:
+        """Allow bursts of ``burst`` actions and refill one every ``refill_s`` (0 disables the limit). ``kind`` is the
         problem type to raise."""
-        self._pause_s = pause_s
-        self._depth_s = at_once * pause_s
+        self._refill_s = refill_s
+        self._depth_s = burst * refill_s
         self._kind = kind
         self._full_at: dict[str | int, float] = {}
 
     def count(self, key: str | int, actions: int = 1) -> None:
         """Consume tokens, or raise ``Problem`` (429) without consuming any if the limit is exceeded."""
-        if not self._pause_s:
+        if not self._refill_s:
             return
         now = current_time()
         before = self._full_at.pop(key, 0.0)
         if before < now:
             before = now
-        full_at = before + actions * self._pause_s
+        full_at = before + actions * self._refill_s
         over_s = full_at - now - self._depth_s
         self._full_at[key] = before if over_s > 0 else full_at
         if len(self._full_at) > MAX_KEYS:
@@ -43,12 +43,12 @@ class RateLimiter:
             wait_s = math.ceil(over_s)
             raise Problem(self._kind, f"Wait {wait_s} s.", headers={"Retry-After": str(wait_s)})
 
-    def forgive(self, key: str | int) -> None:
+    def reset(self, key: str | int) -> None:
         """Refill the key's bucket after a successful attempt."""
         self._full_at.pop(key, None)
 
 
 def user_write_limiter(per_s: int) -> RateLimiter:
     """Create a node's limiter of ``per_s`` writes per user (0: unlimited). The burst always fits a full batch."""
-    at_once = max(round(per_s * WRITES_AT_ONCE_S), BATCH_MAX_MESSAGES)
-    return RateLimiter(at_once, 1 / per_s if per_s else 0.0, TOO_MANY_WRITES)
+    burst = max(round(per_s * WRITE_BURST_S), BATCH_MAX_MESSAGES)
+    return RateLimiter(burst, 1 / per_s if per_s else 0.0, TOO_MANY_WRITES)

@@ -17,15 +17,7 @@ import trio
 from pydantic import BaseModel, ValidationError
 
 from impl.api.schemas import ID_PATTERN, TXN_PATTERN
-from impl.http import problems
-from impl.http.limits import (
-    ADDRESS_PATTERN,
-    BODY_DRAIN_MAX_BYTES,
-    BODY_MAX_BYTES,
-    BODY_TIMEOUT_S,
-    LINE_PATTERN,
-    USERNAME_PATTERN,
-)
+from impl.http import limits, problems
 from impl.http.problems import Problem, invalid
 
 if TYPE_CHECKING:
@@ -38,16 +30,16 @@ Body = TypeVar("Body", bound=BaseModel)
 _LENGTH = re.compile(r"[0-9]{1,20}")
 _LONE_SURROGATE = re.compile(r"[\ud800-\udfff]")
 
-BODY_LEVELS = 3
+BODY_MAX_DEPTH = 3
 """The maximum nesting depth of a body: an object with a list of objects."""
 
 EMPTY_BODIES = (b"", b"{}", b"null")
 """Bodies that count as empty, after stripping whitespace."""
 
-FORMS = {
-    USERNAME_PATTERN: "only a-z, 0-9, '.', '_' and '-' are allowed, and the first must be a letter or a digit",
-    LINE_PATTERN: "one line is allowed, without line breaks and control characters",
-    ADDRESS_PATTERN: "only visible ASCII characters are allowed",
+PATTERN_ERRORS = {
+    limits.USERNAME_PATTERN: "only a-z, 0-9, '.', '_' and '-' are allowed, and the first must be a letter or a digit",
+    limits.LINE_PATTERN: "one line is allowed, without line breaks and control characters",
+    limits.ADDRESS_PATTERN: "only visible ASCII characters are allowed",
     ID_PATTERN: "a decimal number is needed, as a string",
     TXN_PATTERN: "a transaction id has 1 to 128 visible ASCII characters",
 }
@@ -68,7 +60,7 @@ class Disconnected(Exception):
     """The client disconnected before completing its request, so no response can be sent."""
 
 
-async def no_body(request: Request) -> None:
+async def require_no_body(request: Request) -> None:
     """Raise ``Problem`` (400) if the request has a body other than ``{}`` or ``null``, which generic clients always
     send. Also raises ``Disconnected``."""
     try:
@@ -76,7 +68,7 @@ async def no_body(request: Request) -> None:
     except Problem as problem:  # too large or too slow, so not empty
         raise _unexpected_body(problem.detail, problem.headers) from None
     if body.strip(b" \t\r\n") not in EMPTY_BODIES:
-        raise _unexpected_body(f"One of {len(body):,} bytes came.")
+        raise _unexpected_body(f"The body has {len(body):,} bytes.")
 
 
 def _unexpected_body(found: str, headers: Mapping[str, str] | None = None) -> Problem:
@@ -85,16 +77,16 @@ def _unexpected_body(found: str, headers: Mapping[str, str] | None = None) -> Pr
     )
 
 
-async def read_body(request: Request, max_bytes: int = BODY_MAX_BYTES) -> bytes:
+async def read_body(request: Request, max_bytes: int = limits.BODY_MAX_BYTES) -> bytes:
     """Read the body and strip any byte order mark.
 
     Raises ``Problem`` (413 beyond ``max_bytes``, 408 after ``BODY_TIMEOUT_S``) and ``Disconnected``.
     """
     declared = request.headers.get("Content-Length", "")
-    if _LENGTH.fullmatch(declared) and int(declared) > BODY_DRAIN_MAX_BYTES:
+    if _LENGTH.fullmatch(declared) and int(declared) > limits.BODY_DRAIN_MAX_BYTES:
         raise _too_large(max_bytes, f"{int(declared):,} bytes")
     body, size_bytes = bytearray(), 0
-    with trio.move_on_after(BODY_TIMEOUT_S) as scope:
+    with trio.move_on_after(limits.BODY_TIMEOUT_S) as scope:
         while True:
             message = await request.receive()
             if message["type"] == "http.disconnect":
@@ -103,12 +95,12 @@ async def read_body(request: Request, max_bytes: int = BODY_MAX_BYTES) -> bytes:
             size_bytes += len(piece)
             if size_bytes <= max_bytes:
                 body += piece
-            if not message.get("more_body", False) or size_bytes > BODY_DRAIN_MAX_BYTES:
+            if not message.get("more_body", False) or size_bytes > limits.BODY_DRAIN_MAX_BYTES:
                 break
     if scope.cancelled_caught:
         raise Problem(
             problems.BODY_TIMEOUT,
-            f"{size_bytes:,} bytes came in {BODY_TIMEOUT_S:g} s and the body is not complete; nothing was done.",
+            f"The body is incomplete after {limits.BODY_TIMEOUT_S:g} s ({size_bytes:,} bytes); nothing was done.",
             headers={"Connection": "close"},
         )
     if size_bytes > max_bytes:
@@ -119,30 +111,30 @@ async def read_body(request: Request, max_bytes: int = BODY_MAX_BYTES) -> bytes:
 def _too_large(max_bytes: int, found: str) -> Problem:
     return Problem(
         problems.BODY_TOO_LARGE,
-        f"The body of this request may have {max_bytes:,} bytes, this one has {found}.",
+        f"The body is limited to {max_bytes:,} bytes, this one has {found}.",
         members={"limit_bytes": max_bytes},
         headers={"Connection": "close"},
     )
 
 
-async def parse_body(request: Request, model: type[Body], max_bytes: int = BODY_MAX_BYTES) -> Body:
+async def parse_body(request: Request, model: type[Body], max_bytes: int = limits.BODY_MAX_BYTES) -> Body:
     """Read the body and validate it against ``model``. Raises as ``read_body`` does, and ``Problem`` (400 or 422)."""
     body = await read_body(request, max_bytes)
     try:
         parsed = model.model_validate_json(body)
-        _refuse_repeated_names(body)
+        _reject_duplicate_keys(body)
         return parsed
     except ValidationError as error:
         details = error.errors(include_url=False)
     if details[0]["type"] == "json_invalid":
-        fault = encoding_fault(body, request.headers) if body else None
-        if fault is not None:
-            raise Problem(problems.MALFORMED_JSON, f"The body is not JSON: {fault}.")
-        raise _not_json(body, model, str(details[0]["ctx"]["error"]))
-    raise wrong_fields(details)
+        reason = _encoding_error(body, request.headers) if body else None
+        if reason is not None:
+            raise Problem(problems.MALFORMED_JSON, f"The body is not JSON: {reason}.")
+        raise _malformed_json(body, model, str(details[0]["ctx"]["error"]))
+    raise validation_problem(details)
 
 
-def wrong_fields(details: Iterable[ErrorDetails]) -> Problem:
+def validation_problem(details: Iterable[ErrorDetails]) -> Problem:
     """Convert pydantic validation errors to a 422 problem."""
     return invalid(
         [
@@ -153,7 +145,7 @@ def wrong_fields(details: Iterable[ErrorDetails]) -> Problem:
     )
 
 
-def _refuse_repeated_names(body: bytes) -> None:
+def _reject_duplicate_keys(body: bytes) -> None:
     """Raise ``Problem`` (400) for duplicate keys, of which one would silently win (RFC 8259, section 4)."""
 
     def check(pairs: list[tuple[str, Any]]) -> None:
@@ -177,26 +169,24 @@ def _field_error(type_: str, loc: tuple[int | str, ...], msg: str, ctx: dict[str
     if type_ == "too_long":
         return field, f"at most {ctx['max_length']:,} are allowed, this has {len(value):,}"
     if type_ == "string_pattern_mismatch":
-        return field, FORMS[ctx["pattern"]]
+        return field, PATTERN_ERRORS[ctx["pattern"]]
     if type_ == "missing":
         return field, "missing"
     if type_ == "extra_forbidden":
-        return field, "there is no such field; leave it out"
+        return field, "unknown field; remove it"
     if type_ == "model_type":
         return field, "a JSON object is needed"
     return field, msg[0].lower() + msg[1:]
 
 
-def _not_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
+def _malformed_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
     """Return a 400 problem with the position, or 422 if the only error is a lone surrogate."""
     try:
         value = json.loads(body.decode("utf-8"))
     except (ValueError, RecursionError):
         value = None
     for field, at, code in _lone_surrogates(value) if isinstance(value, dict) else ():
-        return invalid(
-            [(field, f"half of a surrogate pair, \\u{code:04x}, at character {at}: it stands for no character")]
-        )
+        return invalid([(field, f"half of a surrogate pair, \\u{code:04x}, at character {at}: not a valid character")])
     fields = ", ".join(f'"{name}": ...' for name in model.model_fields)
     hint = f"send an object like {{{fields}}}"
     if not body:
@@ -204,7 +194,7 @@ def _not_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
     return Problem(problems.MALFORMED_JSON, f"The body is not JSON: {error}; {hint}.")
 
 
-def _lone_surrogates(value: Any, field: str = "", levels: int = BODY_LEVELS) -> Iterator[tuple[str, int, int]]:
+def _lone_surrogates(value: Any, field: str = "", levels: int = BODY_MAX_DEPTH) -> Iterator[tuple[str, int, int]]:
     """Yield (field, position, code point) for each key or string that contains a lone surrogate."""
     if isinstance(value, str):
         found = _LONE_SURROGATE.search(value)
@@ -219,16 +209,16 @@ def _lone_surrogates(value: Any, field: str = "", levels: int = BODY_LEVELS) -> 
             yield from _lone_surrogates(item, f"{field}.{at}", levels - 1)
 
 
-def encoding_fault(body: bytes, headers: Headers) -> str | None:
+def _encoding_error(body: bytes, headers: Headers) -> str | None:
     """Describe the encoding error in an unparsable body, or return None if it is valid UTF-8.
 
     The bytes take precedence over the headers: ``charset`` has no meaning for JSON (RFC 8259, section 8.1), and many
     clients send a wrong one.
     """
-    named = headers.get("Content-Encoding", "identity").strip().lower()
-    compression = next((name for start, name in COMPRESSIONS.items() if body.startswith(start)), named)
+    declared = headers.get("Content-Encoding", "identity").strip().lower()
+    compression = next((name for start, name in COMPRESSIONS.items() if body.startswith(start)), declared)
     if compression != "identity":
-        return f"it is compressed ({compression[:64]}): send it as it is, without Content-Encoding"
+        return f"it is compressed ({compression[:64]}): send it uncompressed, without Content-Encoding"
     encoding = json.detect_encoding(body)
     if not encoding.startswith("utf-8"):
         return f"it is in {encoding[:6].upper()}: send it in UTF-8"
@@ -236,6 +226,6 @@ def encoding_fault(body: bytes, headers: Headers) -> str | None:
         body.decode("utf-8")
     except UnicodeDecodeError as error:
         media_type = headers.get("Content-Type", "")
-        said = f" (Content-Type: {media_type[:64]})" if "charset" in media_type.lower() else ""
-        return f"its byte {error.start + 1:,}, 0x{body[error.start]:02X}, is not UTF-8{said}: send it in UTF-8"
+        note = f" (Content-Type: {media_type[:64]})" if "charset" in media_type.lower() else ""
+        return f"its byte {error.start + 1:,}, 0x{body[error.start]:02X}, is not UTF-8{note}: send it in UTF-8"
     return None

@@ -3,7 +3,7 @@
     @operation("PUT", "/v1/chats/{chat}/messages/{txn_id:path}", status=201, problems=(problems.NOT_A_MEMBER,))
     async def send(self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage) -> schemas.Sent:
 
-Each argument is either ``body``, a model, or a ``Part`` (``impl.api.parameters``). The return type is the response
+Each argument is either ``body``, a model, or a ``Parameter`` (``impl.api.parameters``). The return type is the response
 model or a union of them; a method that encodes its own response returns ``Annotated[bytes, Model]``. The first line of
 the docstring is the summary. The router and the OpenAPI document are both built from these declarations, so every route
 is documented.
@@ -37,7 +37,7 @@ BODY_PROBLEMS = (kinds.MALFORMED_JSON, kinds.BODY_TIMEOUT, kinds.BODY_TOO_LARGE,
 WRITE_PROBLEMS = (kinds.OUTCOME_UNKNOWN, kinds.FOREIGN_PAGE)
 
 
-class Part(NamedTuple):
+class Parameter(NamedTuple):
     """A request parameter: its parser, its OpenAPI description and the problems it can cause."""
 
     read: Callable[[Request], Any]  # raises ``Problem``
@@ -52,7 +52,7 @@ class Operation(NamedTuple):
     path: str  # Starlette syntax, which allows convertors: {txn_id:path}
     endpoint: str  # the method's name
     summary: str
-    parts: Mapping[str, Part]  # by argument name
+    arguments: Mapping[str, Parameter]  # by argument name
     request: type[BaseModel] | None  # the model of the body
     status: int  # on success
     responses: tuple[type[BaseModel], ...]  # the possible models on success
@@ -67,7 +67,7 @@ class Operation(NamedTuple):
     @property
     def parameters(self) -> list[dict[str, Any]]:
         """The OpenAPI parameter objects, ordered by location: path, header, query."""
-        found = [parameter for part in self.parts.values() for parameter in part.parameters]
+        found = [parameter for argument in self.arguments.values() for parameter in argument.parameters]
         return sorted(found, key=lambda parameter: ("path", "header", "query").index(parameter["in"]))
 
     @property
@@ -92,11 +92,14 @@ def operation(
 
     def declare(endpoint: Endpoint) -> Endpoint:
         hints = get_type_hints(endpoint, include_extras=True)
-        answer = hints.pop("return")
+        result = hints.pop("return")
         request = hints.pop("body", None)
-        parts = {name: next(part for part in get_args(hint) if isinstance(part, Part)) for name, hint in hints.items()}
-        responses = tuple(model for model in get_args(answer) or (answer,) if issubclass(model, BaseModel))
-        possible = {*ALWAYS, *problems, *(kind for part in parts.values() for kind in part.problems)}
+        arguments = {
+            name: next(argument for argument in get_args(hint) if isinstance(argument, Parameter))
+            for name, hint in hints.items()
+        }
+        responses = tuple(model for model in get_args(result) or (result,) if issubclass(model, BaseModel))
+        possible = {*ALWAYS, *problems, *(kind for argument in arguments.values() for kind in argument.problems)}
         possible |= set() if method in SAFE_METHODS else set(WRITE_PROBLEMS)
         possible |= set() if is_public else {kinds.UNAUTHENTICATED, kinds.OUT_OF_SCOPE, kinds.REACHABLE}
         possible |= {kinds.NOT_AN_ADMINISTRATOR} if admin_only else set()
@@ -106,7 +109,7 @@ def operation(
             path,
             endpoint.__name__,
             (endpoint.__doc__ or "").partition("\n")[0],
-            parts,
+            arguments,
             request,
             status,
             responses,
@@ -115,7 +118,7 @@ def operation(
             body_max_bytes,
             is_public,
             admin_only,
-            method == "GET" and (answer is bytes or bool(responses)),
+            method == "GET" and (result is bytes or bool(responses)),
             cache_control,
         )
         return endpoint
@@ -123,6 +126,6 @@ def operation(
     return declare
 
 
-def operations_of(*rooms: type) -> tuple[Operation, ...]:
+def operations_of(*groups: type) -> tuple[Operation, ...]:
     """Return the operations that the classes declare, in order."""
-    return tuple(value.operation for room in rooms for value in vars(room).values() if hasattr(value, "operation"))
+    return tuple(value.operation for group in groups for value in vars(group).values() if hasattr(value, "operation"))

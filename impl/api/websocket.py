@@ -25,8 +25,8 @@ from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import RemoteProtocolError
 
 from impl.api import error_mapping, schemas
-from impl.api.event_stream import people
-from impl.api.request_body import wrong_fields
+from impl.api.event_stream import encode_presence
+from impl.api.request_body import validation_problem
 from impl.chat.subscriptions.subscriber import Ended, Gap, Listener
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
@@ -52,35 +52,35 @@ class WebSocket:
         self._send = send
         self._credits = 0
         self._frames = Connection(ConnectionType.SERVER)
-        self._turn = trio.Lock()  # serializes writes
+        self._write_lock = trio.Lock()  # serializes writes
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
         """Serve the client until it disconnects or the subscription ends. Raises ``trio.BrokenResourceError``."""
         try:
             await stream.send(head)
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._run_and_cancel, self._tell, stream, nursery.cancel_scope)
-                nursery.start_soon(self._run_and_cancel, self._take, stream, nursery.cancel_scope)
+                nursery.start_soon(self._run_and_cancel, self._send_events, stream, nursery.cancel_scope)
+                nursery.start_soon(self._run_and_cancel, self._receive_frames, stream, nursery.cancel_scope)
         finally:
             self._listener.close()
 
     async def _run_and_cancel(
-        self, part: Callable[[ClientStream], Awaitable[None]], stream: ClientStream, both: trio.CancelScope
+        self, task: Callable[[ClientStream], Awaitable[None]], stream: ClientStream, scope: trio.CancelScope
     ) -> None:
         with suppress(trio.BrokenResourceError):  # the client disconnected
-            await part(stream)
-        both.cancel()
+            await task(stream)
+        scope.cancel()
 
     async def _write(self, stream: ClientStream, event: Event) -> None:
         """Write a frame. Once either side has sent a close frame, only the reply to the client's close is written."""
-        async with self._turn:
-            is_answer = self._frames.state is ConnectionState.REMOTE_CLOSING and isinstance(event, CloseConnection)
-            if self._frames.state is ConnectionState.OPEN or is_answer:
+        async with self._write_lock:
+            is_close_reply = self._frames.state is ConnectionState.REMOTE_CLOSING and isinstance(event, CloseConnection)
+            if self._frames.state is ConnectionState.OPEN or is_close_reply:
                 await stream.send(self._frames.send(event))
 
     # --- from the client ---------------------------------------------------------------------------------------------
 
-    async def _take(self, stream: ClientStream) -> None:
+    async def _receive_frames(self, stream: ClientStream) -> None:
         text = ""
         while data := await stream.receive():
             try:
@@ -96,7 +96,7 @@ class WebSocket:
                             await self._write(stream, CloseConnection(CloseReason.MESSAGE_TOO_BIG))
                             return
                         if event.message_finished:
-                            await self._carry_out(stream, text)
+                            await self._execute(stream, text)
                             text = ""
                     elif isinstance(event, BytesMessage):
                         await self._write(stream, CloseConnection(CloseReason.UNSUPPORTED_DATA, "send text"))
@@ -105,7 +105,7 @@ class WebSocket:
                 await self._write(stream, error.event_hint or CloseConnection(CloseReason.PROTOCOL_ERROR))
                 return
 
-    async def _carry_out(self, stream: ClientStream, text: str) -> None:
+    async def _execute(self, stream: ClientStream, text: str) -> None:
         """Execute the request in a frame and send the response."""
         try:
             frame = _frame.validate_json(text)
@@ -113,16 +113,16 @@ class WebSocket:
                 self._credits += frame.credits
                 self._listener.wake()
                 return
-            answer = await self._send(frame)
+            response = await self._send(frame)
         except ValidationError as error:
-            answer = _fault(error).body()
-        except (Problem, NotDone, OutcomeUnknown) as refusal:
-            answer = error_mapping.problem_of(refusal).body()
-        await self._write(stream, TextMessage(answer.decode("utf-8")))
+            response = _frame_problem(error).body()
+        except (Problem, NotDone, OutcomeUnknown) as error:
+            response = error_mapping.problem_of(error).body()
+        await self._write(stream, TextMessage(response.decode("utf-8")))
 
     # --- to the client -----------------------------------------------------------------------------------------------
 
-    async def _tell(self, stream: ClientStream) -> None:
+    async def _send_events(self, stream: ClientStream) -> None:
         listener = self._listener
         try:
             while True:
@@ -138,8 +138,8 @@ class WebSocket:
                 elif listener.may_have_ended:
                     await listener.check()
                 elif listener.in_chats:
-                    told, listener.in_chats = listener.in_chats, {}
-                    text = b'{"people":[%b]}' % b",".join([people(one) for one in told.values()])
+                    presence, listener.in_chats = listener.in_chats, {}
+                    text = b'{"people":[%b]}' % b",".join([encode_presence(one) for one in presence.values()])
                     await self._write(stream, TextMessage(text.decode("ascii")))
                     listener.quiet_since = trio.current_time()
                 elif listener.is_quiet:
@@ -156,10 +156,10 @@ class WebSocket:
 _frame: TypeAdapter[schemas.NewMessages | schemas.Credits] = TypeAdapter(schemas.NewMessages | schemas.Credits)
 
 
-def _fault(error: ValidationError) -> Problem:
+def _frame_problem(error: ValidationError) -> Problem:
     """Convert a frame's validation errors to a problem. pydantic reports errors for both frame types, prefixed with the
     class name; keep those for ``Credits`` if the frame has that field, otherwise those for ``NewMessages``."""
     details = error.errors(include_url=False)
     has_credits = all(one["loc"] != ("Credits", "credits") or one["type"] != "missing" for one in details)
     other = "NewMessages" if has_credits else "Credits"
-    return wrong_fields([{**one, "loc": one["loc"][1:]} for one in details if one["loc"][:1] != (other,)])
+    return validation_problem([{**one, "loc": one["loc"][1:]} for one in details if one["loc"][:1] != (other,)])

@@ -16,7 +16,7 @@ import httpx2
 import msgspec
 
 from impl.node.service import NodeStatus
-from impl.transport.tls.certificates import CertificateUnusable, words_of
+from impl.transport.tls.certificates import CertificateUnusable, describe_ssl_error
 
 LIMITS = httpx2.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=10.0)
 """One client's connection pool limits, across all nodes. Idle connections close before the server's 30 s timeout,
@@ -43,8 +43,8 @@ def _tls_of_environment() -> ssl.SSLContext | None:
             file = certificate
             context.load_cert_chain(certificate)
     except OSError as error:
-        why = words_of(error) if isinstance(error, ssl.SSLError) else error.strerror
-        raise CertificateUnusable(f"{file} cannot be used for https: {why}: name a PEM file") from error
+        why = describe_ssl_error(error) if isinstance(error, ssl.SSLError) else error.strerror
+        raise CertificateUnusable(f"{file} cannot be used for HTTPS: {why}; expected a PEM file") from error
     return context
 
 
@@ -61,8 +61,8 @@ def describe_tls_failure(error: BaseException) -> str:
     if cause is None:
         return ""
     if isinstance(cause, ssl.SSLCertVerificationError):
-        return f"its certificate is refused ({words_of(cause)}): set {CA_VARIABLE} to the file of its CA"
-    return f"the TLS handshake failed ({words_of(cause)}): use http:// for a node without a certificate"
+        return f"its certificate was rejected ({describe_ssl_error(cause)}): set {CA_VARIABLE} to the file of its CA"
+    return f"the TLS handshake failed ({describe_ssl_error(cause)}): use http:// for a node without a certificate"
 
 
 class Transport(httpx2.AsyncBaseTransport):

@@ -80,7 +80,7 @@ class ChatLog:
                 text, is_edited = later.remark, True
             elif later.kind == "delete":
                 is_deleted = True
-            else:  # the same reaction of the same person again takes it back
+            else:  # repeating a reaction removes it
                 people = reactions.setdefault(later.remark, set())
                 people ^= {later.author}
                 if not people:

@@ -47,7 +47,7 @@ class InvalidUrl(OperatorError):
     """A usage error: the argument is not a node's URL."""
 
     def __init__(self, url: str) -> None:
-        super().__init__(f"{url!r} is not the URL of a node: write it like http://127.0.0.1:8101")
+        super().__init__(f"{url!r} is not a node URL; expected the form http://127.0.0.1:8101")
 
 
 def is_url_of_a_node(text: str) -> bool:
@@ -109,11 +109,11 @@ class NodeApi:
                     raise OperatorError(f"{self.url}: {fault}") from error
                 if method == "GET" and isinstance(error, httpx2.RemoteProtocolError):  # a change may have been made
                     hint = "use the client port, not the peer port"
-                    raise OperatorError(f"{self.url} answers, but not in HTTP ({error}): {hint}") from error
+                    raise OperatorError(f"{self.url} responded, but not with HTTP ({error}): {hint}") from error
                 outcome_unknown = method != "GET" and not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
                 more = "; the request may have been applied, or may still be: see `telegraft member list`"
                 raise OperatorError(
-                    f"{self.url} does not answer ({type(error).__name__}): start the node there, or use another node "
+                    f"{self.url} does not respond ({type(error).__name__}): start the node there, or use another node "
                     f"of the cluster{more if outcome_unknown else ''}",
                     outcome_unknown=outcome_unknown,
                 ) from error
@@ -131,7 +131,7 @@ def error_from_response(response: httpx2.Response) -> OperatorError:
     except ValueError:
         members = {}
     reason = members.get("reason") or ""
-    message = members.get("detail") or f"{response.request.url} answered {response.status_code}"
+    message = members.get("detail") or f"{response.request.url} returned {response.status_code}"
     return OperatorError(
         message.removesuffix(".") + (NO_MAJORITY if reason == "no-leader" else ""),
         reason=reason,

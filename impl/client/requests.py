@@ -23,7 +23,7 @@ from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.node.service import Consistency
 
 _TXN_ID = re.compile(wire.TXN_ID_PATTERN)
-_MANY = b'{"messages":[%b]}'
+_BATCH_BODY = b'{"messages":[%b]}'
 
 Decode: TypeAlias = Callable[[bytes], Any]
 """Decodes the body of a 2xx response. Raises ``ValueError`` or ``msgspec.MsgspecError``."""
@@ -73,7 +73,7 @@ def build_request(
         body = _encode({key: fields[name] for key, name in route.body.items()})
     headers = {} if body is None else {"Content-Type": "application/json"}
     if "txn_id" in fields:
-        txn_id = checked(fields["txn_id"])
+        txn_id = _checked_txn_id(fields["txn_id"])
         if "{txn_id}" not in route.template:
             headers[wire.TXN_HEADER] = txn_id
     method, path = route.template.format_map(_Placeholders(fields)).split(" ", 1)
@@ -118,18 +118,18 @@ def requests_of_many(sends: Sequence[commands.Send]) -> Iterator[tuple[Sequence[
     """
     begin, size_bytes, messages = 0, 0, list[bytes]()
     for at, send in enumerate(sends):
-        message = _encode({"chat_id": str(send.chat_id), "txn_id": checked(send.txn_id), "text": send.text})
+        message = _encode({"chat_id": str(send.chat_id), "txn_id": _checked_txn_id(send.txn_id), "text": send.text})
         size_bytes += len(message) + 1
-        if messages and (len(messages) == BATCH_MAX_MESSAGES or size_bytes > BATCH_MAX_BYTES - len(_MANY)):
-            yield sends[begin:at], _post_many(messages, send.actor)
+        if messages and (len(messages) == BATCH_MAX_MESSAGES or size_bytes > BATCH_MAX_BYTES - len(_BATCH_BODY)):
+            yield sends[begin:at], _batch_request(messages, send.actor)
             begin, size_bytes, messages = at, len(message) + 1, []
         messages.append(message)
     if messages:
-        yield sends[begin:], _post_many(messages, sends[0].actor)
+        yield sends[begin:], _batch_request(messages, sends[0].actor)
 
 
-def _post_many(messages: list[bytes], actor: int) -> Request:
-    body, headers = _MANY % b",".join(messages), {"Content-Type": "application/json"}
+def _batch_request(messages: list[bytes], actor: int) -> Request:
+    body, headers = _BATCH_BODY % b",".join(messages), {"Content-Type": "application/json"}
     return Request("POST", "/v1/messages", body, headers, actor, True, partial(_responses, len(messages)))
 
 
@@ -143,7 +143,7 @@ def _encode(body: dict[str, Any]) -> bytes:
     return json.dumps(body).encode("ascii")
 
 
-def checked(txn_id: str) -> str:
+def _checked_txn_id(txn_id: str) -> str:
     """Return the transaction id, or raise ``Unsendable`` if it is invalid."""
     if _TXN_ID.fullmatch(txn_id) is None or txn_id in (".", ".."):
         raise Unsendable(
@@ -185,7 +185,7 @@ class _About(msgspec.Struct):
     about: int = 0
 
 
-class _Abouts(msgspec.Struct):
+class _AboutList(msgspec.Struct):
     items: list[_About]
 
 
@@ -194,7 +194,7 @@ def messages(body: bytes) -> commands.Messages:
     reply: commands.Messages = _plain_messages(body)
     if b'"about":' not in body:
         return reply
-    abouts = msgspec.json.decode(body, type=_Abouts).items
+    abouts = msgspec.json.decode(body, type=_AboutList).items
     items = (
         msgspec.structs.replace(message, text=f"{item.about} {message.text}") if item.about else message
         for message, item in zip(reply.items, abouts, strict=True)
@@ -269,26 +269,20 @@ def _roles(body: bytes) -> commands.Roles:
     return commands.Roles(found.owner or 0, found.moderators, found.as_of)
 
 
-class _ItemChat(msgspec.Struct):
-    """The chat of an item; its other fields are those of a message."""
-
-    chat_id: int
-
-
-class _Page(msgspec.Struct):
-    items: list[_ItemChat]
+class _FoundPage(msgspec.Struct):
+    items: list[_Event]
     next: int | None
+    as_of: int
 
 
-_found_page = msgspec.json.Decoder(_Page, strict=False)  # ids come as strings
+_found_page = msgspec.json.Decoder(_FoundPage, strict=False)  # ids come as strings
 
 
 def found_messages(body: bytes) -> commands.FoundMessages:
     """Decode a page of mentions or search results."""
     page = _found_page.decode(body)
-    found = messages(body)
-    items = (commands.Found(item.chat_id, message) for item, message in zip(page.items, found.items, strict=True))
-    return commands.FoundMessages(tuple(items), page.next or 0, found.as_of)
+    items = (commands.Found(item.chat_id, item.to_event().message) for item in page.items)
+    return commands.FoundMessages(tuple(items), page.next or 0, page.as_of)
 
 
 def plugin_reply(body: bytes) -> Any:

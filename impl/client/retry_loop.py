@@ -25,7 +25,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias, TypeVar
@@ -95,7 +95,7 @@ class CallCounters:
     def __init__(self) -> None:
         self.attempts = 0
         self._open = 0
-        self._ended: Counter[str] = Counter()
+        self._outcomes: Counter[str] = Counter()
 
     @contextmanager
     def counted(self) -> Iterator[None]:
@@ -103,27 +103,31 @@ class CallCounters:
         self._open += 1
         try:
             yield
-            self._ended["answered"] += 1
+            self._outcomes["answered"] += 1
         except NotDone:
-            self._ended["not done"] += 1
+            self._outcomes["not done"] += 1
             raise
         except OutcomeUnknown:
-            self._ended["unknown"] += 1
+            self._outcomes["unknown"] += 1
             raise
         except RequestInvalid:
-            self._ended["invalid"] += 1
+            self._outcomes["invalid"] += 1
             raise
         finally:
             self._open -= 1
 
     def statistics(self) -> ClientStatistics:
-        ended = self._ended
+        counts = self._outcomes
         return ClientStatistics(
-            self._open, self.attempts, ended["answered"], ended["not done"], ended["unknown"], ended["invalid"]
+            self._open, self.attempts, counts["answered"], counts["not done"], counts["unknown"], counts["invalid"]
         )
 
 
-class Shared(NamedTuple):
+SendOutcome: TypeAlias = Posted | RequestRejected | NotDone | OutcomeUnknown | RequestInvalid
+"""The outcome of one message: what ``Client.send`` would return or raise."""
+
+
+class SharedState(NamedTuple):
     """The state shared by clients derived from each other."""
 
     nodes: NodeSelector
@@ -138,12 +142,12 @@ class Shared(NamedTuple):
     txn_ids: Iterator[str]
 
 
-class Caller:
+class RetryingClient:
     """The base class of ``Client``, which executes requests with retries."""
 
     user_id: int | None
     token: str
-    _shared: Shared
+    _shared: SharedState
 
     # --- commands ------------------------------------------------------------------------------------------------
 
@@ -162,7 +166,7 @@ class Caller:
     ) -> Answer:
         """Execute a command as ``execute`` does, and also return the number of attempts and the responding node."""
         timeout_s = self._shared.timeout_s if timeout_s is None else timeout_s
-        attempt, attempts, node = await self._counted(request_of(command, consistency), timeout_s)
+        attempt, attempts, node = await self._run(request_of(command, consistency), timeout_s)
         return Answer(attempt.value, attempts, node)
 
     async def _expect(
@@ -170,18 +174,18 @@ class Caller:
     ) -> Expected:
         return await self._fetch(expected, request_of(command, consistency))
 
-    async def _ask(self, request: Request) -> object:
+    async def _send(self, request: Request) -> object:
         """Send a request and return its decoded response. Raises ``RequestRejected``, and otherwise as ``execute``
         does."""
-        attempt, attempts, node = await self._counted(request, self._shared.timeout_s)
+        attempt, attempts, node = await self._run(request, self._shared.timeout_s)
         if isinstance(attempt.value, Rejected):
             raise RequestRejected(attempt.value, attempts=attempts, node=node, detail=attempt.detail)
         return attempt.value
 
     async def _fetch(self, expected: type[Expected], request: Request) -> Expected:
-        answer = await self._ask(request)
-        assert isinstance(answer, expected)
-        return answer
+        reply = await self._send(request)
+        assert isinstance(reply, expected)
+        return reply
 
     def _txn_id(self, given: str | None) -> str:
         return given or next(self._shared.txn_ids)
@@ -197,14 +201,14 @@ class Caller:
             )
         return self.user_id
 
-    async def _counted(self, request: Request, timeout_s: float) -> tuple[Attempt, int, int]:
-        """Run ``_run`` and count it as one call."""
+    async def _run(self, request: Request, timeout_s: float, only: str | None = None) -> tuple[Attempt, int, int]:
+        """Run ``_retry`` and count it as one call."""
         with self._shared.calls.counted():
-            return await self._run(request, timeout_s)
+            return await self._retry(request, timeout_s, only)
 
     # --- attempts ------------------------------------------------------------------------------------------------
 
-    async def _run(self, request: Request, timeout_s: float, only: str | None = None) -> tuple[Attempt, int, int]:
+    async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[Attempt, int, int]:
         """Make attempts until one ends the call, and return it with the number of attempts and the responding node's
         id. ``only`` restricts the call to one URL."""
         nodes = self._shared.nodes
@@ -238,17 +242,17 @@ class Caller:
                 failed_in_call.add(target)
                 hint = leader if self._shared.follow_leader else None
                 target = nodes.current = nodes.after(target, hint, failed_in_call)
-            if not await self._pause(attempts, deadline):
+            if not await self._back_off(attempts, deadline):
                 break
 
-        summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {timeout_s:g} s; the last: {attempt.detail}"
+        summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {timeout_s:g} s; last error: {attempt.detail}"
         if maybe_applied:
             raise OutcomeUnknown(summary, attempts=attempts, node=node)
         if attempt.outcome is AttemptOutcome.INVALID:
             raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=node)
         raise NotDone(attempt.reason, summary, attempts=attempts, node=node, wait_s=attempt.wait_s)
 
-    async def _pause(self, attempts: int, deadline: float) -> bool:
+    async def _back_off(self, attempts: int, deadline: float) -> bool:
         """Back off exponentially with full jitter. Return False if there is no time for another attempt."""
         left_s = deadline - trio.current_time() - ATTEMPT_MIN_S
         if left_s <= 0:
@@ -300,66 +304,53 @@ class Caller:
             nodes.learn(url, node_id)
         return nodes.leader(_number(headers.get(wire.LEADER_ID_HEADER, "")), headers.get(wire.LEADER_HEADER, ""))
 
+    # --- batches -------------------------------------------------------------------------------------------------
+
+    async def _send_batch(self, sends: Sequence[Send], request: Request) -> list[SendOutcome]:
+        """Send the messages of one batch request, retry those that fail, and return the outcome of each."""
+        deadline = trio.current_time() + self._shared.timeout_s
+        sent: dict[int, SendOutcome] = {}
+        waiting = list(range(len(sends)))
+        rounds = 0
+        while True:
+            results = await self._send_batch_once(request, sends[0], len(waiting), deadline)
+            for index, now in zip(waiting, results, strict=True):
+                if _is_final(now) or not isinstance(sent.get(index), OutcomeUnknown):
+                    sent[index] = now  # otherwise an earlier attempt may have been applied
+            waiting = [index for index in waiting if isinstance(sent[index], NotDone | OutcomeUnknown)]
+            if not waiting or any(getattr(sent[index], "wait_s", 0) for index in waiting):  # done, or rate limited
+                break
+            nodes = self._shared.nodes  # a partitioned node responds, but cannot commit any message
+            nodes.current = nodes.after(nodes.current, None, set())
+            rounds += 1
+            if not await self._back_off(rounds, deadline):
+                break
+            ((_, request),) = requests_of_many([sends[index] for index in waiting])
+        return [sent[index] for index in range(len(sends))]
+
+    async def _send_batch_once(self, request: Request, sample: Send, count: int, deadline: float) -> list[SendOutcome]:
+        """Send one batch request and return the outcome of each message. ``sample`` is any one of the messages."""
+        try:
+            attempt, attempts, node = await self._run(request, deadline - trio.current_time())
+        except (NotDone, OutcomeUnknown, RequestInvalid) as error:
+            return [error] * count
+        if isinstance(attempt.value, Rejected):
+            return [_outcome_of(attempt, attempts, node)] * count
+        single = request_of(sample)
+        return [_outcome_of(outcomes.of_response(single, *response), attempts, node) for response in attempt.value]
+
 
 def _number(text: str) -> int:
     """Parse a header as a node id or a number of seconds; 0 if it is invalid."""
     return int(text) if text.isascii() and text.isdecimal() and len(text) <= 9 else 0
 
 
-Sent: TypeAlias = Posted | RequestRejected | NotDone | OutcomeUnknown | RequestInvalid
-"""The outcome of one message: what ``Client.send`` would return or raise."""
-
-Run: TypeAlias = Callable[[Request, float], Awaitable[tuple[Attempt, int, int]]]
-"""Retries one request until a timeout, and returns the last attempt, the number of attempts and the responding node's
-id. Raises ``NotDone``, ``OutcomeUnknown`` or ``RequestInvalid``."""
-
-Pause: TypeAlias = Callable[[int, float], Awaitable[bool]]
-"""Backs off, given the number of attempts so far and the deadline. Returns False if there is no time for another
-attempt."""
-
-
-async def send_many(sends: Sequence[Send], run: Run, pause: Pause, timeout_s: float) -> list[Sent]:
-    """Send one user's messages, with ``timeout_s`` per request. Raises ``Unsendable`` before anything is sent."""
-    sent: list[Sent] = []
-    for batch, request in list(requests_of_many(sends)):
-        sent += await _send_batch(batch, request, run, pause, trio.current_time() + timeout_s)
-    return sent
-
-
-async def _send_batch(sends: Sequence[Send], request: Request, run: Run, pause: Pause, deadline: float) -> list[Sent]:
-    sent: dict[int, Sent] = {}
-    waiting = list(range(len(sends)))
-    rounds = 0
-    while True:
-        for index, now in zip(waiting, await _send_once(request, sends[0], len(waiting), run, deadline), strict=True):
-            if _is_final(now) or not isinstance(sent.get(index), OutcomeUnknown):
-                sent[index] = now  # otherwise an earlier attempt may have been applied
-        waiting = [index for index in waiting if isinstance(sent[index], NotDone | OutcomeUnknown)]
-        rounds += 1
-        rate_limited = any(getattr(sent[index], "wait_s", 0) for index in waiting)
-        if not waiting or rate_limited or not await pause(rounds, deadline):
-            return [sent[index] for index in range(len(sends))]
-        ((_, request),) = requests_of_many([sends[index] for index in waiting])
-
-
-async def _send_once(request: Request, sample: Send, count: int, run: Run, deadline: float) -> list[Sent]:
-    """Send one batch request and return the outcome of each message. ``sample`` is any one of the messages."""
-    try:
-        attempt, attempts, node = await run(request, deadline - trio.current_time())
-    except (NotDone, OutcomeUnknown, RequestInvalid) as error:
-        return [error] * count
-    if isinstance(attempt.value, Rejected):
-        return [RequestRejected(attempt.value, attempts=attempts, node=node, detail=attempt.detail)] * count
-    single = request_of(sample)
-    return [_outcome_of(outcomes.of_response(single, *response), attempts, node) for response in attempt.value]
-
-
-def _is_final(sent: Sent) -> bool:
+def _is_final(sent: SendOutcome) -> bool:
     """Return whether this outcome holds regardless of earlier attempts."""
     return isinstance(sent, Posted) or (isinstance(sent, RequestRejected) and not masks_stored_response(sent.reply))
 
 
-def _outcome_of(attempt: Attempt, attempts: int, node: int) -> Sent:
+def _outcome_of(attempt: Attempt, attempts: int, node: int) -> SendOutcome:
     match attempt.outcome:
         case AttemptOutcome.REPLY if isinstance(attempt.value, Rejected):
             return RequestRejected(attempt.value, attempts=attempts, node=node, detail=attempt.detail)

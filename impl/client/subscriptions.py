@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import cycle
-from types import TracebackType
 from typing import Final, NamedTuple, Self
 
 import httpx2
@@ -27,14 +26,14 @@ from impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from impl.client.outcomes import AttemptOutcome
 from impl.client.requests import Request, event_of
 
-SILENCE_S: Final = 15.0
+STREAM_READ_TIMEOUT_S: Final = 15.0
 """The read timeout of a stream. A healthy node sends data more often than this."""
 
-CLOSING_S: Final = 1.0
+CLOSE_TIMEOUT_S: Final = 1.0
 """The time allowed for closing a stream during cancellation."""
 
 
-class Connection(NamedTuple):
+class StreamSource(NamedTuple):
     """The client functions and settings that a subscription needs."""
 
     open: Callable[[str, Request], Awaitable[httpx2.Response]]
@@ -62,7 +61,7 @@ def _link_to(url: str) -> Link:
     return Link(url, datetime.now(UTC))
 
 
-class Events:
+class Events(trio.abc.AsyncResource):
     """An async iterator and context manager that yields new messages exactly once, in log order.
 
     To resume later, pass ``position`` as ``since`` to ``Client.events``; it is None until the stream has begun. Raises
@@ -72,7 +71,7 @@ class Events:
 
     def __init__(
         self,
-        connection: Connection,
+        source: StreamSource,
         request: Callable[[int | None], Request],
         position: int | None,
         people: Callable[[InChat], object] | None = None,
@@ -83,11 +82,11 @@ class Events:
         """The connection state when the last event was awaited. ``Client.events`` accepts a callback for changes."""
         self._people = people
         self._on_link = link
-        self._connection = connection
+        self._source = source
         self._request = request
-        self._urls = cycle(connection.urls)
+        self._urls = cycle(source.urls)
         self._stream: _Stream | None = None
-        self._arrived: deque[Event] = deque()
+        self._pending: deque[Event] = deque()
 
     def __aiter__(self) -> Self:
         return self
@@ -100,9 +99,9 @@ class Events:
         return self.position
 
     async def __anext__(self) -> Event:
-        while not self._arrived:
+        while not self._pending:
             await self._read()
-        event = self._arrived.popleft()
+        event = self._pending.popleft()
         self.position = event.message.message_id
         return event
 
@@ -128,28 +127,28 @@ class Events:
                 self._people(msgspec.json.decode(data, type=InChat, strict=False))  # ids come as strings
         elif name == "gap":
             try:
-                missed = await self._connection.missed(position)
+                missed = await self._source.missed(position)
             except BaseException:  # the next stream reports this gap again
                 self._set_link("")
-                with trio.move_on_after(CLOSING_S, shield=True):
+                with trio.move_on_after(CLOSE_TIMEOUT_S, shield=True):
                     await self._close_stream()
                 raise
-            self._arrived.extend(missed.events)
+            self._pending.extend(missed.events)
             if not missed.is_all:
                 await self._close_stream()  # the next stream reports the rest of the gap
         elif name == "message" and message_id > position:
-            self._arrived.append(event_of(data))
+            self._pending.append(event_of(data))
         elif self.position is None:
             self.position = message_id
 
     async def _open(self) -> tuple[str, _Stream]:
         """Open a stream from the current position on the first node that accepts. Return its URL and the stream."""
-        connection, attempts = self._connection, 0
-        deadline = trio.current_time() + connection.timeout_s
+        source, attempts = self._source, 0
+        deadline = trio.current_time() + source.timeout_s
         while True:
             attempts, request, url = attempts + 1, self._request(self.position), next(self._urls)
             try:
-                response = await connection.open(url, request)
+                response = await source.open(url, request)
                 if response.status_code == 200:
                     return url, _Stream(response)
                 attempt = outcomes.of_response(request, response.status_code, await response.aread())
@@ -160,8 +159,8 @@ class Events:
                 raise RequestRejected(attempt.value, attempts=attempts, node=0, detail=attempt.detail)
             if attempt.outcome is AttemptOutcome.INVALID:
                 raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
-            if not await connection.pause(attempts, deadline):
-                detail = f"no node opened a stream within {connection.timeout_s:g} s; last error: {attempt.detail}"
+            if not await source.pause(attempts, deadline):
+                detail = f"no node opened a stream within {source.timeout_s:g} s; last error: {attempt.detail}"
                 raise NotDone(attempt.reason, detail, attempts=attempts, node=0)
 
     def _set_link(self, url: str) -> None:
@@ -179,14 +178,6 @@ class Events:
         stream, self._stream = self._stream, None
         if stream is not None:
             await stream.aclose()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(
-        self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        await self.aclose()
 
 
 class _Stream:

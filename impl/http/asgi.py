@@ -15,7 +15,7 @@ from urllib.parse import unquote
 import structlog
 import trio
 
-from impl.http.connection import Connection, Respond
+from impl.http.connection import Connection, RequestHandler
 from impl.http.parser import Body, Head, Malformed, is_text
 from impl.http.responses import WITHOUT_BODY, header_lines, internal_error, length_line
 from impl.http.stream import ClientStream
@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("telegraft.http")
 
-LEFT: Message = {"type": "http.disconnect"}
+DISCONNECT: Message = {"type": "http.disconnect"}
 
 HANDOVER = "telegraft.handover"
 """The name of the ASGI extension."""
 
 
-Run = Callable[[ClientStream, bytes], Awaitable[None]]
+StreamHandler = Callable[[ClientStream, bytes], Awaitable[None]]
 """A callback that takes the client stream and the response head, which it must send first."""
 
 
@@ -40,28 +40,28 @@ class Handover:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self.run: Run | None = None
+        self.run: StreamHandler | None = None
         """Set after ``http.response.start``. Called once the application returns; the connection then closes."""
 
     def prepare(self) -> str:
         """Claim a stream slot before the response starts. Return the reason for a refusal, or an empty string."""
-        return self._connection.change_to_stream()
+        return self._connection.convert_to_stream()
 
 
-def responding(app: ASGIApp) -> Respond:
+def asgi_handler(app: ASGIApp) -> RequestHandler:
     """Return a request handler that calls ``app``."""
 
     async def respond(connection: Connection, head: Head, body: Body) -> None:
-        await Call(connection, head, body).run(app)
+        await AsgiCall(connection, head, body).run(app)
 
     return respond
 
 
-class BadAnswer(Exception):
+class InvalidResponse(Exception):
     """The application's response is not valid HTTP."""
 
 
-class Call:
+class AsgiCall:
     """The ASGI call for one request."""
 
     def __init__(self, connection: Connection, head: Head, body: Body) -> None:
@@ -70,12 +70,12 @@ class Call:
         self._body = body
         self._body_taken = False
         self._malformed = False  # whether the request body is malformed
-        self._has_left = False
+        self._is_disconnected = False
         self._start: Message | None = None
         self._has_begun = False
         self._is_done = False
         self._has_no_body = False
-        self._in_chunks = False
+        self._is_chunked = False
         self._bytes_left: int | None = None  # of the response, if it has a Content-Length
         self._handover = Handover(connection)
 
@@ -89,17 +89,17 @@ class Call:
         if self._handover.run is not None and self._start is not None:
             lines = header_lines(self._start["headers"])
             await self._handover.run(
-                self._connection.stream, self._connection.begin_answer(self._head, self._start["status"], lines)
+                self._connection.stream, self._connection.begin_response(self._head, self._start["status"], lines)
             )
             return
         if self._is_done:
             return
-        if self._has_begun or self._has_left:
+        if self._has_begun or self._is_disconnected:
             await self._connection.stream.abort()  # lets the client see that the response is incomplete
             raise trio.BrokenResourceError
         if self._malformed:
             raise Malformed
-        await self._connection.send_answer(self._head, internal_error())
+        await self._connection.send_response(self._head, internal_error())
 
     def _scope(self) -> dict[str, Any]:
         path, _, query = self._head.target.partition(b"?")
@@ -132,13 +132,13 @@ class Call:
                     "more_body": not self._body.is_complete,
                 }
             if not self._is_done:
-                await self._connection.client_has_left()
-                self._has_left = True
+                await self._connection.wait_for_disconnect()
+                self._is_disconnected = True
         except Malformed:
             self._malformed = True
         except trio.BrokenResourceError:
-            self._has_left = True
-        return LEFT
+            self._is_disconnected = True
+        return DISCONNECT
 
     async def _send(self, message: Message) -> None:
         if self._is_done:
@@ -161,7 +161,7 @@ class Call:
     async def _begin(self, piece: bytes, more: bool) -> None:
         """Send the response head and the first piece of the body."""
         if self._start is None:
-            raise BadAnswer("the response body was sent before its head")
+            raise InvalidResponse("the response body was sent before its head")
         status, lines = self._start["status"], []
         for name, value in self._start.get("headers", ()):
             known = name.lower()
@@ -173,31 +173,31 @@ class Call:
             lines.append((name, value))
         head = header_lines(lines)
         if not is_text(head, len(lines)):
-            raise BadAnswer(f"a header has a line break or a control character: {lines}")
+            raise InvalidResponse(f"a header has a line break or a control character: {lines}")
         self._has_no_body = self._head.method == "HEAD" or status in WITHOUT_BODY
         if self._bytes_left is None and status not in WITHOUT_BODY:
             if not more:
                 head += length_line(status, len(piece))
             elif self._head.minor_version:
-                self._in_chunks = True
+                self._is_chunked = True
                 head += b"transfer-encoding: chunked\r\n"
             else:
                 self._connection.is_last = True  # closing the connection delimits the response
         framed = self._framed(piece, more)
         self._has_begun = True
-        await self._connection.stream.send(self._connection.begin_answer(self._head, status, head) + framed)
+        await self._connection.stream.send(self._connection.begin_response(self._head, status, head) + framed)
 
     def _framed(self, piece: bytes, more: bool) -> bytes:
-        """Apply the transfer encoding to a piece of the body. Raises ``BadAnswer``."""
+        """Apply the transfer encoding to a piece of the body. Raises ``InvalidResponse``."""
         if self._has_no_body:
             return b""
-        if self._in_chunks:
+        if self._is_chunked:
             chunk = b"%x\r\n%b\r\n" % (len(piece), piece) if piece else b""
             return chunk if more else chunk + b"0\r\n\r\n"
         if self._bytes_left is not None:
             self._bytes_left -= len(piece)
             if self._bytes_left < 0 or (self._bytes_left and not more):
-                raise BadAnswer("the body length does not match Content-Length")
+                raise InvalidResponse("the body length does not match Content-Length")
         return piece
 
 

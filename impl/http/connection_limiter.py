@@ -1,9 +1,9 @@
 """Limit a server's connections, in total and per client address, evicting idle ones to admit new ones.
 
-Each connection takes a slot (``Place``), and is idle while it has no request in progress. When no slot is free, the
+Each connection takes a slot (``Slot``), and is idle while it has no request in progress. When no slot is free, the
 longest-idle connection is closed, as RFC 9112, section 9.5, allows: one from the same address if that address is at its
 limit, otherwise any. A connection that just became idle may have a request in transit, so it is spared for
-``IDLE_MIN_S``. A new connection waits up to ``PATIENCE_S`` and is then rejected.
+``IDLE_MIN_S``. A new connection waits up to ``SLOT_TIMEOUT_S`` and is then rejected.
 
 Streams (open-ended responses) are cheaper and have their own, larger pool, so neither kind can starve the other.
 """
@@ -17,29 +17,29 @@ import trio
 IDLE_MIN_S = 0.5
 """Minimum idle time before eviction: longer than a request takes to arrive."""
 
-PATIENCE_S = 1.0
+SLOT_TIMEOUT_S = 1.0
 """How long a new connection waits for a slot while other requests finish."""
 
-WAIT_S = 0.1
+POLL_S = 0.1
 """Polling interval while waiting for a slot."""
 
 
-class NoPlace(Exception):
+class NoFreeSlot(Exception):
     """No slot is free; the message names the limit that was reached."""
 
 
-class Place:
+class Slot:
     """The slot of one connection."""
 
-    def __init__(self, stream: trio.abc.AsyncResource, address: str, places: Places | None = None) -> None:
+    def __init__(self, stream: trio.abc.AsyncResource, address: str, limiter: ConnectionLimiter | None = None) -> None:
         self.stream = stream
-        self.places = places
+        self.limiter = limiter
         self.address = address
         self.is_idle = True
         self.since = trio.current_time()
 
 
-class Places:
+class ConnectionLimiter:
     """A pool of ``count`` connection slots, at most ``for_address`` per address, and a similar pool for streams."""
 
     def __init__(self, count: int, for_address: int, streams: int = 0, streams_for_address: int = 0) -> None:
@@ -47,59 +47,59 @@ class Places:
         self._for_address = for_address
         self._streams_max = streams
         self._streams_for_address = streams_for_address
-        self._streams: dict[Place, None] = {}
+        self._streams: dict[Slot, None] = {}
         self._stream_addresses: Counter[str] = Counter()
-        self._taken: dict[Place, None] = {}
+        self._taken: dict[Slot, None] = {}
         self._addresses: Counter[str] = Counter()
         self.evicted = 0
         """The number of idle connections closed to admit new ones."""
 
     @property
-    def most_of_an_address(self) -> int:
+    def max_per_address(self) -> int:
         """The largest number of connection slots held by one address."""
         return max(self._addresses.values(), default=0)
 
-    def fault(self, address: str) -> str:
+    def refusal_reason(self, address: str) -> str:
         """Return why no slot is free for this address, or an empty string if one is."""
-        if self._has_all(address):
+        if self._is_at_limit(address):
             return f"The address {address or 'of this client'} has {self._for_address:,} connections open"
         return f"The node has {self._count:,} connections open" if len(self._taken) >= self._count else ""
 
-    async def take(self, stream: trio.abc.AsyncResource, address: str) -> Place:
-        """Acquire a slot for a new connection. Raises ``NoPlace``."""
-        with trio.move_on_after(PATIENCE_S):
-            while self.fault(address):
-                idle = self._longest_idle(address if self._has_all(address) else None)
+    async def take(self, stream: trio.abc.AsyncResource, address: str) -> Slot:
+        """Acquire a slot for a new connection. Raises ``NoFreeSlot``."""
+        with trio.move_on_after(SLOT_TIMEOUT_S):
+            while self.refusal_reason(address):
+                idle = self._longest_idle(address if self._is_at_limit(address) else None)
                 if idle is not None and idle.since + IDLE_MIN_S <= trio.current_time():
                     await self._evict(idle)
                 else:
-                    await trio.sleep(WAIT_S)
-        if fault := self.fault(address):  # check again: the timeout may have expired during an eviction
-            raise NoPlace(fault)
-        place = Place(stream, address, self)
-        self._taken[place] = None
+                    await trio.sleep(POLL_S)
+        if reason := self.refusal_reason(address):  # check again: the timeout may have expired during an eviction
+            raise NoFreeSlot(reason)
+        slot = Slot(stream, address, self)
+        self._taken[slot] = None
         self._addresses[address] += 1
-        return place
+        return slot
 
-    def change_to_stream(self, place: Place) -> str:
+    def convert_to_stream(self, slot: Slot) -> str:
         """Exchange a connection slot for a stream slot. Return the reason for a refusal, or an empty string."""
-        if self._stream_addresses[place.address] >= self._streams_for_address:
-            return f"The address {place.address or 'of this client'} has {self._streams_for_address:,} streams open"
+        if self._stream_addresses[slot.address] >= self._streams_for_address:
+            return f"The address {slot.address or 'of this client'} has {self._streams_for_address:,} streams open"
         if len(self._streams) >= self._streams_max:
             return f"The node has {self._streams_max:,} streams open"
-        self.release(place)
-        self._streams[place] = None
-        self._stream_addresses[place.address] += 1
+        self.release(slot)
+        self._streams[slot] = None
+        self._stream_addresses[slot.address] += 1
         return ""
 
-    def release(self, place: Place) -> None:
+    def release(self, slot: Slot) -> None:
         """Free a slot. Idempotent."""
         for taken, addresses in (self._taken, self._addresses), (self._streams, self._stream_addresses):
-            if place in taken:
-                del taken[place]
-                addresses[place.address] -= 1
-                if not addresses[place.address]:
-                    del addresses[place.address]
+            if slot in taken:
+                del taken[slot]
+                addresses[slot.address] -= 1
+                if not addresses[slot.address]:
+                    del addresses[slot.address]
 
     async def evict_longest_idle(self) -> None:
         """Close the connection that has been idle for longest, if there is one."""
@@ -110,21 +110,21 @@ class Places:
     async def close_idle(self, since: float) -> float:
         """Close connections idle since ``since`` or earlier. Return when the oldest remaining idle connection became
         idle, or the current time if there is none."""
-        for place in list(self._taken):
-            if place.is_idle and place.since <= since:
-                await trio.aclose_forcefully(place.stream)
-        others = (place.since for place in self._taken if place.is_idle and place.since > since)
+        for slot in list(self._taken):
+            if slot.is_idle and slot.since <= since:
+                await trio.aclose_forcefully(slot.stream)
+        others = (slot.since for slot in self._taken if slot.is_idle and slot.since > since)
         return min(others, default=trio.current_time())
 
-    def _has_all(self, address: str) -> bool:
+    def _is_at_limit(self, address: str) -> bool:
         return self._addresses[address] >= self._for_address
 
-    def _longest_idle(self, address: str | None) -> Place | None:
+    def _longest_idle(self, address: str | None) -> Slot | None:
         """Return the longest-idle slot of ``address``, or of any address if it is None."""
-        idle = (place for place in self._taken if place.is_idle and address in (None, place.address))
-        return min(idle, key=lambda place: place.since, default=None)
+        idle = (slot for slot in self._taken if slot.is_idle and address in (None, slot.address))
+        return min(idle, key=lambda slot: slot.since, default=None)
 
-    async def _evict(self, place: Place) -> None:
-        self.release(place)
+    async def _evict(self, slot: Slot) -> None:
+        self.release(slot)
         self.evicted += 1
-        await trio.aclose_forcefully(place.stream)
+        await trio.aclose_forcefully(slot.stream)

@@ -13,10 +13,10 @@ from typing import Final
 DIGEST_BYTES: Final = 12
 """The size of the digest: finding two bodies with the same tag takes 2**48 attempts."""
 
-BODIES_KEPT: Final = 256
+ETAG_CACHE_SIZE: Final = 256
 """Size of the tag cache. Many clients get the same response."""
 
-BODY_KEPT_BYTES: Final = 64 * 1024
+CACHED_BODY_MAX_BYTES: Final = 64 * 1024
 """The largest body that is cached, which limits the cache to 16 MiB."""
 
 IF_NONE_MATCH = b"if-none-match"
@@ -24,14 +24,14 @@ IF_NONE_MATCH = b"if-none-match"
 
 def etag_of(body: bytes) -> bytes:
     """Return the ``ETag`` value for a response body."""
-    return _known_tag(body) if len(body) <= BODY_KEPT_BYTES else _tag(body)
+    return _cached_tag(body) if len(body) <= CACHED_BODY_MAX_BYTES else _tag(body)
 
 
 def _tag(body: bytes) -> bytes:
     return b'"%b"' % hashlib.blake2b(body, digest_size=DIGEST_BYTES).hexdigest().encode("ascii")
 
 
-_known_tag = lru_cache(BODIES_KEPT)(_tag)
+_cached_tag = lru_cache(ETAG_CACHE_SIZE)(_tag)
 
 
 def etag_matches(etag: bytes, if_none_match: bytes) -> bool:

@@ -37,16 +37,16 @@ PASSWORD_MAX_CHARACTERS = 256
 LABEL_MAX_CHARACTERS = 100
 """The length of a session's label: the name of a device, or of a program."""
 
-TOKEN_LASTS_MAX_S = 10 * 365 * 24 * 60 * 60
+TOKEN_LIFETIME_MAX_S = 10 * 365 * 24 * 60 * 60
 """The longest explicit lifetime of an API token. A token created without a lifetime never expires."""
 
-ATTEMPTS_OF_ACCOUNT = (10, 6.0)
+LOGIN_LIMIT_PER_ACCOUNT = (10, 6.0)
 """Login rate limit per account: a burst of 10, then one every 6 seconds, or 14,400 guesses a day."""
 
-ATTEMPTS_OF_ADDRESS = (50, 1.0)
+LOGIN_LIMIT_PER_ADDRESS = (50, 1.0)
 """Login and registration rate limit per address, which an office may share: a burst of 50, then one per second."""
 
-WRITES_AT_ONCE_S = 10.0
+WRITE_BURST_S = 10.0
 """The burst size of the per-user write rate limit, in seconds' worth of writes. A script may start with thousands."""
 
 NAME_MAX_CHARACTERS = 64
@@ -112,5 +112,5 @@ SNAPSHOT_TIMEOUT_S = 60.0
 SNAPSHOT_PIECE_BYTES = 256 * 1024
 """The chunk size of a snapshot download."""
 
-MADE_ID_BYTES = 16
+GENERATED_ID_BYTES = 16
 """The size of server-generated request and transaction ids. 128 random bits make collisions negligible."""

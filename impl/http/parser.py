@@ -18,19 +18,19 @@ from impl.http.limits import BATCH_MAX_BYTES
 LINE_MAX_BYTES = 1024
 """The maximum length of a chunk-size or trailer line."""
 
-HEADS_KEPT = 1024
+HEAD_CACHE_SIZE = 1024
 """Size of the cache of parsed header blocks. Clients often repeat the same headers."""
 
-KEPT_MAX_BYTES = 1024
+CACHED_HEAD_MAX_BYTES = 1024
 """The largest header block that is cached. Parsing expands it up to 16 times, so the cache takes at most 16 MiB."""
 
-LINES_KEPT = 1024
+LINE_CACHE_SIZE = 1024
 """Size of the cache of single header lines, for when only one header changes. At 16 KiB each, it takes 32 MiB."""
 
 TEXT = bytes(code for code in range(256) if code == 0x09 or 0x20 <= code != 0x7F)
 """The bytes that a line may contain. Bytes above ASCII are allowed in values, and have no meaning."""
 
-ONCE = (b"host", b"content-length", b"transfer-encoding")
+SINGLE_VALUED = (b"host", b"content-length", b"transfer-encoding")
 """Routing and framing headers that must not be repeated, except for identical ``Content-Length`` values."""
 
 _TOKEN = rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
@@ -48,8 +48,8 @@ TLS_HANDSHAKE = b"\x16"
 class Malformed(Exception):
     """The bytes are not a valid HTTP/1.1 request. The message is sent to the client."""
 
-    def __init__(self, why: str = "could not read this") -> None:
-        super().__init__(f"The node speaks HTTP/1.1 (RFC 9112): {why}.")
+    def __init__(self, why: str = "the request is malformed") -> None:
+        super().__init__(f"Invalid HTTP/1.1 request (RFC 9112): {why}.")
 
 
 class Fields:
@@ -58,24 +58,24 @@ class Fields:
     __slots__ = ("headers", "length", "keeps_alive", "expects_continue", "noted")
 
     def __init__(self, lines: bytes, minor_version: int) -> None:
-        """Raises ``Malformed``."""
+        """Parse a block of header lines. Raises ``Malformed``."""
         self.headers = list(map(_header, lines.split(b"\r\n"))) if lines else []
         """In order of arrival, with lowercase names and stripped values. Shared between requests; do not modify."""
-        self.noted: object = None
+        self.fast_path_cache: object = None
         """A cache in which the fast path stores its interpretation of these headers."""
         named = dict(self.headers)
         if len(named) < len(self.headers):
             named = self._combined()
         if b"host" not in named and minor_version:
-            raise Malformed("the header Host is missing")
+            raise Malformed("the Host header is missing")
         if not _HOST.fullmatch(named.get(b"host", b"")):
-            raise Malformed("the header Host names no host")
+            raise Malformed("the Host header is invalid")
         if b"transfer-encoding" in named and not minor_version:
-            raise Malformed("HTTP/1.0 has no Transfer-Encoding")
+            raise Malformed("HTTP/1.0 does not support Transfer-Encoding")
         self.length = _length(named)
         """The body length in bytes, or ``None`` if it is chunked."""
-        wishes = named.get(b"connection", b"").lower()
-        self.keeps_alive = b"close" not in wishes if minor_version else b"keep-alive" in wishes
+        options = named.get(b"connection", b"").lower()
+        self.keeps_alive = b"close" not in options if minor_version else b"keep-alive" in options
         self.expects_continue = named.get(b"expect", b"").lower() == b"100-continue"
 
     def _combined(self) -> dict[bytes, bytes]:
@@ -83,23 +83,23 @@ class Fields:
         named: dict[bytes, bytes] = {}
         headers, self.headers = self.headers, []
         for name, value in headers:
-            if name in named and name in ONCE:
+            if name in named and name in SINGLE_VALUED:
                 if name != b"content-length" or value != named[name]:
-                    raise Malformed(f"the header {name.decode('ascii')} came twice")
+                    raise Malformed(f"the header {name.decode('ascii')} is repeated")
                 continue
             named[name] = named[name] + b"," + value if name in named else value
             self.headers.append((name, value))
         return named
 
 
-_fields = lru_cache(HEADS_KEPT)(Fields)
+_fields = lru_cache(HEAD_CACHE_SIZE)(Fields)
 
 
-@lru_cache(LINES_KEPT)
+@lru_cache(LINE_CACHE_SIZE)
 def _header(line: bytes) -> tuple[bytes, bytes]:
     found = _HEADER.fullmatch(line)
     if found is None:
-        raise Malformed("a header is a name, a colon and a value")
+        raise Malformed("a header must consist of a name, a colon and a value")
     return found[1].lower(), found[2].strip(b" \t")
 
 
@@ -107,12 +107,12 @@ def _length(named: dict[bytes, bytes]) -> int | None:
     length = named.get(b"content-length")
     if b"transfer-encoding" in named:
         if length is not None or named[b"transfer-encoding"].lower() != b"chunked":
-            raise Malformed("a body comes with a Content-Length, or with Transfer-Encoding: chunked")
+            raise Malformed("send either Content-Length or Transfer-Encoding: chunked")
         return None
     if length is None:
         return 0
     if not _LENGTH.fullmatch(length):
-        raise Malformed("the Content-Length is no number")
+        raise Malformed("Content-Length is not a number")
     return int(length)
 
 
@@ -122,15 +122,15 @@ class Head:
     __slots__ = ("method", "target", "minor_version", "fields")
 
     def __init__(self, data: bytes) -> None:
-        """``data`` is the head without the empty line at its end. Raises ``Malformed``."""
+        """Parse a request head, given without its final empty line. Raises ``Malformed``."""
         line, _, lines = data.partition(b"\r\n")
         found = _REQUEST_LINE.fullmatch(line)
         if found is None:
-            raise Malformed("the first line of a request is METHOD /path HTTP/1.1")
+            raise Malformed("the request line must be METHOD /path HTTP/1.1")
         method, self.target, minor_version = found.groups()
         self.method = method.decode("ascii").upper()
         self.minor_version = int(minor_version)
-        self.fields = (_fields if len(lines) <= KEPT_MAX_BYTES else Fields)(lines, self.minor_version)
+        self.fields = (_fields if len(lines) <= CACHED_HEAD_MAX_BYTES else Fields)(lines, self.minor_version)
 
     def new_body(self) -> Body:
         """Return an empty body parser for this request."""
@@ -143,16 +143,16 @@ def is_text(data: bytes, line_breaks: int) -> bool:
     return data.translate(None, TEXT) == b"\r\n" * line_breaks
 
 
-def check_beginning(data: bytes) -> None:
+def check_head_prefix(data: bytes) -> None:
     """Raise ``Malformed`` if ``data`` cannot start a request head.
 
     Otherwise a client that uses another protocol or other line endings would wait for a response that never comes.
     """
     if data[:1] == TLS_HANDSHAKE:
-        raise Malformed("this port is not encrypted, so write http:// in place of https://")
+        raise Malformed("this port is not encrypted, so use http:// instead of https://")
     begun = data.removesuffix(b"\r")
     if begun[:1] <= b" " or not is_text(begun, begun.count(b"\r\n")):
-        raise Malformed("a line of a request has text, and ends with CRLF")
+        raise Malformed("each line must contain only text and end with CRLF")
 
 
 class Body:
@@ -161,7 +161,7 @@ class Body:
     __slots__ = ("kept", "seen_bytes", "is_complete", "_left")
 
     def __init__(self, length: int) -> None:
-        self.kept = bytearray()
+        self.buffer = bytearray()
         """The data that has arrived and was not taken yet."""
         self.seen_bytes = 0
         """The number of bytes that have arrived, including the lines between chunks."""
@@ -169,20 +169,20 @@ class Body:
         self._left = length  # bytes to come, of the body or of the chunk
 
     @property
-    def is_whole(self) -> bool:
-        """Whether ``kept`` is the whole body."""
-        return self.is_complete and len(self.kept) <= BATCH_MAX_BYTES
+    def is_buffered(self) -> bool:
+        """Whether ``buffer`` holds the complete body."""
+        return self.is_complete and len(self.buffer) <= BATCH_MAX_BYTES
 
     def take(self) -> bytes:
-        """Take the data that has arrived since the last call."""
-        taken, self.kept = bytes(self.kept), bytearray()
+        """Remove and return the data that has arrived since the last call."""
+        taken, self.buffer = bytes(self.buffer), bytearray()
         return taken
 
     def add(self, data: bytes) -> bytes:
-        """Add the data that belongs to the body. Returns the rest, where the next request begins. Raises
+        """Consume the data that belongs to the body. Return the rest, where the next request begins. Raises
         ``Malformed``."""
         piece = data[: self._left]
-        self.kept += piece
+        self.buffer += piece
         self.seen_bytes += len(piece)
         self._left -= len(piece)
         self.is_complete = not self._left
@@ -207,7 +207,7 @@ class ChunkedBody(Body):
         while not self.is_complete:
             if self._left:
                 piece = data[at : at + self._left]
-                self.kept += piece
+                self.buffer += piece
                 at += len(piece)
                 self._left -= len(piece)
                 if self._left:

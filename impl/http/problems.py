@@ -26,7 +26,7 @@ class Kind(NamedTuple):
 
 
 KINDS: list[Kind] = []
-"""All kinds, in the order in which the API's description lists those of one status."""
+"""All kinds, in the order in which the OpenAPI document lists those of one status."""
 
 
 def _kind(name: str, status: int, title: str) -> Kind:
@@ -35,50 +35,52 @@ def _kind(name: str, status: int, title: str) -> Kind:
     return kind
 
 
-MALFORMED_REQUEST = _kind("malformed-request", 400, "Not a well-formed HTTP request")
-UNKNOWN_PARAMETER = _kind("unknown-parameter", 400, "The query has a parameter that this path does not know")
+MALFORMED_REQUEST = _kind("malformed-request", 400, "Malformed HTTP request")
+UNKNOWN_PARAMETER = _kind("unknown-parameter", 400, "Unknown or repeated query parameter")
 MALFORMED_JSON = _kind("malformed-json", 400, "The body is not JSON")
 UNEXPECTED_BODY = _kind("unexpected-body", 400, "This request takes no body")
-UNAUTHENTICATED = _kind("unauthenticated", 401, "The request does not say who is calling")
-WRONG_CREDENTIALS = _kind("wrong-credentials", 401, "The name or the password is wrong")
+UNAUTHENTICATED = _kind("unauthenticated", 401, "Authentication required")
+WRONG_CREDENTIALS = _kind("wrong-credentials", 401, "Wrong username or password")
 UNKNOWN_USER = _kind("unknown-user", 401, "The calling user does not exist")
 NOT_A_MEMBER = _kind("not-a-member", 403, "The caller is not a member of the chat")
 NOT_AN_ADMINISTRATOR = _kind("not-an-administrator", 403, "Only an administrator may do this")
-OUT_OF_SCOPE = _kind("out-of-scope", 403, "The token does not serve for this")
+OUT_OF_SCOPE = _kind("out-of-scope", 403, "The token's scope does not allow this request")
 NOT_INVITED = _kind("not-invited", 403, "The chat is private")
 NOT_THE_AUTHOR = _kind("not-the-author", 403, "Only its author may change a message")
 NOT_ALLOWED = _kind("not-allowed", 403, "The caller's role in the chat does not allow this")
-WRONG_CLAIM = _kind("wrong-claim", 403, "This is not what makes the first administrator")
-REACHABLE = _kind("reachable", 403, "Others can reach this node, and nobody has to log in to its group")
-REGISTRATION_CLOSED = _kind("registration-closed", 403, "Only administrators register users here")
-FOREIGN_PAGE = _kind("foreign-page", 403, "A page of another site may change nothing here")
-NOT_FOUND = _kind("not-found", 404, "There is nothing at this path")
-UNKNOWN_CHAT = _kind("unknown-chat", 404, "There is no such chat")
-NO_SUCH_USER = _kind("no-such-user", 404, "There is no such user")
+WRONG_CLAIM = _kind("wrong-claim", 403, "Wrong claim secret for the first administrator")
+REACHABLE = _kind("reachable", 403, "The node is reachable from other machines, but login is not required")
+REGISTRATION_CLOSED = _kind("registration-closed", 403, "Registration is closed")
+FOREIGN_PAGE = _kind("foreign-page", 403, "Cross-site request rejected")
+NOT_FOUND = _kind("not-found", 404, "Not found")
+UNKNOWN_CHAT = _kind("unknown-chat", 404, "No such chat")
+NO_SUCH_USER = _kind("no-such-user", 404, "No such user")
 NO_SUCH_MEMBER = _kind("no-such-member", 404, "The chat has no such member")
 NO_SUCH_MESSAGE = _kind("no-such-message", 404, "The chat has no such message")
-NO_SUCH_SESSION = _kind("no-such-session", 404, "There is no such session")
-NO_STATE_MACHINE = _kind("no-state-machine", 404, "The group has no state machine of its own")
-METHOD_NOT_ALLOWED = _kind("method-not-allowed", 405, "This path does not know the method")
-BODY_TIMEOUT = _kind("body-timeout", 408, "The body did not arrive in time")
+NO_SUCH_SESSION = _kind("no-such-session", 404, "No such session")
+NO_STATE_MACHINE = _kind("no-state-machine", 404, "The cluster has no custom state machine")
+METHOD_NOT_ALLOWED = _kind("method-not-allowed", 405, "Method not allowed")
+BODY_TIMEOUT = _kind("body-timeout", 408, "Timeout while reading the body")
 TRANSACTION_REUSED = _kind("transaction-reused", 409, "The transaction id was used for another request")
 USERNAME_TAKEN = _kind("username-taken", 409, "The username is taken")
-PASSWORD_CHANGED = _kind("password-changed", 409, "The password was changed meanwhile")
-NO_PASSWORD = _kind("no-password", 409, "The user cannot log in")
+PASSWORD_CHANGED = _kind("password-changed", 409, "The password was changed concurrently")
+NO_PASSWORD = _kind("no-password", 409, "The user has no password")
 TOO_MANY_TOKENS = _kind("too-many-tokens", 409, "The account has too many tokens")
-REFUSED_BY_STATE_MACHINE = _kind("refused-by-state-machine", 409, "The group's own state machine refuses this")
-LAST_ADMINISTRATOR = _kind("last-administrator", 409, "The group needs an administrator")
-CHANGE_REFUSED = _kind("change-refused", 409, "The group cannot be changed so, or not now")
+REFUSED_BY_STATE_MACHINE = _kind("refused-by-state-machine", 409, "Rejected by the custom state machine")
+LAST_ADMINISTRATOR = _kind("last-administrator", 409, "The last administrator cannot be removed")
+CHANGE_REFUSED = _kind("change-refused", 409, "Membership or leadership change rejected")
 BODY_TOO_LARGE = _kind("body-too-large", 413, "The body is too large")
-INVALID_REQUEST = _kind("invalid-request", 422, "A field of the request is missing or out of bounds")
+INVALID_REQUEST = _kind("invalid-request", 422, "A request field is missing or invalid")
 TOO_MANY_ATTEMPTS = _kind("too-many-attempts", 429, "Too many attempts")
-TOO_MANY_WRITES = _kind("too-many-writes", 429, "The user writes more than this node takes from one user")
-UPGRADE_REQUIRED = _kind("upgrade-required", 426, "This path speaks another protocol")
+TOO_MANY_WRITES = _kind("too-many-writes", 429, "Write rate limit exceeded")
+UPGRADE_REQUIRED = _kind("upgrade-required", 426, "Protocol upgrade required")
 HEADERS_TOO_LARGE = _kind("headers-too-large", 431, "The headers are too large")
-INTERNAL = _kind("internal-error", 500, "The node failed to carry out the request")
-NOT_DONE = _kind("not-done", 503, "Certainly not done: safe to send again")
-NOT_READY = _kind("not-ready", 503, "The node does not serve yet")
-OUTCOME_UNKNOWN = _kind("outcome-unknown", 504, "It may have been done, or may still be")
+INTERNAL = _kind("internal-error", 500, "Internal server error")
+NOT_DONE = _kind("not-done", 503, "The request was not executed; it is safe to retry")
+NOT_READY = _kind("not-ready", 503, "The node is not ready")
+OUTCOME_UNKNOWN = _kind(
+    "outcome-unknown", 504, "The outcome is unknown; the request may have been executed, or may still be"
+)
 
 HEADERS: Mapping[int, Mapping[str, str]] = {
     401: {"WWW-Authenticate": wire.AUTHENTICATE},
@@ -88,6 +90,8 @@ HEADERS: Mapping[int, Mapping[str, str]] = {
 }
 """Default headers by status: how to authenticate (RFC 9110, section 15.5.2), which protocol to use, and when to retry.
 """
+
+INTERNAL_DETAIL = "This is a bug in the node; see its log."
 
 NO_STORE = "no-store"
 NO_CACHE = {"Cache-Control": NO_STORE}
@@ -137,17 +141,12 @@ def invalid(errors: list[tuple[str, str]]) -> Problem:
 
 def unknown_chat(text: str) -> Problem:
     """Return a 404 for a malformed chat id. It has no ``as_of``, because the state machine was not consulted."""
-    return Problem(
-        UNKNOWN_CHAT, f"{text[:64]!r} is no chat id: chat ids are decimal numbers, as POST /v1/chats answers."
-    )
+    return Problem(UNKNOWN_CHAT, f"{text[:64]!r} is not a chat id: send the decimal number from POST /v1/chats.")
 
 
 def no_such_user(text: str) -> Problem:
     """Return a 404 for an unknown user id."""
-    return Problem(
-        NO_SUCH_USER,
-        f"No user has the id {text[:64]!r}: GET /v1/users?username=... finds the id of a name.",
-    )
+    return Problem(NO_SUCH_USER, f"No user has the id {text[:64]!r}. Find an id with GET /v1/users?username=...")
 
 
 def no_such_message(text: str) -> Problem:

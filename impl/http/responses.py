@@ -22,7 +22,7 @@ Headers = tuple[tuple[bytes, bytes], ...]
 _PROBLEM_LINES = b"content-type: %b\r\ncache-control: no-store\r\n" % wire.PROBLEM_MEDIA_TYPE.encode("ascii")
 
 
-class Answer(NamedTuple):
+class CompleteResponse(NamedTuple):
     """A complete response. The server adds ``Content-Length``, ``Date`` and ``Connection``."""
 
     status: int
@@ -31,7 +31,7 @@ class Answer(NamedTuple):
     body: bytes
 
 
-FastPathHandler = Callable[[Head, bytes], Awaitable[Answer | None]]
+FastPathHandler = Callable[[Head, bytes], Awaitable[CompleteResponse | None]]
 """Handles frequent requests without ASGI: takes a head and a complete body of at most ``BATCH_MAX_BYTES``, and returns
 a response. If it returns ``None``, the application gets the request, so the handler must then have had no effect."""
 
@@ -46,13 +46,13 @@ def header_lines(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
     return b"".join(b"%b: %b\r\n" % header for header in headers)
 
 
-def internal_error() -> Answer:
+def internal_error() -> CompleteResponse:
     """Return the 500 response for an unhandled exception."""
-    problem = Problem(problems.INTERNAL, "This is a bug of the node; its log says more.")
-    return Answer(problem.kind.status, _PROBLEM_LINES, problem.body())
+    problem = Problem(problems.INTERNAL, problems.INTERNAL_DETAIL)
+    return CompleteResponse(problem.kind.status, _PROBLEM_LINES, problem.body())
 
 
-def last_answer(problem: Problem) -> bytes:
+def final_response(problem: Problem) -> bytes:
     """Encode a complete error response with ``Connection: close``."""
     status, body = problem.kind.status, problem.body()
     own = header_lines(encoded([*problem.headers.items(), ("Connection", "close")]))

@@ -22,16 +22,16 @@ from impl.runtime.event_loop import Readable
 log = structlog.get_logger("telegraft.http")
 
 SEND_PIECE_BYTES = 64 * 1024
-"""Bytes that one send deadline covers."""
+"""The number of bytes that must be sent within one send timeout."""
 
 READ_BYTES = 64 * 1024
-"""Bytes that are read at once: a whole request, as a rule."""
+"""The read size, which usually covers an entire request."""
 
-LAST_ANSWER_TIMEOUT_S = 1.0
+LINGER_TIMEOUT_S = 1.0
 """How long to wait for the client to read the final response and close. Closing while it still sends would reset the
 connection and could lose the response."""
 
-GONE = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
+CLOSED_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 """Exceptions that mean that either side has closed the connection."""
 
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)  # SO_LINGER: on, for 0 s
@@ -63,13 +63,13 @@ class ClientStream(trio.abc.AsyncResource):
                     return os.read(self._file, READ_BYTES)
                 except BlockingIOError:
                     pass  # spurious wakeup
-        except GONE:
+        except CLOSED_ERRORS:
             pass
         return b""
 
     async def pause(self) -> bool:
-        """Wait for ``wake``. Returns False if the client has left. A stream that cannot notice this waits for ``wake``
-        only, and the next ``send`` fails."""
+        """Wait for ``wake``. Return False if the client has disconnected. A stream that cannot detect this waits for
+        ``wake`` only, and the next ``send`` fails."""
         if self._readable is None:
             self._woken = trio.Event()
             await self._woken.wait()
@@ -79,7 +79,7 @@ class ClientStream(trio.abc.AsyncResource):
         return self.receive_now() != b""
 
     def wake(self) -> None:
-        """End ``pause``."""
+        """Wake the task that is waiting in ``pause``."""
         if self._readable is not None:
             self._readable.end_wait()
         elif self._woken is not None:
@@ -105,8 +105,8 @@ class ClientStream(trio.abc.AsyncResource):
                 sent = 0
             if sent < len(data):
                 await self._send_pieces(memoryview(data)[sent:])
-        except GONE as error:
-            raise trio.BrokenResourceError("the client has left") from error
+        except CLOSED_ERRORS as error:
+            raise trio.BrokenResourceError("the client disconnected") from error
 
     async def _send_pieces(self, left: memoryview) -> None:
         while left:
@@ -120,9 +120,9 @@ class ClientStream(trio.abc.AsyncResource):
             left = left[SEND_PIECE_BYTES:]
 
     async def send_last(self, data: bytes = b"") -> None:
-        """Send ``data``, if there is any, and drop what the client still sends until it closes. Takes
-        ``LAST_ANSWER_TIMEOUT_S`` at most, and raises nothing if the client has left."""
-        with suppress(*GONE), trio.move_on_after(LAST_ANSWER_TIMEOUT_S):
+        """Send ``data``, if there is any, and discard further input until it closes. Takes
+        ``LINGER_TIMEOUT_S`` at most, and raises nothing if the client has disconnected."""
+        with suppress(*CLOSED_ERRORS), trio.move_on_after(LINGER_TIMEOUT_S):
             await self._inner.send_all(data)
             if isinstance(self._inner, trio.abc.HalfCloseableStream):
                 await self._inner.send_eof()

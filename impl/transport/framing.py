@@ -67,8 +67,9 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, tag=11):
 
 
 class ForwardReply(msgspec.Struct, frozen=True, array_like=True, tag=12):
-    """``outcome`` is ``ok`` (then ``reply``), ``not-done`` (then ``reason``), ``unknown``, or ``overtaken``: the leader
-    stepped down with the command in its log, and the next leader has to be asked."""
+    """The leader's response to a ``Forward``. ``outcome`` is ``ok`` (with ``reply``), ``not-done`` (with ``reason``),
+    ``unknown``, or ``overtaken``: the leader stepped down with the command in its log, and the next leader has to be
+    asked."""
 
     group: int
     source: NodeId
@@ -119,14 +120,14 @@ class FrameReader:
             length, checksum = _HEADER.unpack_from(data, start)
             if length > MAX_FRAME_BYTES:
                 if data.startswith(TLS):
-                    raise BadFrame("the peer speaks TLS, for which this node has no certificate: see peer_certificate")
+                    raise BadFrame("the peer uses TLS, but this node has no certificate: see peer_certificate")
                 raise BadFrame(f"frame of {length} bytes is over the limit of {MAX_FRAME_BYTES}")
             end = start + HEADER_BYTES + length
             if size < end:
                 break
             body = bytes(data[start + HEADER_BYTES : end])
             if crc32c(body) != checksum:
-                raise BadFrame("frame fails its checksum")
+                raise BadFrame("frame has an invalid checksum")
             try:
                 messages.append(_decoder.decode(body))
             except (msgspec.DecodeError, RecursionError) as error:  # the latter: nested too deeply

@@ -18,7 +18,8 @@ from impl.raft.messages import NodeId
 Address = tuple[str, int]
 
 LINGER_S = 2.0
-"""Several election timeouts: enough for the last messages to a removed member and for its responses."""
+"""How long a link to a former peer stays open. Several election timeouts are enough for the last messages to a removed
+member and for its responses."""
 
 MAX_STRANGERS = 16
 """Maximum links to non-peers: more than ever join or leave at once."""
@@ -51,11 +52,11 @@ class Links(Generic[L]):
                 self._end(link)
         for peer, address in peers.items():
             if peer not in self._peers:
-                there = self._others.pop(peer, None)
-                if there is not None and there[0] != address:
-                    self._end(there[1])
-                    there = None
-                self._peers[peer] = there or (address, self._make(peer, address))
+                entry = self._others.pop(peer, None)
+                if entry is not None and entry[0] != address:
+                    self._end(entry[1])
+                    entry = None
+                self._peers[peer] = entry or (address, self._make(peer, address))
 
     def add_stranger(self, stranger: NodeId, address: Address) -> None:
         """Open a link to a stranger, replacing any existing one."""
@@ -86,8 +87,8 @@ class Links(Generic[L]):
 
     def to(self, node_id: NodeId) -> L | None:
         """Return the link to a node, or None."""
-        there = self._peers.get(node_id) or self._others.get(node_id)
-        return None if there is None else there[1]
+        entry = self._peers.get(node_id) or self._others.get(node_id)
+        return None if entry is None else entry[1]
 
     def all(self) -> dict[NodeId, L]:
         return {node_id: link for node_id, (_, link) in sorted({**self._others, **self._peers}.items())}

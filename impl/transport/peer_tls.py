@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import math
 import ssl
-from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TypeAlias
@@ -22,11 +21,11 @@ import trio
 from impl.raft.messages import NodeId
 from impl.runtime.config import NodeConfig
 from impl.transport.framing import BadFrame
-from impl.transport.tls.certificates import CertificateFiles, Certificates, for_peers, words_of
-from impl.transport.tls.error_log import Faults
-from impl.transport.tls.streams import SecureListener, SecureStream, fault_of
+from impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_peers
+from impl.transport.tls.error_log import ErrorLog
+from impl.transport.tls.streams import SecureStream, ssl_error_of
 
-CLEAR_S = 60.0
+PLAINTEXT_FALLBACK_S = 60.0
 """How long a peer is dialed in plaintext after a TLS error, with ``allow_plain``."""
 
 PeerStream: TypeAlias = trio.SocketStream | SecureStream
@@ -41,35 +40,32 @@ class PeerSecurity:
     """TLS for all streams of one node to and from its peers."""
 
     def __init__(self, files: CertificateFiles, cluster: str, node_id: NodeId, *, allow_plain: bool) -> None:
-        """Raises ``CertificateUnusable``."""
+        """Load the certificate. Raises ``CertificateUnusable``."""
         self._cluster = cluster
         self._allow_plain = allow_plain
         self.certificates = Certificates(files, partial(for_peers, name=node_name(cluster, node_id)))
-        self._clear_until: dict[NodeId, float] = {}
-        self._faults = Faults("no TLS with a peer")
-
-    def listeners(self, listeners: Sequence[trio.SocketListener]) -> list[SecureListener]:
-        return [SecureListener(listener, self.accepted) for listener in listeners]
+        self._plaintext_until: dict[NodeId, float] = {}
+        self._error_log = ErrorLog("TLS with a peer failed")
 
     def accepted(self, stream: trio.SocketStream) -> SecureStream:
         """Wrap an accepted stream. The handshake happens on first use."""
         try:
             address = str(stream.socket.getpeername()[0])
         except OSError:
-            address = "which has left"
+            address = "an unknown address"
         who = f"a node at {address}"
         return SecureStream(
             stream,
             self.certificates.current.accepting,
-            partial(self._on_fault, who),
-            in_clear=partial(self._in_clear, who),
+            partial(self._on_error, who),
+            on_plaintext=partial(self._on_plaintext, who),
         )
 
     async def dial(self, peer: NodeId, host: str, port: int) -> PeerStream:
         """Connect to a peer. Raises ``OSError`` or ``trio.BrokenResourceError``."""
         if not self._allow_plain:
             return await self._dial_securely(peer, host, port)
-        if trio.current_time() >= self._clear_until.get(peer, -math.inf):
+        if trio.current_time() >= self._plaintext_until.get(peer, -math.inf):
             with suppress(trio.BrokenResourceError):
                 return await self._dial_securely(peer, host, port)
         return await trio.open_tcp_stream(host, port)
@@ -77,9 +73,9 @@ class PeerSecurity:
     async def _dial_securely(self, peer: NodeId, host: str, port: int) -> SecureStream:
         stream = SecureStream(
             await trio.open_tcp_stream(host, port),
-            self.certificates.current.dialling,
-            partial(self._on_fault_of, peer),
-            dialled=node_name(self._cluster, peer),
+            self.certificates.current.dialing,
+            partial(self._on_dial_error, peer),
+            dialed=node_name(self._cluster, peer),
         )
         try:
             await stream.handshake()
@@ -87,11 +83,11 @@ class PeerSecurity:
         except BaseException as error:
             await trio.aclose_forcefully(stream)
             if isinstance(error, BadFrame):
-                self._faults.say(f"node {peer}", str(error))
+                self._error_log.warn(f"node {peer}", str(error))
                 raise trio.BrokenResourceError(str(error)) from error
-            if isinstance(error, trio.BrokenResourceError) and fault_of(error) is None:
-                self._faults.say(
-                    f"node {peer}", "it ends the stream instead of a handshake: it may speak in clear only"
+            if isinstance(error, trio.BrokenResourceError) and ssl_error_of(error) is None:
+                self._error_log.warn(
+                    f"node {peer}", "it closed the connection during the handshake: it may not support TLS"
                 )
             raise
         return stream
@@ -102,24 +98,24 @@ class PeerSecurity:
             expected, names = node_name(self._cluster, claimed), stream.names()
             if expected not in names:
                 shown = ", ".join(sorted(names)) or "no name"
-                raise BadFrame(f"its certificate is for {shown}, and not for {expected}, which it says it is")
+                raise BadFrame(f"its certificate is for {shown}, but it claims to be {expected}")
 
-    async def _in_clear(self, who: str, stream: trio.SocketStream) -> None:
+    async def _on_plaintext(self, who: str, stream: trio.SocketStream) -> None:
         if not self._allow_plain:
-            self._faults.say(who, "it speaks in clear: give it a certificate, or set peer_allow_plain here for a while")
-            raise trio.BrokenResourceError("a peer speaks in clear")
+            self._error_log.warn(who, "it does not use TLS: give it a certificate, or temporarily set peer_allow_plain")
+            raise trio.BrokenResourceError("a peer does not use TLS")
 
-    def _on_fault_of(self, peer: NodeId, fault: ssl.SSLError) -> None:
-        self._clear_until[peer] = trio.current_time() + CLEAR_S
-        self._on_fault(f"node {peer}", fault)
+    def _on_dial_error(self, peer: NodeId, failure: ssl.SSLError) -> None:
+        self._plaintext_until[peer] = trio.current_time() + PLAINTEXT_FALLBACK_S
+        self._on_error(f"node {peer}", failure)
 
-    def _on_fault(self, who: str, fault: ssl.SSLError) -> None:
-        if isinstance(fault, ssl.SSLCertVerificationError):
-            self._faults.say(who, f"its certificate is refused: {words_of(fault)}")
-        elif "ALERT" in (fault.reason or ""):
-            self._faults.say(who, f"it refuses the certificate of this node: {words_of(fault)}")
+    def _on_error(self, who: str, failure: ssl.SSLError) -> None:
+        if isinstance(failure, ssl.SSLCertVerificationError):
+            self._error_log.warn(who, f"its certificate was rejected: {describe_ssl_error(failure)}")
+        elif "ALERT" in (failure.reason or ""):
+            self._error_log.warn(who, f"it rejected this node's certificate: {describe_ssl_error(failure)}")
         else:
-            self._faults.say(who, words_of(fault))
+            self._error_log.warn(who, describe_ssl_error(failure))
 
 
 def peer_security(config: NodeConfig) -> PeerSecurity | None:

@@ -44,12 +44,14 @@ from impl.runtime.ports import holder
 from impl.transport.framing import WIRE_VERSION, BadFrame, FrameReader, Hello, WireMessage, encode
 from impl.transport.links import LINGER_S, Address, Links
 from impl.transport.peer_tls import PeerSecurity, PeerStream
+from impl.transport.tls.streams import CANNOT_SEND
 
 CONNECT_TIMEOUT_S = 1.0
 """Time to connect to each address of a peer."""
 
 SECURE_CONNECT_TIMEOUT_S = 3.0
-"""Longer with TLS, because the peer's process, which may be busy, must respond as well as its kernel."""
+"""The connect timeout with TLS. It is longer because the peer's process, which may be busy, must respond as well as its
+kernel."""
 
 SEND_TIMEOUT_S = 2.0
 HELLO_TIMEOUT_S = 5.0
@@ -63,7 +65,7 @@ KEEPALIVE_INTERVAL_S = 1
 KEEPALIVE_PROBES = 2
 """Detects a vanished peer in about three seconds (the kernel counts whole seconds) instead of the default two hours."""
 
-WATCHES = (
+KEEPALIVE_OPTIONS = (
     (socket.SOL_SOCKET, "SO_KEEPALIVE", 1),
     (socket.IPPROTO_TCP, "TCP_KEEPIDLE", KEEPALIVE_IDLE_S),
     (socket.IPPROTO_TCP, "TCP_KEEPINTVL", KEEPALIVE_INTERVAL_S),
@@ -75,13 +77,14 @@ WATCHES = (
 
 RECONNECT_MIN_S = 0.02
 RECONNECT_MAX_S = 0.5
-"""Short enough that a healed link is back in use well within an election timeout."""
+"""The reconnect backoff limit: short enough that a healed link is back in use well within an election timeout."""
 
 REFUSAL_TIMEOUT_S = 1.0
 """Time for a refused node to read the reason, and to close its stream."""
 
 MAX_QUEUED_BYTES = 8 * 1024 * 1024
-"""Per peer, and more than a full window of appends. Beyond this, dropping a message is better than delaying it."""
+"""The send queue limit per peer: more than a full window of appends. Beyond this, dropping a message is better than
+delaying it."""
 
 RECEIVE_BYTES = 64 * 1024
 
@@ -131,7 +134,7 @@ class NetworkStatistics(msgspec.Struct, frozen=True):
 class _Inbound(NamedTuple):
     """A stream accepted from a peer."""
 
-    life: trio.CancelScope
+    cancel_scope: trio.CancelScope
     stream: PeerStream
 
 
@@ -148,7 +151,7 @@ class _Link:
         on_hello: Callable[[WireMessage | Hello], Awaitable[None]],
         security: PeerSecurity | None,
     ) -> None:
-        self.life = trio.CancelScope()
+        self.cancel_scope = trio.CancelScope()
         self._introduce = introduce
         self._peer = peer
         self._host = host
@@ -162,7 +165,7 @@ class _Link:
         self._idle: trio.SocketStream | None = None  # the connected stream, while no send is in progress
         self._up = False
         self._lookup = trio.CapacityLimiter(1)
-        self._peer_turned_up = trio.Event()  # since the last attempt to connect began
+        self._peer_dialed_in = trio.Event()  # since the last attempt to connect began
         self._connections = self._sent = self._sent_bytes = self._dropped = 0
 
     def send(self, message: WireMessage) -> bool:
@@ -191,10 +194,10 @@ class _Link:
     def push(self) -> None:
         """Write as much of the queue as possible without blocking, which saves a scheduler turn. The link's task sends
         the rest and handles stream errors."""
-        if not self._write_at_once():
+        if not self._write_nonblocking():
             self._wake.notify()
 
-    def _write_at_once(self) -> bool:
+    def _write_nonblocking(self) -> bool:
         """Write as much of the queue as the kernel takes, if the stream is idle. Returns whether the queue is empty."""
         if self._idle is not None and self._frames:
             data = b"".join(self._frames)
@@ -214,8 +217,8 @@ class _Link:
         )
 
     async def run(self, random: Random) -> None:
-        """Connect, send, connect again, until ``life`` is cancelled."""
-        with self.life:
+        """Send queued messages, reconnecting as needed, until ``cancel_scope`` is canceled."""
+        with self.cancel_scope:
             try:
                 await self._run(random)
             finally:
@@ -224,21 +227,21 @@ class _Link:
     async def _run(self, random: Random) -> None:
         pause_s = RECONNECT_MIN_S
         while True:
-            self._peer_turned_up = trio.Event()
+            self._peer_dialed_in = trio.Event()
             stream = await self._connect()
             if stream is not None:
                 started = trio.current_time()
                 await self._use(stream)
-                self._peer_turned_up = trio.Event()
+                self._peer_dialed_in = trio.Event()
                 if trio.current_time() - started > RECONNECT_MAX_S:
                     pause_s = RECONNECT_MIN_S
             with trio.move_on_after(pause_s * (0.5 + random.random())) as pause:
-                await self._peer_turned_up.wait()
+                await self._peer_dialed_in.wait()
             pause_s = min(pause_s * 2, RECONNECT_MAX_S) if pause.cancelled_caught else RECONNECT_MIN_S
 
-    def peer_turned_up(self) -> None:
+    def reconnect_now(self) -> None:
         """Skip the reconnect backoff, because the peer has just dialed this node."""
-        self._peer_turned_up.set()
+        self._peer_dialed_in.set()
 
     async def _connect(self) -> PeerStream | None:
         """Connect to the first of the peer's addresses that responds, or return None."""
@@ -268,14 +271,14 @@ class _Link:
     async def _use(self, stream: PeerStream) -> None:
         """Send on one stream until it breaks."""
         async with stream, trio.open_nursery() as nursery:
-            _watch(stream)
+            _enable_keepalive(stream)
             self._up = True
             self._connections += 1
             self._frames.append(encode(self._introduce(self._peer)))
             self._wake.notify()
-            nursery.start_soon(self._notice_close, stream, nursery.cancel_scope)
+            nursery.start_soon(self._read_until_closed, stream, nursery.cancel_scope)
             try:
-                await self._pump(stream)
+                await self._send_queued(stream)
             except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
                 nursery.cancel_scope.cancel()
         self._up = False
@@ -284,10 +287,10 @@ class _Link:
         self._queued_bytes = 0
         self._on_loss(self._peer)
 
-    async def _pump(self, stream: PeerStream) -> None:
+    async def _send_queued(self, stream: PeerStream) -> None:
         while True:
             await self._wake.wait()
-            if not self._write_at_once():
+            if not self._write_nonblocking():
                 data = b"".join(self._frames)
                 self._frames.clear()
                 self._queued_bytes = 0
@@ -296,7 +299,7 @@ class _Link:
                     await stream.send_all(data)
                 self._idle = stream if isinstance(stream, trio.SocketStream) else None
 
-    async def _notice_close(self, stream: PeerStream, scope: trio.CancelScope) -> None:
+    async def _read_until_closed(self, stream: PeerStream, scope: trio.CancelScope) -> None:
         """Handle any ``Hello`` that arrives on an outbound stream, and cancel ``scope`` when the stream ends."""
         reader, frames = _Reader(stream), FrameReader()
         with suppress(BadFrame):
@@ -308,9 +311,9 @@ class _Link:
         scope.cancel()
 
 
-def _watch(stream: PeerStream) -> None:
+def _enable_keepalive(stream: PeerStream) -> None:
     """Enable keepalive and TCP timeouts. Errors are ignored: the socket is closing and its next use will fail."""
-    for level, name, value in WATCHES:
+    for level, name, value in KEEPALIVE_OPTIONS:
         option = getattr(socket, name, None)
         if option is not None:
             with suppress(OSError):
@@ -365,9 +368,9 @@ class TcpNetwork:
         introduce: Callable[[NodeId], Hello] | None = None,
         security: PeerSecurity | None = None,
     ) -> None:
-        """``peers`` is the initial peer set. ``known`` has addresses of possible strangers and overrides those in a
-        ``Hello``. ``admit`` raises ``NotAdmitted`` to reject a node (default: accept all). ``introduce`` builds each
-        stream's ``Hello`` (default: from ``identity`` alone). ``security`` enables TLS."""
+        """Create the network. ``peers`` is the initial peer set. ``known`` has addresses of possible strangers and
+        overrides those in a ``Hello``. ``admit`` raises ``NotAdmitted`` to reject a node (default: accept all).
+        ``introduce`` builds each stream's ``Hello`` (default: from ``identity`` alone). ``security`` enables TLS."""
         self._identity = identity
         self._listen = listen
         self._deliver = deliver
@@ -377,7 +380,7 @@ class TcpNetwork:
         self._admit = admit
         self._introduce = introduce or identity.hello
         self._security = security
-        self._links: Links[_Link] = Links(self._new_link, lambda link: link.life.cancel(), self._linger)
+        self._links: Links[_Link] = Links(self._new_link, lambda link: link.cancel_scope.cancel(), self._linger)
         self._inbound: dict[NodeId, _Inbound] = {}  # each peer's latest stream, which may have ended
         self._received_bytes: dict[NodeId, int] = {}
         self._refused = 0
@@ -389,7 +392,7 @@ class TcpNetwork:
         self._links.set_peers(peers)
 
     def _new_link(self, peer: NodeId, address: Address) -> _Link:
-        link = _Link(self._introduce, peer, *address, self._on_loss, self._on_hello_of_listener, self._security)
+        link = _Link(self._introduce, peer, *address, self._on_loss, self._on_reply_hello, self._security)
         if self._nursery is not None:
             self._nursery.start_soon(link.run, self._random)
         return link
@@ -398,11 +401,11 @@ class TcpNetwork:
         if self._nursery is None:
             self._links.end_linger(peer, link)
         else:
-            self._nursery.start_soon(self._let_go, peer, link)
+            self._nursery.start_soon(self._end_linger, peer, link)
             if peer in self._inbound:
                 self._nursery.start_soon(self._send_removal, self._inbound[peer].stream, peer)
 
-    async def _let_go(self, peer: NodeId, link: _Link) -> None:
+    async def _end_linger(self, peer: NodeId, link: _Link) -> None:
         await trio.sleep(LINGER_S)
         self._links.end_linger(peer, link)
 
@@ -429,7 +432,7 @@ class TcpNetwork:
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until cancelled. Raises ``AddressUnusable`` if the address cannot be listened on."""
+        """Serve until canceled. Raises ``AddressUnusable`` if the address cannot be listened on."""
         host, port = self._listen
         try:
             listeners = await trio.open_tcp_listeners(port, host=host)
@@ -438,31 +441,31 @@ class TcpNetwork:
                 what = f"is {holder(port)}, or choose another `peer` address"
             else:
                 what = (
-                    f"cannot be listened on ({error.strerror or error}): `peer` is an address of this machine, like "
-                    "0.0.0.0; where other nodes reach it by another one, `advertise_peer` says so"
+                    f"cannot be listened on ({error.strerror or error}): `peer` must be an address of this machine, "
+                    "like 0.0.0.0; set `advertise_peer` if other nodes reach it at a different one"
                 )
             raise AddressUnusable(f"peer address {host}:{port} {what}") from error
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             for link in self._links.all().values():
                 nursery.start_soon(link.run, self._random)
-            accepting = listeners if self._security is None else self._security.listeners(listeners)
-            await nursery.start(trio.serve_listeners, self._receive, accepting)
+            await nursery.start(trio.serve_listeners, self._receive, listeners)
             task_status.started()
 
-    async def _receive(self, stream: PeerStream) -> None:
+    async def _receive(self, accepted: trio.SocketStream) -> None:
         """Deliver the messages of one inbound stream.
 
         The stream ends when it is closed, broken or replaced, or if no ``Hello`` arrives in time. A corrupt,
         incompatible or misaddressed frame ends it with a warning, and preceding messages may be lost. Only an exception
         from ``deliver`` stops the node; bytes from a peer alone cannot.
         """
+        stream = accepted if self._security is None else self._security.accepted(accepted)
         reader, frames = _Reader(stream), FrameReader()
         source: NodeId | None = None
         async with stream:
-            _watch(stream)
-            with trio.CancelScope(deadline=trio.current_time() + HELLO_TIMEOUT_S) as life:
-                inbound = _Inbound(life, stream)
+            _enable_keepalive(stream)
+            with trio.CancelScope(deadline=trio.current_time() + HELLO_TIMEOUT_S) as cancel_scope:
+                inbound = _Inbound(cancel_scope, stream)
                 try:
                     while data := await reader.next():
                         try:
@@ -471,12 +474,12 @@ class TcpNetwork:
                                 hello = self._check(messages.pop(0))
                                 if self._security is not None:
                                     self._security.check(stream, hello.source)
-                                life.deadline = float("inf")
+                                cancel_scope.deadline = float("inf")
                                 if self._admit is not None:
                                     await self._admit(hello)
                                 source = self._accept(hello, inbound)
                             elif messages and self._links.to(hello.source) is None:
-                                self._answer(hello)  # a former peer is still sending
+                                self._link_to_stranger(hello)  # a former peer is still sending
                         except BadFrame as error:
                             self._refuse(str(error), source)
                             return
@@ -508,15 +511,10 @@ class TcpNetwork:
 
     async def _send_removal(self, stream: PeerStream, peer: NodeId) -> None:
         """Send a former peer a ``Hello`` with the current configuration index."""
-        with (
-            trio.move_on_after(SEND_TIMEOUT_S),
-            suppress(
-                trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError
-            ),  # busy: already sending
-        ):
+        with trio.move_on_after(SEND_TIMEOUT_S), suppress(*CANNOT_SEND):
             await stream.send_all(encode(self._introduce(peer)))
 
-    async def _on_hello_of_listener(self, message: WireMessage | Hello) -> None:
+    async def _on_reply_hello(self, message: WireMessage | Hello) -> None:
         """Handle the ``Hello`` of a dialed node that rejected or removed this one. Raises ``BadFrame``.
 
         Shielded from cancellation, because the ``Hello`` may not be sent again.
@@ -541,7 +539,7 @@ class TcpNetwork:
                 f"the stream is for node {message.target} of {message.cluster!r}, version {message.version}"
             )
         if not 0 < message.source <= MAX_NODE_ID or message.source == self._identity.node_id:
-            raise BadFrame(f"there can be no node {message.source} besides this, node {self._identity.node_id}")
+            raise BadFrame(f"invalid source node id {message.source}; this is node {self._identity.node_id}")
         return message
 
     def _accept(self, hello: Hello, inbound: _Inbound) -> NodeId:
@@ -549,16 +547,16 @@ class TcpNetwork:
         source = hello.source
         link = self._links.to(source)
         if link is not None:
-            link.peer_turned_up()
+            link.reconnect_now()
         if not self._links.is_peer(source):
-            self._answer(hello)
+            self._link_to_stranger(hello)
         if source in self._inbound:
-            self._inbound[source].life.cancel()
+            self._inbound[source].cancel_scope.cancel()
         self._inbound[source] = inbound
         return source
 
-    def _answer(self, hello: Hello) -> None:
-        """Begin a link to a stranger. Raises ``BadFrame`` if it has no address."""
+    def _link_to_stranger(self, hello: Hello) -> None:
+        """Open a link to a non-peer. Raises ``BadFrame`` if it has no address."""
         self._links.add_stranger(hello.source, self._known.get(hello.source) or _parse_address(hello.reply_to))
 
 
@@ -566,5 +564,5 @@ def _parse_address(text: str) -> tuple[str, int]:
     """Parse the host:port of a ``Hello``. Raises ``BadFrame``."""
     host, _, port = text.rpartition(":")
     if not host or not port.isascii() or not port.isdecimal() or not 1 <= int(port) <= 65_535:
-        raise BadFrame(f"a node that is not configured here says that it is to be answered at {text[:64]!r}")
+        raise BadFrame(f"an unknown node sent the invalid reply address {text[:64]!r}")
     return host.strip("[]"), int(port)

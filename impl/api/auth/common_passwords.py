@@ -73,7 +73,7 @@ revolution underground lighthouse smallville southside westside photography phot
 """
 """Parts of common passwords, roughly the most common first."""
 
-KEYS: Final = (
+KEY_SEQUENCES: Final = (
     "12345678901234567890",
     "00112233445566778899",
     "10203040506070809000",
@@ -110,30 +110,34 @@ SUBSTITUTIONS: Final = str.maketrans("0134578@$!", "oleastbasi")
 """Translates digits and symbols to the letters that they commonly replace."""
 
 
-class Way(NamedTuple):
+class Split(NamedTuple):
     """The split of a password prefix that takes the fewest guesses."""
 
-    digits: float  # log10 of the number of guesses
+    log_guesses: float  # log10 of the number of guesses
     pieces: tuple[str, ...]  # only those longer than one character
 
 
-def pieces_of(password: str, *names: str) -> tuple[str, ...]:
+def guessable_pieces(password: str, *names: str) -> tuple[str, ...]:
     """Return the pieces that make a password easy to guess, or () if it is not. ``names`` count as common words."""
     text = password.casefold()[:CHECKED_CHARACTERS]
-    best = [Way(0.0, ())]
+    best = [Split(0.0, ())]
     for end in range(1, len(text) + 1):
-        ways = []
+        splits = []
         for begin in range(max(0, end - PIECE_MAX_CHARACTERS), end):
             piece = text[begin:end]
-            digits = _digits(piece, text[:begin], names)
-            if digits is not None:
+            log_guesses = _log_guesses(piece, text[:begin], names)
+            if log_guesses is not None:
                 before = best[begin]
-                ways.append(Way(before.digits + digits, (*before.pieces, piece) if len(piece) > 1 else before.pieces))
-        best.append(min(ways))
-    return best[-1].pieces if best[-1].digits < log10(GUESSES_MIN) else ()
+                splits.append(
+                    Split(
+                        before.log_guesses + log_guesses, (*before.pieces, piece) if len(piece) > 1 else before.pieces
+                    )
+                )
+        best.append(min(splits))
+    return best[-1].pieces if best[-1].log_guesses < log10(GUESSES_MIN) else ()
 
 
-def _digits(piece: str, before: str, names: tuple[str, ...]) -> float | None:
+def _log_guesses(piece: str, before: str, names: tuple[str, ...]) -> float | None:
     """Return log10 of the guesses for ``piece`` after the prefix ``before``, or None if it matches no pattern."""
     if piece in names or (len(piece) > 1 and before.endswith(piece)):
         return 0.5
@@ -144,8 +148,8 @@ def _digits(piece: str, before: str, names: tuple[str, ...]) -> float | None:
         return log10(rank)
     if len(set(piece)) == 1:
         return 1.5
-    if len(piece) > 2 and any(piece in row for row in _rows()):
-        return 1.0 if any(row.startswith(piece) for row in _rows()) else 2.0
+    if len(piece) > 2 and any(piece in row for row in _key_sequences()):
+        return 1.0 if any(row.startswith(piece) for row in _key_sequences()) else 2.0
     if len(piece) == 4 and piece.isdigit() and piece[:2] in ("19", "20"):
         return 2.0
     return None
@@ -157,5 +161,5 @@ def _ranks() -> dict[str, int]:
 
 
 @cache
-def _rows() -> tuple[str, ...]:
-    return (*KEYS, *(row[::-1] for row in KEYS))
+def _key_sequences() -> tuple[str, ...]:
+    return (*KEY_SEQUENCES, *(row[::-1] for row in KEY_SEQUENCES))

@@ -19,9 +19,9 @@ PROXY_HEADERS: Final = frozenset(
 """Headers that proxies add: those of RFC 7239 and RFC 9110 (section 7.6.3), and their de facto predecessors."""
 
 DETAIL: Final = (
-    "Nobody has to log in to this group yet, and others can reach this node, or a proxy has forwarded the request. Its "
-    "operator runs `telegraft auth register NAME` and `telegraft auth require NAME` on the machine of a node that has "
-    "http on 127.0.0.1 and no proxies, or starts this one so for a while. From then on it serves everybody who logs in."
+    "This cluster does not require login yet, and this node is reachable from other machines or through a proxy. The "
+    "operator must run `telegraft auth register NAME` and `telegraft auth require NAME` on the machine of a node with "
+    "http on 127.0.0.1 and no proxies, or temporarily configure this node that way. Users can then log in."
 )
 
 

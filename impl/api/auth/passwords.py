@@ -52,11 +52,11 @@ class Passwords:
     async def is_right(self, password: str, hashed: str) -> bool:
         """Return whether the password matches the hash. An empty hash never matches. Raises ``NotDone``."""
         self._check_queue_length()
-        return await trio.to_thread.run_sync(_run_at_low_priority, _is_right, password, hashed, limiter=self._limiter)
+        return await trio.to_thread.run_sync(_run_at_low_priority, _verify, password, hashed, limiter=self._limiter)
 
     def _check_queue_length(self) -> None:
         if self._limiter.statistics().tasks_waiting >= MAX_WAITING:
-            raise NotDone("overloaded", "too many log-ins at the same time")
+            raise NotDone("overloaded", "too many concurrent logins")
 
 
 def _run_at_low_priority(function: Callable[..., T], *arguments: str) -> T:
@@ -95,7 +95,7 @@ def _hash(password: str) -> str:
     return hashed
 
 
-def _is_right(password: str, hashed: str) -> bool:
+def _verify(password: str, hashed: str) -> bool:
     from argon2.exceptions import Argon2Error, InvalidHashError
 
     try:

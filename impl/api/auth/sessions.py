@@ -64,26 +64,26 @@ class Authenticator:
     def __init__(self, service: ChatService, *, request_timeout_s: float) -> None:
         self._service = service
         self._request_timeout_s = request_timeout_s
-        self._known: dict[bytes, tuple[Caller, float]] = {}  # header value -> caller, expiry on trio's clock
+        self._cache: dict[bytes, tuple[Caller, float]] = {}  # header value -> caller, expiry on trio's clock
 
-    async def find(self, authorization: Sequence[bytes]) -> Caller:
+    async def authenticate(self, authorization: Sequence[bytes]) -> Caller:
         """Authenticate the values of the ``Authorization`` header. Raises ``Problem`` (401) and ``NotDone``."""
         found = _BEARER.fullmatch(authorization[0]) if len(authorization) == 1 else None
         if found is None:
-            raise unauthenticated("Send the header 'Authorization: Bearer <token>' once: POST /v1/sessions makes one.")
+            raise unauthenticated("Send one header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token.")
         value = authorization[0]
-        caller = self.known(value)
+        caller = self.cached(value)
         if caller is None:
-            caller = await self._look_up(found[1].decode("ascii"))
-            self._known.pop(value, None)
-            self._known[value] = caller, trio.current_time() + TOKEN_CACHE_TTL_S
-            if len(self._known) > TOKEN_CACHE_SIZE:
-                del self._known[next(iter(self._known))]
+            caller = await self._authenticate(found[1].decode("ascii"))
+            self._cache.pop(value, None)
+            self._cache[value] = caller, trio.current_time() + TOKEN_CACHE_TTL_S
+            if len(self._cache) > TOKEN_CACHE_SIZE:
+                del self._cache[next(iter(self._cache))]
         return caller
 
-    def known(self, authorization: bytes) -> Caller | None:
+    def cached(self, authorization: bytes) -> Caller | None:
         """Return the cached caller for a header value, or None if it is missing or expired."""
-        caller, until = self._known.get(authorization, (None, 0.0))
+        caller, until = self._cache.get(authorization, (None, 0.0))
         return caller if until > trio.current_time() else None
 
     async def check_operator(self, caller: Caller | None, *, changes: bool) -> None:
@@ -96,22 +96,22 @@ class Authenticator:
         status = self._service.status()
         if caller is None and status.membership == "waiting":  # has no state, and rejects changes anyway
             return
-        has_place = status.membership in ("voter", "learner")  # other nodes reject changes anyway
-        is_trusted = caller is None and not status.needs_sessions and not (changes and has_place)
+        is_member = status.membership in ("voter", "learner")  # other nodes reject changes anyway
+        is_trusted = caller is None and not status.needs_sessions and not (changes and is_member)
         service, user_id = (self._service, 0) if caller is None else (caller.service, caller.user_id)
         consistency: Consistency = "stale" if is_trusted else "linearizable"
         reply = await service.execute(MayOperate(user_id), timeout_s=self._request_timeout_s, consistency=consistency)
         if isinstance(reply, Rejected):
             raise rejection(reply, None)
 
-    async def _look_up(self, token: str) -> Caller:
+    async def _authenticate(self, token: str) -> Caller:
         try:
             session_id, secret = read_token(token)
         except ValueError:
-            raise ended() from None
+            raise _session_ended() from None
         session = await self._session(session_id)
         if session is None or not compare_digest(session.secret, digest_of(secret)):
-            raise ended()
+            raise _session_ended()
         return Caller(session.user_id, SessionService(self._service, session.session_id))
 
     async def _session(self, session_id: int) -> Session | None:
@@ -124,7 +124,7 @@ class Authenticator:
         return None
 
 
-def ended() -> Problem:
+def _session_ended() -> Problem:
     """Return the 401 problem, which is the same for an invalid token and an ended session."""
     return rejection(Rejected("session-ended", 0), None)
 
@@ -137,8 +137,8 @@ class SessionService:
         self._service = service
 
     async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
-        recent: Consistency = "linearizable" if consistency == "stale" else consistency
-        return await self._service.execute(self._wrap(command), timeout_s=timeout_s, consistency=recent)
+        upgraded: Consistency = "linearizable" if consistency == "stale" else consistency
+        return await self._service.execute(self._wrap(command), timeout_s=timeout_s, consistency=upgraded)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
         return await execute_many(
@@ -160,3 +160,8 @@ class SessionService:
     def _wrap_write(self, command: Write) -> WriteInSession:
         _, inner = in_session(command)
         return WriteInSession(self.session_id, inner)
+
+
+def session_id_of(service: ChatService) -> int:
+    """Return the id of the session that a service is bound to, or 0 for none."""
+    return service.session_id if isinstance(service, SessionService) else 0

@@ -7,13 +7,12 @@ are rate-limited here, before execution, so the application, the fast path and W
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
 from impl.api import error_mapping, schemas
-from impl.api.pagination import one_more
+from impl.api.endpoints.base import EndpointGroup, Expected, expect, one_more
 from impl.api.parameters import (
     Around,
     Before,
@@ -22,46 +21,27 @@ from impl.api.parameters import (
     ChatId,
     ConsistencyParameter,
     HeaderTxnId,
+    ListPage,
     MessageSeq,
     Page,
-    PageOfList,
     PathTxnId,
     UserId,
     UserIds,
     Username,
     Writer,
 )
-from impl.api.rate_limiter import RateLimiter
 from impl.api.routing import operation
 from impl.chat import commands
-from impl.chat.service import ChatService, Outcome, execute_many
+from impl.chat.service import Outcome, execute_many
 from impl.http import problems, wire
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
 from impl.node.service import Consistency, NotDone, OutcomeUnknown
 
-Expected = TypeVar("Expected")
+ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
 
 
-class UnexpectedReply(Exception):
-    """The chat service returned the wrong type of reply. This is a bug and results in a 500."""
-
-
-class Endpoints:
-    """The chat endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
-
-    def __init__(
-        self, service: ChatService, *, request_timeout_s: float, make_id: Callable[[], str], writes: RateLimiter
-    ) -> None:
-        self._service = service
-        self._writes = writes
-        self._request_timeout_s = request_timeout_s
-        self._make_id = make_id
-
-    def of(self, service: ChatService) -> Endpoints:
-        """Return a copy bound to another service."""
-        return Endpoints(service, request_timeout_s=self._request_timeout_s, make_id=self._make_id, writes=self._writes)
-
+class ChatEndpoints(EndpointGroup):
     @operation("GET", "/v1/users")
     async def users(
         self, caller: CallerForIds, consistency: ConsistencyParameter, ids: UserIds, username: Username
@@ -99,18 +79,18 @@ class Endpoints:
 
     @operation("GET", "/v1/users/me/chats")
     async def chats(
-        self, actor: Caller, page: PageOfList, consistency: ConsistencyParameter
+        self, actor: Caller, page: ListPage, consistency: ConsistencyParameter
     ) -> schemas.ChatList | schemas.ChatPage:
         """List the caller's chats. Paginated responses include unread counts."""
         if page is None:
             listed = await self._execute(commands.ListChats(actor), commands.Chats, consistency)
             chats = tuple(schemas.ListedChat(**schemas.listed(chat)) for chat in listed.items)
             return schemas.ChatList(items=chats, as_of=listed.as_of)
-        more = commands.Page(page.after, page.limit + 1)
-        reply = await self._execute(commands.ListOwnChats(actor, more), commands.OwnChats, consistency)
+        extended = commands.Page(page.after, page.limit + 1)
+        reply = await self._execute(commands.ListOwnChats(actor, extended), commands.OwnChats, consistency)
         items = tuple(map(schemas.own_chat, reply.items[: page.limit]))
-        following = items[-1].chat_id if len(reply.items) > page.limit else None
-        return schemas.ChatPage(items=items, as_of=reply.as_of, next=following)
+        cursor = items[-1].chat_id if len(reply.items) > page.limit else None
+        return schemas.ChatPage(items=items, as_of=reply.as_of, next=cursor)
 
     @operation("POST", "/v1/chats", status=201)
     async def create_chat(self, actor: Writer, txn_id: HeaderTxnId, body: schemas.NewChat) -> schemas.Chat:
@@ -122,8 +102,8 @@ class Endpoints:
             try:
                 as_of = (await self._change(commands.MakePrivate(actor, created.chat_id, txn_id))).as_of
             except NotDone as error:
-                unclear = f"The chat {created.chat_id} was created and is not private yet: {error}"
-                raise OutcomeUnknown(unclear) from error
+                detail = f"The chat {created.chat_id} was created and is not private yet: {error}"
+                raise OutcomeUnknown(detail) from error
         return schemas.Chat(chat_id=str(created.chat_id), name=body.name, as_of=as_of)
 
     @operation("PUT", "/v1/users/{user}/chat")
@@ -137,33 +117,23 @@ class Endpoints:
         return schemas.DirectChat(chat_id=str(chat.chat_id), created=created, as_of=chat.as_of)
 
     @operation("PUT", "/v1/chats/{chat}/name", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def rename(
-        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewName
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    async def rename(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewName) -> ChatChange:
         """Rename a chat. Owner and moderators only."""
         command = commands.Describe(actor, chat, txn_id or self._make_id(), "name", body.name)
         return await self._change_chat(command)
 
     @operation("PUT", "/v1/chats/{chat}/topic", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def set_topic(
-        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewTopic
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    async def set_topic(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewTopic) -> ChatChange:
         """Set a chat's topic. Owner and moderators only."""
         command = commands.Describe(actor, chat, txn_id or self._make_id(), "topic", body.topic)
         return await self._change_chat(command)
 
     @operation("PUT", "/v1/chats/{chat}/private", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def make_private(
-        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    async def make_private(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Make a chat invitation-only; current members may leave and rejoin. Owner and moderators only."""
         return await self._change_chat(commands.MakePrivate(actor, chat, txn_id or self._make_id()))
 
-    @operation(
-        "PUT",
-        "/v1/chats/{chat}/invitations/{user}",
-        problems=(problems.NOT_A_MEMBER,),
-    )
+    @operation("PUT", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER,))
     async def invite(
         self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
@@ -172,42 +142,34 @@ class Endpoints:
         return schemas.sent(await self._write(command, commands.Posted))
 
     @operation("DELETE", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def uninvite(
-        self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    async def uninvite(self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
         """Revoke an unused invitation to a private chat. Owner and moderators only."""
         return await self._manage(actor, chat, txn_id, "uninvite", user_id)
 
     @operation("GET", "/v1/chats/{chat}/members", problems=(problems.NOT_A_MEMBER,))
     async def members(
-        self, actor: Caller, chat: ChatId, page: PageOfList, consistency: ConsistencyParameter
+        self, actor: Caller, chat: ChatId, page: ListPage, consistency: ConsistencyParameter
     ) -> schemas.MemberList | schemas.MemberPage:
         """List the members of a chat."""
         reply = await self._execute(commands.ListMembers(actor, chat, one_more(page)), commands.Members, consistency)
         items = tuple(str(user_id) for user_id in reply.user_ids)
         if page is None:
             return schemas.MemberList(items=items, as_of=reply.as_of)
-        following = items[page.limit - 1] if len(items) > page.limit else None
-        return schemas.MemberPage(items=items[: page.limit], as_of=reply.as_of, next=following)
+        cursor = items[page.limit - 1] if len(items) > page.limit else None
+        return schemas.MemberPage(items=items[: page.limit], as_of=reply.as_of, next=cursor)
 
     @operation("PUT", "/v1/chats/{chat}/members/me", problems=(problems.NOT_INVITED,))
-    async def join(
-        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    async def join(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Join a chat."""
         return await self._change_chat(commands.Join(actor, chat, txn_id or self._make_id()))
 
     @operation("DELETE", "/v1/chats/{chat}/members/me")
-    async def leave(
-        self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    async def leave(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Leave a chat."""
         return await self._change_chat(commands.Leave(actor, chat, txn_id or self._make_id()))
 
     @operation("DELETE", "/v1/chats/{chat}/members/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def remove(
-        self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    async def remove(self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
         """Remove a member, who needs a new invitation to rejoin a private chat. Owner and moderators only."""
         return await self._manage(actor, chat, txn_id, "remove", user_id)
 
@@ -218,18 +180,14 @@ class Endpoints:
     )
     async def give_role(
         self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId, body: schemas.NewRole
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    ) -> ChatChange:
         """Change a member's role. Owner only; an owner who transfers ownership becomes a regular member."""
         return await self._manage(actor, chat, txn_id, body.role, user_id)
 
-    async def _manage(
-        self, actor: int, chat: int, txn_id: str | None, kind: str, user_id: int
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    async def _manage(self, actor: int, chat: int, txn_id: str | None, kind: str, user_id: int) -> ChatChange:
         return await self._change_chat(commands.Manage(actor, chat, txn_id or self._make_id(), kind, user_id))
 
-    async def _change_chat(
-        self, command: commands.WriteOnChat
-    ) -> schemas.MembershipChanged | schemas.MembershipUnchanged:
+    async def _change_chat(self, command: commands.WriteOnChat) -> ChatChange:
         self._writes.count(command.actor)
         posted = await self._change(command)
         if isinstance(posted, commands.Unchanged):
@@ -312,8 +270,8 @@ class Endpoints:
         """Send a batch of messages, each with its own transaction id and outcome; 503 if none was executed."""
         chats = [int(message.chat_id) for message in body.messages]
         if max(chats) > wire.ID_MAX:
-            place = f"messages.{chats.index(max(chats))}.chat_id"
-            raise problems.invalid([(place, "this is too large for a chat id")])
+            field = f"messages.{chats.index(max(chats))}.chat_id"
+            raise problems.invalid([(field, "too large for a chat id")])
         sends = [
             commands.Send(actor, chat, message.txn_id, message.text)
             for chat, message in zip(chats, body.messages, strict=True)
@@ -333,26 +291,12 @@ class Endpoints:
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
         return expect(command, reply, expected)
 
-    async def _execute(
-        self, command: commands.Command, expected: type[Expected], consistency: Consistency = "linearizable"
-    ) -> Expected:
-        reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
-        return expect(command, reply, expected)
-
 
 def _outcome(send: commands.Send, outcome: Outcome) -> bytes:
     """Encode the outcome of one message in a batch as JSON."""
     if isinstance(outcome, Exception):
         return error_mapping.problem_of(outcome).body()
     try:
-        return schemas.sent_of_batch(expect(send, outcome, commands.Posted))
+        return schemas.sent_batch_item(expect(send, outcome, commands.Posted))
     except Problem as rejection:
         return rejection.body()
-
-
-def expect(command: commands.Command, reply: commands.Reply, expected: type[Expected]) -> Expected:
-    """Return the reply if it has the expected type. Raises ``Problem`` for a rejection."""
-    if isinstance(reply, expected):
-        return reply
-    other = error_mapping.accepted(command, reply)
-    raise UnexpectedReply(f"the chat service answered with {type(other).__name__} instead of {expected.__name__}")

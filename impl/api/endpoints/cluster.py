@@ -6,32 +6,28 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from impl.api import schemas
+from impl.api.endpoints.base import EndpointGroup
 from impl.api.parameters import Fresh
 from impl.api.routing import operation
 from impl.http import problems, wire
 from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_PIECE_BYTES, SNAPSHOT_TIMEOUT_S
 from impl.http.problems import Problem
+from impl.http.responses import encoded
 from impl.node.service import ClusterService
 from impl.raft.messages import Member
 
 
-class ClusterEndpoints:
-    """The cluster endpoints, bound to a node."""
-
-    def __init__(self, service: ClusterService | None, *, request_timeout_s: float) -> None:
-        self._cluster = service
-        self._request_timeout_s = request_timeout_s
-
+class ClusterEndpoints(EndpointGroup):
     @property
-    def _service(self) -> ClusterService:
-        if self._cluster is None:
+    def _cluster(self) -> ClusterService:
+        if self._context.cluster is None:
             raise Problem(problems.NOT_FOUND, "This server is not part of a cluster.")
-        return self._cluster
+        return self._context.cluster
 
     @operation("GET", "/v1/cluster", problems=(problems.NOT_DONE, problems.NOT_FOUND), admin_only=True)
     async def cluster(self) -> schemas.Cluster:
         """Get the members and their replication progress, as seen by the leader. Works through any node."""
-        return schemas.cluster(await self._service.cluster(timeout_s=self._request_timeout_s))
+        return schemas.cluster(await self._cluster.cluster(timeout_s=self._request_timeout_s))
 
     @operation("POST", "/v1/cluster/changes", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
     async def change_cluster(self, body: schemas.ClusterChange) -> schemas.ClusterChanged:
@@ -40,7 +36,7 @@ class ClusterEndpoints:
             Member(member.node_id, _incarnation(member.incarnation), member.peer, member.url)
             for member in sorted(body.members, key=lambda member: member.node_id)
         )
-        index = await self._service.reconfigure(
+        index = await self._cluster.reconfigure(
             body.expected_index,
             body.expected_term,
             members,
@@ -53,7 +49,7 @@ class ClusterEndpoints:
     @operation("POST", "/v1/cluster/transfer", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
     async def transfer_leadership(self, body: schemas.LeadershipTransfer) -> schemas.LeadershipTransferred:
         """Transfer leadership to another voter."""
-        await self._service.transfer(body.target, timeout_s=CHANGE_TIMEOUT_S)
+        await self._cluster.transfer(body.target, timeout_s=CHANGE_TIMEOUT_S)
         return schemas.LeadershipTransferred(target=body.target)
 
     @operation(
@@ -65,7 +61,7 @@ class ClusterEndpoints:
     )
     async def download_snapshot(self, fresh: Fresh) -> Response:
         """Download this node's latest snapshot for `telegraft restore`; with `fresh`, take a new one first."""
-        return _Download(self._service, fresh=fresh)
+        return _Download(self._cluster, fresh=fresh)
 
 
 def _incarnation(text: str) -> int:
@@ -91,8 +87,7 @@ class _Download(Response):
                 wire.SNAPSHOT_INDEX_HEADER: str(snapshot.view.index),
                 wire.CLUSTER_HEADER: snapshot.view.cluster,
             }
-            raw = [(name.lower().encode("ascii"), value.encode("latin-1")) for name, value in headers.items()]
-            await send({"type": "http.response.start", "status": 200, "headers": raw})
+            await send({"type": "http.response.start", "status": 200, "headers": list(encoded(headers.items()))})
             if scope["method"] == "HEAD":
                 await send({"type": "http.response.body", "body": b"", "more_body": False})
                 return

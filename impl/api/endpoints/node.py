@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from starlette.responses import Response
 
 from impl.api import schemas
+from impl.api.endpoints.base import EndpointGroup
 from impl.api.routing import operation
-from impl.chat.service import ChatService
 from impl.http import problems
 from impl.http.problems import Problem
 
@@ -17,32 +15,23 @@ METRICS_MEDIA_TYPE = "text/plain; version=0.0.4"
 
 NO_LEADER = "The node knows no leader: it is starting, or cut off from the majority of its peers."
 
-NO_PLACE = {
-    "waiting": "The node is no member of a group yet: telegraft member add URL-OF-THIS-NODE --cluster URL. If another "
-    "data directory of node {status.node_id} is a member still, remove that first: telegraft member remove "
+NOT_A_MEMBER = {
+    "waiting": "The node is not a member of a cluster yet: run telegraft member add URL-OF-THIS-NODE --cluster URL. If "
+    "another data directory of node {status.node_id} is still a member, first run telegraft member remove "
     "{status.node_id}.",
-    "removed": "The node was removed from the group: stop it.",
-    "superseded": "The group knows another data directory as node {status.node_id}, so this one (incarnation "
-    "{status.incarnation}) has no say: stop it. The node's log says more.",
+    "removed": "The node was removed from the cluster: stop it.",
+    "superseded": "Another data directory has superseded this one (incarnation {status.incarnation}) as node "
+    "{status.node_id}: stop this node, and see its log.",
 }
 """Membership state -> why the node is not ready. Such a node cannot serve linearizable reads even if it knows a leader.
 """
 
-NO_USERS = (
-    "Others can reach the node, and nobody has to log in to its group, so it serves no users: the node's log says what "
-    "to do."
-)
+NO_USERS = "The node rejects users because other machines can reach it and login is not required: see its log."
 
-NO_READS = "The disk of the node is full, and it answers stale reads only: make room there."
+NO_READS = "The node's disk is full, so it serves only stale reads: free some disk space."
 
 
-class NodeEndpoints:
-    """The node endpoints. Without ``metrics``, ``/metrics`` returns 404."""
-
-    def __init__(self, service: ChatService, metrics: Callable[[], bytes] | None) -> None:
-        self._service = service
-        self._metrics = metrics
-
+class NodeEndpoints(EndpointGroup):
     @operation("GET", "/v1/status", is_public=True)
     async def status(self) -> schemas.Status:
         """Get this node's status and its view of the cluster."""
@@ -51,9 +40,9 @@ class NodeEndpoints:
     @operation("GET", "/metrics", problems=(problems.NOT_FOUND,), media_type="text/plain", is_public=True)
     async def metrics(self) -> Response:
         """Get this node's metrics in Prometheus format."""
-        if self._metrics is None:
+        if self._context.metrics is None:
             raise Problem(problems.NOT_FOUND, "This server has no metrics.")
-        return Response(self._metrics(), media_type=METRICS_MEDIA_TYPE)
+        return Response(self._context.metrics(), media_type=METRICS_MEDIA_TYPE)
 
     @operation("GET", "/livez", is_public=True)
     async def livez(self) -> schemas.Health:
@@ -64,7 +53,7 @@ class NodeEndpoints:
     async def readyz(self) -> schemas.Health:
         """Readiness check: succeeds if the node knows a leader and can serve users."""
         status = self._service.status()
-        why = NO_PLACE.get(status.membership, "" if status.leader_id else NO_LEADER)
+        why = NOT_A_MEMBER.get(status.membership, "" if status.leader_id else NO_LEADER)
         if why:
             raise Problem(problems.NOT_READY, why.format(status=status))
         if status.refuses_users:

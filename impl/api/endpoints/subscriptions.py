@@ -11,9 +11,11 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from impl.api import error_mapping, schemas
-from impl.api.endpoints.chats import Endpoints
+from impl.api.auth.sessions import session_id_of
+from impl.api.endpoints.base import EndpointGroup
+from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.event_stream import MEDIA_TYPE, EventStream
-from impl.api.parameters import Caller, ChatId, OnlyChat, Position, PositionOfEvents, SocketKey, Wait, WithPeople
+from impl.api.parameters import Caller, ChatFilter, ChatId, EventPosition, Position, SocketKey, Wait, WantsPresence
 from impl.api.routing import operation
 from impl.api.websocket import WebSocket, accept_of
 from impl.chat import commands
@@ -21,23 +23,16 @@ from impl.chat.commands import Rejected
 from impl.chat.subscriptions.dispatcher import Feed
 from impl.chat.subscriptions.subscriber import Ended, Gap, Listener, Live
 from impl.http import problems
-from impl.http.asgi import HANDOVER, Run
+from impl.http.asgi import HANDOVER, StreamHandler
 from impl.http.problems import Problem
 from impl.http.wire import ID_MAX
 from impl.node.service import NotDone
 
 
-class SubscriptionEndpoints:
-    """The subscription endpoints, bound to a session (0 for none) and to that session's chat ``endpoints``."""
-
-    def __init__(self, feed: Feed | None, session_id: int, endpoints: Endpoints) -> None:
-        self._feed = feed
-        self._session_id = session_id
-        self._endpoints = endpoints
-
+class SubscriptionEndpoints(EndpointGroup):
     @operation("GET", "/v1/events", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND), media_type=MEDIA_TYPE)
     async def events(
-        self, actor: Caller, position: PositionOfEvents, only_chat: OnlyChat, people: WithPeople
+        self, actor: Caller, position: EventPosition, only_chat: ChatFilter, people: WantsPresence
     ) -> Response:
         """Stream new messages from one or all of the caller's chats as server-sent events."""
         listener = self._listen(actor, position, only_chat, skips=True, wants_presence=people)
@@ -52,18 +47,18 @@ class SubscriptionEndpoints:
 
     @operation("GET", "/v1/socket", status=101, problems=(problems.NOT_FOUND,))
     async def socket(
-        self, actor: Caller, position: Position, only_chat: OnlyChat, people: WithPeople, key: SocketKey
+        self, actor: Caller, position: Position, only_chat: ChatFilter, people: WantsPresence, key: SocketKey
     ) -> Response:
         """Open a WebSocket for sending and receiving messages."""
         listener = self._listen(actor, position, only_chat, skips=False, wants_presence=people)
         if position == ID_MAX:  # the stream begins now, not with the first frame
             await self._read(listener)
-        socket = WebSocket(listener, partial(self._endpoints.send_many, actor))
+        socket = WebSocket(listener, partial(ChatEndpoints(self._service, self._context).send_many, actor))
         return _Stream(listener, socket.run, 101, {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key)})
 
     @operation("GET", "/v1/sync", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
     async def sync(
-        self, actor: Caller, position: Position, wait_s: Wait, only_chat: OnlyChat
+        self, actor: Caller, position: Position, wait_s: Wait, only_chat: ChatFilter
     ) -> Annotated[bytes, schemas.News]:
         """Long-poll for messages after a position, in one or all of the caller's chats."""
         listener = self._listen(actor, position, only_chat, skips=False)
@@ -83,21 +78,23 @@ class SubscriptionEndpoints:
     async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Report that the caller is typing. The indicator expires after a few seconds and is not stored."""
         feed = self._get_feed()
-        await self._endpoints.members(actor, chat, commands.Page(0, 1), "linearizable")  # refuses non-members
+        await ChatEndpoints(self._service, self._context).members(
+            actor, chat, commands.Page(0, 1), "linearizable"
+        )  # refuses non-members
         feed.presence.types(chat, actor)
         return schemas.Done()
 
     def _get_feed(self) -> Feed:
-        if self._feed is None:
+        if self._context.feed is None:
             raise Problem(problems.NOT_FOUND, "This server does not support subscriptions.")
-        return self._feed
+        return self._context.feed
 
     def _listen(
         self, actor: int, position: int, only_chat: int, *, skips: bool, wants_presence: bool = False
     ) -> Listener:
         return self._get_feed().listen(
             actor,
-            session_id=self._session_id,
+            session_id=session_id_of(self._service),
             position=position,
             only_chat=only_chat,
             skips=skips,
@@ -110,13 +107,13 @@ class SubscriptionEndpoints:
         except Ended as end:
             if end.reason in error_mapping.REJECTIONS:
                 raise error_mapping.rejection(Rejected(end.reason, 0), listener.only_chat) from None
-            raise NotDone(end.reason, "this node ends its streams: ask another one") from None
+            raise NotDone(end.reason, "this node is closing its streams: use another node") from None
 
 
 class _Stream(Response):
     """Sends the response head, then hands the connection to ``run``, which must close the subscriber."""
 
-    def __init__(self, listener: Listener, run: Run, status: int, headers: Mapping[str, str]) -> None:
+    def __init__(self, listener: Listener, run: StreamHandler, status: int, headers: Mapping[str, str]) -> None:
         super().__init__(status_code=status, headers=headers)
         del self.headers["content-length"]
         self._listener = listener
@@ -129,9 +126,9 @@ class _Stream(Response):
                 self._listener.close()
                 await super().__call__(scope, receive, send)
                 return
-            fault = "This server has no streams" if handover is None else handover.prepare()
-            if fault:
-                raise NotDone("overloaded", f"{fault}: use GET /v1/sync, or ask another node")
+            reason = "This server does not support streams" if handover is None else handover.prepare()
+            if reason:
+                raise NotDone("overloaded", f"{reason}: use GET /v1/sync, or try another node")
             await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
         except BaseException:
             self._listener.close()

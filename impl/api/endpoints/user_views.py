@@ -7,40 +7,31 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from impl.api import error_mapping, schemas
-from impl.api.pagination import cut, one_more
-from impl.api.parameters import Caller, ChatId, ConsistencyParameter, NewestFirst, PageOfList, Words, Writer
-from impl.api.rate_limiter import RateLimiter
+from impl.api import schemas
+from impl.api.endpoints.base import EndpointGroup, cut, one_more
+from impl.api.parameters import Caller, ChatId, ConsistencyParameter, ListPage, NewestFirst, SearchTerms, Writer
 from impl.api.routing import operation
 from impl.chat import commands
 from impl.chat.search_index import Question
-from impl.chat.service import ChatService, search
+from impl.chat.service import search
 from impl.http import problems
-from impl.node.service import Consistency
 
 
-class UserViewEndpoints:
-    """The per-user endpoints, bound to a chat service. ``writes`` is the per-user rate limiter."""
-
-    def __init__(self, service: ChatService, *, request_timeout_s: float, writes: RateLimiter) -> None:
-        self._service = service
-        self._writes = writes
-        self._request_timeout_s = request_timeout_s
-
+class UserViewEndpoints(EndpointGroup):
     @operation("PUT", "/v1/chats/{chat}/marker", problems=(problems.NOT_A_MEMBER, problems.NO_SUCH_MESSAGE))
     async def move_marker(self, actor: Writer, chat: ChatId, body: schemas.NewMarker) -> schemas.Marker:
         """Mark a chat as read up to a message. The marker never moves backward."""
         self._writes.count(actor)
-        reply = await self._execute(commands.MoveMarker(actor, chat, body.read))
-        assert isinstance(reply, commands.MarkerMoved)
+        reply = await self._execute(commands.MoveMarker(actor, chat, body.read), commands.MarkerMoved)
         return schemas.Marker(read=reply.read, as_of=reply.as_of)
 
     @operation("GET", "/v1/chats/{chat}", problems=(problems.NOT_A_MEMBER,))
     async def chat(self, actor: Caller, chat: ChatId, consistency: ConsistencyParameter) -> schemas.OwnChat:
         """Get one of the caller's chats, with unread counts."""
-        await self._execute(commands.ListRoles(actor, chat), consistency)  # rejects non-members
-        reply = await self._execute(commands.ListOwnChats(actor, commands.Page(chat - 1, 1)), consistency)
-        assert isinstance(reply, commands.OwnChats)
+        await self._run(commands.ListRoles(actor, chat), consistency)  # rejects non-members
+        reply = await self._execute(
+            commands.ListOwnChats(actor, commands.Page(chat - 1, 1)), commands.OwnChats, consistency
+        )
         found = next((item for item in reply.items if item.chat_id == chat), None)
         if found is None:  # membership ended between the two reads
             raise problems.unknown_chat(str(chat))
@@ -48,23 +39,22 @@ class UserViewEndpoints:
 
     @operation("GET", "/v1/chats/{chat}/roles", problems=(problems.NOT_A_MEMBER,))
     async def roles(
-        self, actor: Caller, chat: ChatId, page: PageOfList, consistency: ConsistencyParameter
+        self, actor: Caller, chat: ChatId, page: ListPage, consistency: ConsistencyParameter
     ) -> schemas.Roles | schemas.RolePage:
         """Get a chat's owner and moderators."""
-        reply = await self._execute(commands.ListRoles(actor, chat, one_more(page)), consistency)
-        assert isinstance(reply, commands.Roles)
+        reply = await self._execute(commands.ListRoles(actor, chat, one_more(page)), commands.Roles, consistency)
         owner = str(reply.owner) if reply.owner else None
-        moderators, following = cut(reply.moderators, page, int)
+        moderators, cursor = cut(reply.moderators, page, int)
         found = schemas.Roles(owner=owner, moderators=tuple(map(str, moderators)), as_of=reply.as_of)
         if page is None:
             return found
-        return schemas.RolePage(**dict(found), next=str(following) if following else None)
+        return schemas.RolePage(**dict(found), next=str(cursor) if cursor else None)
 
     @operation("PUT", "/v1/users/me/profile")
     async def set_profile(self, actor: Writer, body: schemas.NewProfile) -> schemas.Done:
         """Set the caller's display name and description."""
         self._writes.count(actor)
-        await self._execute(commands.SetProfile(actor, body.name, body.about))
+        await self._run(commands.SetProfile(actor, body.name, body.about))
         return schemas.Done()
 
     @operation("GET", "/v1/users/me/mentions")
@@ -72,18 +62,12 @@ class UserViewEndpoints:
         self, actor: Caller, page: NewestFirst, consistency: ConsistencyParameter
     ) -> Annotated[bytes, schemas.FoundPage]:
         """List other users' messages that mention the caller, in the caller's chats."""
-        reply = await self._execute(commands.ListMentions(actor, *page), consistency)
-        assert isinstance(reply, commands.FoundMessages)
+        reply = await self._execute(commands.ListMentions(actor, *page), commands.FoundMessages, consistency)
         return schemas.found_page(reply)
 
     @operation("GET", "/v1/search", problems=(problems.NOT_DONE,))
-    async def search(self, actor: Caller, words: Words, page: NewestFirst) -> Annotated[bytes, schemas.FoundPage]:
+    async def search(self, actor: Caller, words: SearchTerms, page: NewestFirst) -> Annotated[bytes, schemas.FoundPage]:
         """Search the caller's chats for texts and replies whose latest version contains all the given words."""
-        await self._execute(commands.MaySearch(actor))
+        await self._run(commands.MaySearch(actor))
         question = Question(actor, words, *page)
         return schemas.found_page(await search(self._service, question, timeout_s=self._request_timeout_s))
-
-    async def _execute(self, command: commands.Command, consistency: Consistency = "linearizable") -> commands.Reply:
-        """Execute a command and return the reply. Raises ``Problem`` for a rejection."""
-        reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
-        return error_mapping.accepted(command, reply)

@@ -63,20 +63,20 @@ def sent_batch(outcomes: Iterable[bytes]) -> bytes:
     return b'{"outcomes":[%b]}' % b",".join(outcomes)
 
 
-def sent_of_batch(reply: commands.Posted) -> bytes:
+def sent_batch_item(reply: commands.Posted) -> bytes:
     """Encode a ``SentOfBatch`` item."""
     return b'{"status":201,"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
 
 
 def message_page(reply: commands.Messages) -> bytes:
     """Encode a ``MessagePage`` body."""
-    known = _pages.get(id(reply.items))
-    if known is not None and known[0].items is reply.items and known[0].as_of == reply.as_of:
-        return known[1]
+    cached = _pages.get(id(reply.items))
+    if cached is not None and cached[0].items is reply.items and cached[0].as_of == reply.as_of:
+        return cached[1]
     last_seq = reply.items[-1].seq if reply.items else 0
-    following = b"%d" % last_seq if 0 < last_seq < reply.as_of else b"null"
+    cursor = b"%d" % last_seq if 0 < last_seq < reply.as_of else b"null"
     items = b",".join([_message_item(message) for message in reply.items])
-    page = b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, following)
+    page = b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, cursor)
     if len(page) <= CACHED_PAGE_MAX_BYTES:
         if len(_pages) >= PAGE_CACHE_SIZE:
             _pages.clear()
@@ -97,8 +97,8 @@ def news(events: Iterable[bytes], position: int, more: bool) -> bytes:
 def found_page(reply: commands.FoundMessages) -> bytes:
     """Encode a ``FoundPage`` body."""
     items = b",".join([event(found.chat_id, found.message) for found in reply.items])
-    following = b'"%d"' % reply.next if reply.next else b"null"
-    return b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, following)
+    cursor = b'"%d"' % reply.next if reply.next else b"null"
+    return b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, cursor)
 
 
 @lru_cache(MESSAGE_CACHE_SIZE)

@@ -7,49 +7,33 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from impl.api.schemas.fields import TXN_PATTERN, Address, Body, Id, Seq
-from impl.http.limits import (
-    ABOUT_MAX_CHARACTERS,
-    BATCH_MAX_MESSAGES,
-    CHAT_NAME_MAX_CHARACTERS,
-    CHAT_TOPIC_MAX_CHARACTERS,
-    CREDITS_MAX,
-    LABEL_MAX_CHARACTERS,
-    LINE_PATTERN,
-    MEMBERS_MAX,
-    NAME_MAX_CHARACTERS,
-    PASSWORD_MAX_CHARACTERS,
-    PASSWORD_MIN_CHARACTERS,
-    TEXT_MAX_CHARACTERS,
-    TOKEN_LASTS_MAX_S,
-    USERNAME_MAX_CHARACTERS,
-    USERNAME_PATTERN,
-)
+from impl.http import limits
 from impl.http.wire import ID_MAX
 from impl.runtime.node_ids import MAX_NODE_ID
 
-Password = Annotated[str, Field(min_length=PASSWORD_MIN_CHARACTERS, max_length=PASSWORD_MAX_CHARACTERS)]
-AnyPassword = Annotated[str, Field(max_length=PASSWORD_MAX_CHARACTERS)]
+Password = Annotated[str, Field(min_length=limits.PASSWORD_MIN_CHARACTERS, max_length=limits.PASSWORD_MAX_CHARACTERS)]
+AnyPassword = Annotated[str, Field(max_length=limits.PASSWORD_MAX_CHARACTERS)]
 
 
 class NewUser(Body):
-    username: str = Field(min_length=1, max_length=USERNAME_MAX_CHARACTERS, pattern=USERNAME_PATTERN)
-    password: Password | None = Field(None, description="Without one the user cannot log in.")
+    username: str = Field(min_length=1, max_length=limits.USERNAME_MAX_CHARACTERS, pattern=limits.USERNAME_PATTERN)
+    password: Password | None = Field(None, description="Required for the user to log in.")
 
 
 class NewSession(Body):
-    username: str = Field(max_length=USERNAME_MAX_CHARACTERS)
+    username: str = Field(max_length=limits.USERNAME_MAX_CHARACTERS)
     password: AnyPassword
-    label: str = Field("", max_length=LABEL_MAX_CHARACTERS, description="A label for the session.")
+    label: str = Field("", max_length=limits.LABEL_MAX_CHARACTERS, description="A label for the session.")
 
 
 class NewToken(Body):
     """An API token for a program that acts on the caller's behalf."""
 
-    label: str = Field(min_length=1, max_length=LABEL_MAX_CHARACTERS, description="A label for the token.")
+    label: str = Field(min_length=1, max_length=limits.LABEL_MAX_CHARACTERS, description="A label for the token.")
     scope: Literal["read", "write"] = Field("read", description="The access to chats; `write` includes `read`.")
     chat_id: Id | None = Field(None, description="Restricts the token to one chat; by default, all chats.")
     lasts_s: int | None = Field(
-        None, ge=1, le=TOKEN_LASTS_MAX_S, description="Lifetime in seconds; default: unlimited."
+        None, ge=1, le=limits.TOKEN_LIFETIME_MAX_S, description="Lifetime in seconds; default: unlimited."
     )
 
 
@@ -77,16 +61,16 @@ class Claim(Body):
 
 
 class NewChat(Body):
-    name: str = Field(min_length=1, max_length=CHAT_NAME_MAX_CHARACTERS)
+    name: str = Field(min_length=1, max_length=limits.CHAT_NAME_MAX_CHARACTERS)
     is_private: bool = Field(False, description="Only invited users may join.")
 
 
 class NewName(Body):
-    name: str = Field(min_length=1, max_length=CHAT_NAME_MAX_CHARACTERS)
+    name: str = Field(min_length=1, max_length=limits.CHAT_NAME_MAX_CHARACTERS)
 
 
 class NewTopic(Body):
-    topic: str = Field(max_length=CHAT_TOPIC_MAX_CHARACTERS, description="Empty for none.")
+    topic: str = Field(max_length=limits.CHAT_TOPIC_MAX_CHARACTERS, description="Empty for none.")
 
 
 class NewRole(Body):
@@ -96,7 +80,7 @@ class NewRole(Body):
 
 
 class NewMessage(Body):
-    text: str = Field(min_length=1, max_length=TEXT_MAX_CHARACTERS)
+    text: str = Field(min_length=1, max_length=limits.TEXT_MAX_CHARACTERS)
     kind: Literal["text", "reply", "edit", "react"] = Field("text", description="All but `text` need `about`.")
     about: Seq | None = Field(None, description="The message that is replied to, edited, or reacted to.")
 
@@ -104,13 +88,13 @@ class NewMessage(Body):
 class MessageOfBatch(Body):
     chat_id: Id
     txn_id: str = Field(pattern=TXN_PATTERN)
-    text: str = Field(min_length=1, max_length=TEXT_MAX_CHARACTERS)
+    text: str = Field(min_length=1, max_length=limits.TEXT_MAX_CHARACTERS)
 
 
 class NewMessages(Body):
     """Messages for any of the caller's chats. Order is preserved within each chat."""
 
-    messages: tuple[MessageOfBatch, ...] = Field(min_length=1, max_length=BATCH_MAX_MESSAGES)
+    messages: tuple[MessageOfBatch, ...] = Field(min_length=1, max_length=limits.BATCH_MAX_MESSAGES)
 
 
 class NewProfile(Body):
@@ -118,11 +102,11 @@ class NewProfile(Body):
 
     name: str = Field(
         "",
-        max_length=NAME_MAX_CHARACTERS,
-        pattern=LINE_PATTERN,
+        max_length=limits.NAME_MAX_CHARACTERS,
+        pattern=limits.LINE_PATTERN,
         description="The display name, which need not be unique.",
     )
-    about: str = Field("", max_length=ABOUT_MAX_CHARACTERS, pattern=LINE_PATTERN)
+    about: str = Field("", max_length=limits.ABOUT_MAX_CHARACTERS, pattern=limits.LINE_PATTERN)
 
 
 class NewMarker(Body):
@@ -138,7 +122,7 @@ class NewQuery(Body):
 
 
 class Credits(Body):
-    credits: int = Field(ge=1, le=CREDITS_MAX, description="The number of additional messages to deliver.")
+    credits: int = Field(ge=1, le=limits.CREDITS_MAX, description="The number of additional messages to deliver.")
 
 
 class MemberBody(Body):
@@ -155,8 +139,8 @@ class ClusterChange(Body):
 
     expected_index: int = Field(ge=0, le=ID_MAX, description="The cluster's current `configuration_index`.")
     expected_term: int = Field(ge=0, le=ID_MAX, description="The cluster's current `configuration_term`.")
-    members: tuple[MemberBody, ...] = Field(min_length=1, max_length=MEMBERS_MAX)
-    voters: tuple[Annotated[int, Field(ge=1, le=MAX_NODE_ID)], ...] = Field(min_length=1, max_length=MEMBERS_MAX)
+    members: tuple[MemberBody, ...] = Field(min_length=1, max_length=limits.MEMBERS_MAX)
+    voters: tuple[Annotated[int, Field(ge=1, le=MAX_NODE_ID)], ...] = Field(min_length=1, max_length=limits.MEMBERS_MAX)
     force: bool = Field(
         False, description="Make the change even if it leaves no reachable quorum, which is refused with `no-quorum`."
     )

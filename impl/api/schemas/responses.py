@@ -221,8 +221,8 @@ class Status(Body):
     )
     role: str
     term: int
-    leader_id: int = Field(description="0 while none is known.")
-    leader_url: str = Field(description="Empty while none is known.")
+    leader_id: int = Field(description="0 if no leader is known.")
+    leader_url: str = Field(description="Empty if no leader is known.")
     commit_index: int
     applied_index: int
     last_index: int

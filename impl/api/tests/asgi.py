@@ -141,4 +141,4 @@ def _check_problem(operation, answer):
 
 def head_of(method, target, headers):
     """The head of a request as a quick way gets it, also of one that the server would refuse."""
-    return SimpleNamespace(method=method, target=target, fields=SimpleNamespace(headers=headers, noted=None))
+    return SimpleNamespace(method=method, target=target, fields=SimpleNamespace(headers=headers, fast_path_cache=None))

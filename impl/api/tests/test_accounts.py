@@ -5,7 +5,7 @@ import pytest
 from impl.api import rate_limiter
 from impl.api.app import create_app
 from impl.api.auth import passwords
-from impl.api.auth.common_passwords import pieces_of
+from impl.api.auth.common_passwords import guessable_pieces
 from impl.api.auth.sessions import TOKEN_CACHE_TTL_S, Authenticator
 from impl.api.fast_path import FastPath
 from impl.api.tests.asgi import call, head_of
@@ -334,7 +334,7 @@ async def test_an_administrator_closes_the_account_of_another(app, ann):
 
 
 async def test_attempts_are_counted_for_each_account_and_each_address(app, ann, autojump_clock):
-    at_once, pause_s = limits.ATTEMPTS_OF_ACCOUNT
+    at_once, pause_s = limits.LOGIN_LIMIT_PER_ACCOUNT
     wrong = ANN.replace(b"correct", b"another")
     for _ in range(at_once):
         assert (await ask(app, "", "POST", "/v1/sessions", wrong)).status == 401
@@ -348,7 +348,7 @@ async def test_attempts_are_counted_for_each_account_and_each_address(app, ann, 
 
 async def test_only_a_known_proxy_may_name_the_client(service, ann, autojump_clock):
     """``call`` comes from 127.0.0.1."""
-    at_once, _ = limits.ATTEMPTS_OF_ADDRESS
+    at_once, _ = limits.LOGIN_LIMIT_PER_ADDRESS
 
     async def status_of_last(proxies, forwarded):
         app = create_app(service, proxies=proxies)
@@ -368,11 +368,11 @@ async def test_only_a_known_proxy_may_name_the_client(service, ann, autojump_clo
 @pytest.mark.parametrize(
     ("method", "path", "body", "limit"),
     [
-        ("POST", "/v1/users", ANN, limits.ATTEMPTS_OF_ADDRESS),
-        ("POST", "/v1/sessions", b'{"username":"%d","password":"x"}', limits.ATTEMPTS_OF_ADDRESS),
-        ("PUT", "/v1/users/me/password", b'{"old":"wrong","new":"battery staple"}', limits.ATTEMPTS_OF_ACCOUNT),
-        ("PUT", "/v1/users/me/closed", b'{"password":"wrong"}', limits.ATTEMPTS_OF_ACCOUNT),
-        ("POST", "/v1/administrators", b'{"claim":"guessed"}', limits.ATTEMPTS_OF_ACCOUNT),
+        ("POST", "/v1/users", ANN, limits.LOGIN_LIMIT_PER_ADDRESS),
+        ("POST", "/v1/sessions", b'{"username":"%d","password":"x"}', limits.LOGIN_LIMIT_PER_ADDRESS),
+        ("PUT", "/v1/users/me/password", b'{"old":"wrong","new":"battery staple"}', limits.LOGIN_LIMIT_PER_ACCOUNT),
+        ("PUT", "/v1/users/me/closed", b'{"password":"wrong"}', limits.LOGIN_LIMIT_PER_ACCOUNT),
+        ("POST", "/v1/administrators", b'{"claim":"guessed"}', limits.LOGIN_LIMIT_PER_ACCOUNT),
     ],
 )
 async def test_no_secret_can_be_guessed_at_will(app, ann, method, path, body, limit, autojump_clock):
@@ -446,7 +446,7 @@ async def test_a_common_password_is_refused_with_the_reason(app, ann, password, 
     "password", ["correct horse", "correcthorsebatterystaple", "a password for a run", "x7Kp0vQ2m4", "+491711234567"]
 )
 def test_other_passwords_are_not(password):
-    assert pieces_of(password) == ()
+    assert guessable_pieces(password) == ()
 
 
 @pytest.mark.parametrize("password", ["short", "x" * 257])

@@ -111,7 +111,7 @@ TABLE = [
 @pytest.fixture
 def app(monkeypatch):
     monkeypatch.setattr(passwords, "_hash", lambda password: "a hash")
-    monkeypatch.setattr(passwords, "_is_right", lambda password, hashed: True)
+    monkeypatch.setattr(passwords, "_verify", lambda password, hashed: True)
     return create_app(FakeService(), cluster=FakeCluster(), metrics=lambda: b"")
 
 

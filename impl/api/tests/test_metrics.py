@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
 from impl.api.metrics import metrics_of
-from impl.http.counters import HttpStatistics
+from impl.http.counters import HttpCounters
 from impl.node.membership import MembershipStatistics
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
@@ -15,7 +15,7 @@ from impl.transport.tcp import LinkStatistics, NetworkStatistics
 
 async def test_a_leader_counts(tmp_path, autojump_clock):
     network = NetworkStatistics({2: LinkStatistics(True, 1, 7, 700, 3, 0)}, {2: 900}, 0)
-    http = HttpStatistics(5, 6, 2, 1, 0, 3, {200: 40, 503: 4}, 7, 4, 1024, 512)
+    http = HttpCounters(5, 6, 2, 1, 0, 3, {200: 40, 503: 4}, 7, 4, 1024, 512)
     async with chatting(tmp_path, snapshot_entries=20) as chat:
         leader = chat.leader
         await chat.send_many(leader, "a", 50)

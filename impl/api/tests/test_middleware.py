@@ -6,7 +6,7 @@ from msgspec import structs
 from structlog.testing import capture_logs
 
 from impl.api.app import create_app
-from impl.api.middleware import Edge
+from impl.api.middleware import ApiMiddleware
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster, FakeService, default_reply
 from impl.node.service import NotDone, OutcomeUnknown
@@ -63,7 +63,7 @@ async def test_an_endpoint_may_state_otherwise():
     async def send(message):
         sent.append(message)
 
-    edge = Edge(cacheable, service=FakeService(), make_id=lambda: "r")
+    edge = ApiMiddleware(cacheable, service=FakeService(), make_id=lambda: "r")
     await edge({"type": "http", "method": "GET", "path": "/", "headers": []}, receive, send)
     stated = [(name, value) for name, value in sent[0]["headers"] if name.lower() in (b"cache-control", b"vary")]
     assert stated == [(b"Cache-Control", b"max-age=60"), (b"vary", b"accept")]

@@ -24,7 +24,7 @@ async def test_a_crowd_is_refused_and_one_is_served_at_a_time(monkeypatch, ask):
         at_work.remove(threading.get_ident())
 
     monkeypatch.setattr(passwords, "_hash", work)
-    monkeypatch.setattr(passwords, "_is_right", work)
+    monkeypatch.setattr(passwords, "_verify", work)
     room = Passwords()
     async with trio.open_nursery() as nursery:
         try:

@@ -9,12 +9,12 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from impl.http.connection import QUICK_BODY_S
+from impl.http.connection import FAST_PATH_BODY_TIMEOUT_S
 from impl.http.counters import HttpCounters
 from impl.http.limits import BATCH_MAX_BYTES, BODY_DRAIN_MAX_BYTES
-from impl.http.responses import Answer
+from impl.http.responses import CompleteResponse
 from impl.http.server import serve_on
-from impl.http.stream import LAST_ANSWER_TIMEOUT_S, READ_BYTES
+from impl.http.stream import LINGER_TIMEOUT_S, READ_BYTES
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 
 START = {"type": "http.response.start", "status": 200, "headers": []}
@@ -47,7 +47,7 @@ async def fast_path(head, body):
         return None
     if head.target == b"/bug":
         raise RuntimeError("a bug")
-    return Answer(201, b"X-Quick: %b\r\n" % dict(head.fields.headers)[b"host"], head.method.encode() + body)
+    return CompleteResponse(201, b"X-Quick: %b\r\n" % dict(head.fields.headers)[b"host"], head.method.encode() + body)
 
 
 async def test_the_quick_way_comes_before_the_application(autojump_clock):
@@ -63,10 +63,12 @@ async def test_the_quick_way_comes_before_the_application(autojump_clock):
         assert (answer.status, answer.headers["content-type"]) == (500, "application/problem+json")
         assert [entry["event"] for entry in logged] == ["request failed"]
         assert (await client.ask(request_bytes("GET", "/"))).status == 201
-    assert counters.statistics().answers == {201: 2, 200: 1, 500: 1}
+    assert counters.statistics().responses == {201: 2, 200: 1, 500: 1}
 
 
-@pytest.mark.parametrize(("pause_s", "expected"), [(QUICK_BODY_S / 2, b"PUThello"), (QUICK_BODY_S * 2, b"PUT hello")])
+@pytest.mark.parametrize(
+    ("pause_s", "expected"), [(FAST_PATH_BODY_TIMEOUT_S / 2, b"PUThello"), (FAST_PATH_BODY_TIMEOUT_S * 2, b"PUT hello")]
+)
 async def test_the_quick_way_waits_a_moment_for_a_body(pause_s, expected, autojump_clock):
     whole = request_bytes("PUT", "/", b"hello")
     async with serving(echo, fast_path=fast_path) as connect:
@@ -204,7 +206,7 @@ async def test_a_client_that_sends_more_behind_its_last_request_sees_the_answer_
         assert (await client.ask(request_bytes("GET", "/", Connection="close"))).body == b"GET "
         await client.stream.send_all(request_bytes("GET", "/"))
         assert await client.is_closed()
-        await trio.sleep(LAST_ANSWER_TIMEOUT_S + 0.1)
+        await trio.sleep(LINGER_TIMEOUT_S + 0.1)
         with pytest.raises(trio.BrokenResourceError):
             await client.stream.send_all(b"x")
 

@@ -13,7 +13,7 @@ from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeService
 from impl.http.counters import HttpCounters
 from impl.http.https import Https
-from impl.http.responses import Answer
+from impl.http.responses import CompleteResponse
 from impl.http.server import ServerLimits, parse_bind, serve, serve_on
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.transport.tls.streams import SecureStream
@@ -132,7 +132,7 @@ async def test_an_answer_that_the_kernel_has_no_room_for_arrives_whole(tmp_path)
     content = bytes(range(256)) * 16 * 1024
 
     async def fast_path(head, body):
-        return Answer(200, b"", body + content)
+        return CompleteResponse(200, b"", body + content)
 
     https = Https(files(tmp_path, "localhost"), allow_plain=False)
     async with trio.open_nursery() as nursery:
@@ -175,7 +175,7 @@ async def test_plain_http_on_the_port_of_https(tmp_path, allow_plain):
     """Is answered in words, or as any other request if it is allowed."""
 
     async def fast_path(head, body):
-        return Answer(200, b"", b"")
+        return CompleteResponse(200, b"", b"")
 
     https = Https(files(tmp_path, "localhost"), allow_plain=allow_plain)
     async with trio.open_nursery() as nursery:

@@ -5,7 +5,15 @@ from random import Random
 import h11
 import pytest
 
-from impl.http.parser import KEPT_MAX_BYTES, LINE_MAX_BYTES, Body, ChunkedBody, Head, Malformed, check_beginning
+from impl.http.parser import (
+    CACHED_HEAD_MAX_BYTES,
+    LINE_MAX_BYTES,
+    Body,
+    ChunkedBody,
+    Head,
+    Malformed,
+    check_head_prefix,
+)
 
 NEXT = b"GET /next HTTP/1.1\r\nHost: a\r\n\r\n"
 
@@ -14,12 +22,12 @@ def read(data):
     """(method, target, headers, body, what is left), of one request whose bytes are all there; None without an end."""
     end = data.find(b"\r\n\r\n")
     if end < 0:
-        check_beginning(data)
+        check_head_prefix(data)
         return None
     head = Head(data[:end])
     body = head.new_body()
     rest = body.add(data[end + 4 :])
-    return (head.method, head.target, head.fields.headers, bytes(body.kept), rest) if body.is_complete else None
+    return (head.method, head.target, head.fields.headers, bytes(body.buffer), rest) if body.is_complete else None
 
 
 def read_by_h11(data):
@@ -159,7 +167,7 @@ def test_the_same_length_twice_is_one():
 
 def test_long_headers_are_not_remembered():
     """Short ones, but many, take 16 times as much once they are read."""
-    for size, is_kept in ((KEPT_MAX_BYTES, True), (KEPT_MAX_BYTES + 1, False)):
+    for size, is_kept in ((CACHED_HEAD_MAX_BYTES, True), (CACHED_HEAD_MAX_BYTES + 1, False)):
         data = b"GET / HTTP/1.1\r\n" + b"Host: a\r\nX:".ljust(size, b"x")
         assert (Head(data).fields is Head(data).fields) == is_kept
 
@@ -187,7 +195,7 @@ def test_a_body_is_the_same_in_whatever_pieces_it_arrives():
             stream = data + NEXT
             while not body.is_complete:
                 stream = body.add(stream[:size]) + stream[size:]
-            assert (bytes(body.kept), stream) == (content, NEXT)
+            assert (bytes(body.buffer), stream) == (content, NEXT)
 
 
 @pytest.mark.parametrize("data", [b"1" * LINE_MAX_BYTES, b"1;" + b"x" * LINE_MAX_BYTES])

@@ -18,7 +18,7 @@ from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeCluster, FakeService
 from impl.http import limits
 from impl.http.connection_limiter import IDLE_MIN_S, WAIT_S
-from impl.http.counters import HttpCounters, HttpStatistics
+from impl.http.counters import HttpCounters
 from impl.http.server import HEAD_MAX_BYTES, REFUSALS_MAX, ServerLimits, serve_on, within_open_files
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.runtime.file_limit import OWN_FILES
@@ -406,24 +406,24 @@ async def test_what_a_server_does_is_counted(autojump_clock):
 
     two = replace(LIMITS, connections_max=2)
     async with serving(FakeService(takes_s=2.0), two) as server, trio.open_nursery() as nursery:
-        assert await counted() == HttpStatistics(0, 0, 0, 0, 0, 0, {})
+        assert await counted() == HttpCounters(0, 0, 0, 0, 0, 0, {})
         client = server.connect()
         assert (await client.ask(STATUS)).status == 200
         assert (await client.ask(request_bytes("GET", "/v1/nothing"))).status == 404
-        assert await counted() == HttpStatistics(1, 1, 0, 0, 0, 0, {200: 1, 404: 1})
+        assert await counted() == HttpCounters(1, 1, 0, 0, 0, 0, {200: 1, 404: 1})
 
         nursery.start_soon(client.ask, SEND)
-        assert await counted() == HttpStatistics(1, 1, 0, 0, 0, 1, {200: 1, 404: 1})
+        assert await counted() == HttpCounters(1, 1, 0, 0, 0, 1, {200: 1, 404: 1})
         await trio.sleep(2.5)
-        assert await counted() == HttpStatistics(1, 1, 0, 0, 0, 0, {200: 1, 201: 1, 404: 1})
+        assert await counted() == HttpCounters(1, 1, 0, 0, 0, 0, {200: 1, 201: 1, 404: 1})
 
         await server.stall(nursery)
         nursery.start_soon(client.ask, SEND)
         await trio.testing.wait_all_tasks_blocked()
         assert (await server.connect().ask(STATUS)).status == 503
-        assert await counted() == HttpStatistics(2, 2, 1, 0, 0, 2, {200: 2, 201: 1, 404: 1})
+        assert await counted() == HttpCounters(2, 2, 1, 0, 0, 2, {200: 2, 201: 1, 404: 1})
         await trio.sleep(LIMITS.send_timeout_s + 0.1)
-        assert await counted() == HttpStatistics(1, 2, 1, 1, 0, 0, {200: 2, 201: 2, 404: 1})
+        assert await counted() == HttpCounters(1, 2, 1, 1, 0, 0, {200: 2, 201: 2, 404: 1})
 
         await client.stream.aclose()
         assert (await counted()).open_connections == 0

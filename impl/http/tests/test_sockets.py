@@ -14,7 +14,7 @@ from trio.testing import wait_all_tasks_blocked
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeService
 from impl.http import server
-from impl.http.responses import Answer
+from impl.http.responses import CompleteResponse
 from impl.http.server import AddressInUse, CannotListen, ServerLimits, parse_bind
 from impl.http.stream import ClientStream
 from impl.http.tests.memory_net import PlainClient, request_bytes
@@ -100,7 +100,7 @@ async def test_an_answer_that_the_kernel_has_no_room_for_arrives_whole():
     content = bytes(range(256)) * 16 * 1024
 
     async def fast_path(head, body):
-        return Answer(200, b"", content)
+        return CompleteResponse(200, b"", content)
 
     async with trio.open_nursery() as nursery:
         address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
@@ -116,7 +116,7 @@ async def test_a_client_that_does_not_wait_for_answers_does_not_hold_up_the_othe
 
     async def fast_path(head, body):
         asked.append(head.method)
-        return Answer(200, b"", b"")
+        return CompleteResponse(200, b"", b"")
 
     async with trio.open_nursery() as nursery:
         address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
@@ -138,7 +138,7 @@ def answers_on_demand():
     async def fast_path(head, body):
         with slots.open() as slot:
             waiting.append(slot)
-            return Answer(200, b"", await slot.wait())
+            return CompleteResponse(200, b"", await slot.wait())
 
     return fast_path, waiting
 
@@ -226,7 +226,7 @@ async def test_a_client_that_reads_quickly_does_not_hold_up_the_others():
 
 
 async def live(head, body):
-    return Answer(200, b"", b"") if head.target == b"/livez" else None
+    return CompleteResponse(200, b"", b"") if head.target == b"/livez" else None
 
 
 async def test_abort_closes_a_socket_that_rejects_options(monkeypatch):
@@ -270,7 +270,7 @@ class Turns(trio.abc.Instrument):
 
 async def test_clients_that_come_together_are_accepted_together():
     """A busy node has few turns of the scheduler, and after a failure all clients reconnect at once."""
-    many = server.ACCEPTED_AT_ONCE + 6
+    many = server.ACCEPT_BATCH_SIZE + 6
     shutdown, turns = trio.Event(), Turns()
     async with trio.open_nursery() as nursery:
         address = await nursery.start(partial(serve, create_app(FakeService()), "127.0.0.1:0", shutdown=shutdown))

@@ -17,7 +17,7 @@ from trio.testing import wait_all_tasks_blocked
 from impl.raft.messages import AppendEntries, Entry
 from impl.transport import tcp
 from impl.transport.framing import BadFrame, WireMessage, encode
-from impl.transport.tcp import MAX_QUEUED_BYTES, WATCHES
+from impl.transport.tcp import KEEPALIVE_OPTIONS, MAX_QUEUED_BYTES
 from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
 
 
@@ -189,7 +189,7 @@ async def test_both_ends_of_a_stream_are_watched_by_the_kernel(monkeypatch: pyte
             await one.received.receive()
         assert len(streams) == 4
         for stream in streams:
-            for level, name, value in WATCHES:
+            for level, name, value in KEEPALIVE_OPTIONS:
                 if hasattr(socket, name):
                     assert stream.getsockopt(level, getattr(socket, name)) == value, name
             assert stream.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)

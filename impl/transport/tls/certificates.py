@@ -20,7 +20,7 @@ import trio
 
 from impl.transport.tls.expiry import Expiry
 
-LOOK_S = 2.0
+POLL_INTERVAL_S = 2.0
 """Polling interval. Renewal is not urgent, but an operator expects to see the result within seconds."""
 
 log = structlog.get_logger()
@@ -33,7 +33,7 @@ class CertificateUnusable(Exception):
 
 
 class CertificateFiles(NamedTuple):
-    """PEM files. ``certificate`` may hold a chain, the node's own first; and the key, if ``key`` is None."""
+    """Paths of PEM files. ``certificate`` may hold a chain, leaf first, and also the key if ``key`` is None."""
 
     certificate: Path
     key: Path | None = None
@@ -49,7 +49,7 @@ class PeerContexts(NamedTuple):
     """The TLS contexts for inbound and outbound peer connections."""
 
     accepting: ssl.SSLContext
-    dialling: ssl.SSLContext
+    dialing: ssl.SSLContext
 
 
 def for_clients(files: CertificateFiles) -> ssl.SSLContext:
@@ -72,13 +72,13 @@ def for_peers(files: CertificateFiles, name: str) -> PeerContexts:
     contexts.accepting.num_tickets = 0  # peer connections are long-lived and never resumed
     try:
         names = handshake(contexts, name)
-        fault = "" if name in names else f"it is for {', '.join(sorted(names))}"  # rejects wildcards
+        failure = "" if name in names else f"it is for {', '.join(sorted(names))}"  # rejects wildcards
     except ssl.SSLError as error:
-        fault = words_of(error)
-    if fault:
+        failure = describe_ssl_error(error)
+    if failure:
         raise CertificateUnusable(
-            f"{files.certificate} cannot be shown to peers: {fault}. It has to be valid now, signed by the CA in "
-            f"{files.ca}, for servers and clients, and to name {name}"
+            f"{files.certificate} cannot be used with peers: {failure}. It must be currently valid, signed by the CA in "
+            f"{files.ca}, usable by servers and clients, and issued for {name}"
         )
     return contexts
 
@@ -87,16 +87,16 @@ def _context(files: CertificateFiles, protocol: int) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     file = files.certificate
     try:
-        context.load_cert_chain(files.certificate, files.key, password=_refuse_to_ask)
+        context.load_cert_chain(files.certificate, files.key, password=_reject_encrypted_key)
         if files.ca is not None:
             file = files.ca
             context.load_verify_locations(files.ca)
     except _Encrypted as error:
         key = files.key or files.certificate
-        raise CertificateUnusable(f"the key in {key} is encrypted: a node needs one that is not") from error
+        raise CertificateUnusable(f"the key in {key} is encrypted: a node needs an unencrypted key") from error
     except ssl.SSLError as error:
         what = f"{file}{f' with the key {files.key}' if files.key and file == files.certificate else ''}"
-        raise CertificateUnusable(f"{what} cannot be used as PEM files: {words_of(error)}") from error
+        raise CertificateUnusable(f"{what} cannot be used as PEM files: {describe_ssl_error(error)}") from error
     except OSError as error:
         unread = [file for file in files.all if not _is_readable(file)]
         raise CertificateUnusable(f"{unread[0] if unread else file} cannot be read: {error.strerror}") from error
@@ -115,7 +115,7 @@ class _Encrypted(Exception):
     pass
 
 
-def _refuse_to_ask() -> str:
+def _reject_encrypted_key() -> str:
     """Password callback that keeps OpenSSL from prompting on the terminal."""
     raise _Encrypted
 
@@ -124,7 +124,7 @@ def handshake(contexts: PeerContexts, name: str) -> set[str]:
     """Run an in-memory handshake and return the certificate's names. Raises ``ssl.SSLError`` on rejection."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = contexts.accepting.wrap_bio(to_server, to_client, server_side=True)
-    client = contexts.dialling.wrap_bio(to_client, to_server, server_hostname=name)
+    client = contexts.dialing.wrap_bio(to_client, to_server, server_hostname=name)
     for side in (client, server, client, server):  # hello, hello and certificate, certificate, verification
         with suppress(ssl.SSLWantReadError):
             side.do_handshake()
@@ -137,17 +137,17 @@ def names_in(certificate: Mapping[str, Any] | None) -> set[str]:
     return {str(name).lower() for kind, name in names if kind == "DNS"}
 
 
-def words_of(error: ssl.SSLError) -> str:
+def describe_ssl_error(error: ssl.SSLError) -> str:
     """Return a readable reason for a TLS error, without OpenSSL's identifiers."""
     reason = (error.reason or str(error)).rpartition("ALERT_")[2]  # strips the protocol version
     return str(getattr(error, "verify_message", "") or reason.replace("_", " ").lower()).rstrip(".")
 
 
 class Certificates(Generic[Loaded]):
-    """Holds, in ``current``, the result of ``load`` for the last usable files."""
+    """Keeps certificates loaded: ``current`` is the result of ``load`` for the last usable files."""
 
     def __init__(self, files: CertificateFiles, load: Callable[[CertificateFiles], Loaded]) -> None:
-        """Raises ``CertificateUnusable``."""
+        """Load the files. Raises ``CertificateUnusable``."""
         self._files = files
         self._load = load
         self._seen = _state_of(files)
@@ -155,10 +155,10 @@ class Certificates(Generic[Loaded]):
         self.expiry = Expiry(files.certificate)
 
     async def watch(self) -> None:
-        """Replace ``current`` whenever the files have changed, and warn before they expire, until cancelled."""
+        """Replace ``current`` whenever the files have changed, and warn before they expire, until canceled."""
         while True:
             self.expiry.warn()
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_INTERVAL_S)
             await trio.to_thread.run_sync(self.reload, abandon_on_cancel=True)
 
     def reload(self) -> None:
@@ -170,7 +170,7 @@ class Certificates(Generic[Loaded]):
         try:
             self.current = self._load(self._files)
         except CertificateUnusable as error:
-            log.error("new certificate refused, the last one stays in use", reason=str(error))
+            log.error("new certificate rejected, keeping the previous one", reason=str(error))
         else:
             self.expiry = Expiry(self._files.certificate)
             log.info("new certificate in use", file=str(self._files.certificate))

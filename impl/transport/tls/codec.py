@@ -12,11 +12,11 @@ READ_BYTES = 16 * 1024
 
 
 class Codec:
-    """One connection. Its methods raise ``ssl.SSLError`` for a TLS error; ``to_send`` then returns an alert."""
+    """The TLS state of one connection. Methods raise ``ssl.SSLError``; ``to_send`` then returns an alert."""
 
     def __init__(self, context: ssl.SSLContext) -> None:
-        self._arrived, self._to_send = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._arrived, self._to_send, server_side=True)
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self.is_ready = False
         """Whether the handshake is over."""
         self.has_ended = False
@@ -24,27 +24,27 @@ class Codec:
 
     def decrypt(self, data: bytes) -> bytes:
         """Return the plaintext, which is empty for an incomplete record or handshake data."""
-        self._arrived.write(data)
-        said = []
+        self._incoming.write(data)
+        plaintext = []
         try:
             if not self.is_ready:
                 self._tls.do_handshake()
                 self.is_ready = True
-            while self._arrived.pending or self._tls.pending():
+            while self._incoming.pending or self._tls.pending():
                 piece = self._tls.read(READ_BYTES)
                 if not piece:
                     self.has_ended = True
                     break
-                said.append(piece)
+                plaintext.append(piece)
         except ssl.SSLWantReadError:
             pass
-        return said[0] if len(said) == 1 else b"".join(said)
+        return plaintext[0] if len(plaintext) == 1 else b"".join(plaintext)
 
     def encrypt(self, data: bytes) -> bytes:
         """Return any pending TLS output followed by the encrypted data."""
         self._tls.write(data)
-        return self._to_send.read()
+        return self._outgoing.read()
 
     def to_send(self) -> bytes:
         """Return pending TLS output: handshake data or an alert."""
-        return self._to_send.read()
+        return self._outgoing.read()

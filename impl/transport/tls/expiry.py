@@ -17,19 +17,19 @@ import structlog
 WARNING_DAYS: Final = (30, 7, 0)
 """Days before the expiry at which a warning is logged."""
 
-HOW_TO_RENEW: Final = "put a new certificate into its place: the node needs no restart, see docs/encryption.md"
+HOW_TO_RENEW: Final = "replace the certificate file; no restart is needed, see docs/encryption.md"
 
-_FIRST: Final = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
+_PEM_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 _TIME: Final = rb"(?:\x17\x0d|\x18\x0f)[0-9]{12,14}Z"  # two-digit years through 2049, then four digits
 _VALIDITY: Final = re.compile(rb"\x30[\x1e-\x22]%b(%b)" % (_TIME, _TIME))
 
 log = structlog.get_logger()
 
 
-def end_of(certificate: Path) -> datetime | None:
+def expiry_time(certificate: Path) -> datetime | None:
     """Return the expiry time of the first certificate in a PEM file, or None if it is unreadable."""
     try:
-        found = _FIRST.search(certificate.read_text(encoding="ascii", errors="replace"))
+        found = _PEM_CERTIFICATE.search(certificate.read_text(encoding="ascii", errors="replace"))
         validity = None if found is None else _VALIDITY.search(ssl.PEM_cert_to_DER_cert(found[0]))
     except (OSError, ValueError):
         return None
@@ -45,7 +45,7 @@ class Expiry:
 
     def __init__(self, certificate: Path) -> None:
         self._certificate = certificate
-        self._end = end_of(certificate)
+        self._end = expiry_time(certificate)
         self._warned: int | None = None
 
     def days(self) -> int | None:

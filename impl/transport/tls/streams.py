@@ -23,15 +23,14 @@ HANDSHAKE_RECORD = b"\x16"
 ALERT_TIMEOUT_S = 1.0
 """Timeout for sending an alert."""
 
-NO_ALERT = (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError)
-"""Errors ignored when sending an alert: the peer has disconnected, or another send is in progress."""
+CANNOT_SEND = (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError)
+"""Errors ignored by a best-effort send: the peer has disconnected, or another send is in progress."""
 
 Arguments = TypeVarTuple("Arguments")
 Result = TypeVar("Result")
-AnyStream = TypeVar("AnyStream", bound=trio.abc.Stream)
 
 
-class _Recorder:
+class _OutgoingCapture:
     """Wraps an ``SSLContext`` to capture the outgoing buffer of the stream created from it."""
 
     def __init__(self, context: ssl.SSLContext) -> None:
@@ -43,12 +42,12 @@ class _Recorder:
         return self._context.wrap_bio(incoming, outgoing, **options)
 
 
-InClear = Callable[[trio.SocketStream], Awaitable[None]]
+PlaintextCallback = Callable[[trio.SocketStream], Awaitable[None]]
 """Callback for a plaintext stream. To reject the stream, it responds and raises ``trio.BrokenResourceError``."""
 
 
 class SecureStream(trio.abc.Stream):
-    """TLS over ``transport``, or plain text if the other side begins with it and ``in_clear`` allows that.
+    """TLS over ``transport``, or plain text if the other side begins with it and ``on_plaintext`` allows that.
 
     A close without close_notify is a normal end of the stream: the messages on it contain their own lengths."""
 
@@ -56,29 +55,29 @@ class SecureStream(trio.abc.Stream):
         self,
         transport: trio.abc.Stream,
         context: ssl.SSLContext,
-        on_fault: Callable[[ssl.SSLError], None],
+        on_error: Callable[[ssl.SSLError], None],
         *,
-        dialled: str = "",
-        in_clear: InClear | None = None,
+        dialed: str = "",
+        on_plaintext: PlaintextCallback | None = None,
     ) -> None:
-        """``dialled`` is the name required in the server's certificate, or empty on the accepting side. ``on_fault`` is
-        called with any TLS error before ``trio.BrokenResourceError`` is raised."""
+        """Wrap a stream. ``dialed`` is the name required in the server's certificate, or empty on the accepting side.
+        ``on_error`` is called with any TLS error before ``trio.BrokenResourceError`` is raised."""
         self.transport = transport
-        self._recorder = _Recorder(context)
-        self._on_fault = on_fault
-        self._in_clear = in_clear
+        self._capture = _OutgoingCapture(context)
+        self._on_error = on_error
+        self._on_plaintext = on_plaintext
         self._tls = trio.SSLStream(
             transport,
-            cast("ssl.SSLContext", self._recorder),
-            server_side=not dialled,
-            server_hostname=dialled.encode("ascii") or None,
+            cast("ssl.SSLContext", self._capture),
+            server_side=not dialed,
+            server_hostname=dialed.encode("ascii") or None,
             https_compatible=True,
         )
-        self._carrier: trio.abc.Stream | None = self._tls if dialled else None  # None: not known yet
+        self._active: trio.abc.Stream | None = self._tls if dialed else None  # None: not known yet
 
     @property
     def is_encrypted(self) -> bool:
-        return self._carrier is self._tls
+        return self._active is self._tls
 
     def names(self) -> set[str]:
         """Return the names in the remote certificate; empty before the handshake or once the stream is broken."""
@@ -87,16 +86,16 @@ class SecureStream(trio.abc.Stream):
         return set()
 
     async def handshake(self) -> None:
-        await self._watched(self._tls.do_handshake)
+        await self._report_errors(self._tls.do_handshake)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        await self._watched((await self._begun()).send_all, data)
+        await self._report_errors((await self._detect_protocol()).send_all, data)
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
-        return await self._watched((await self._begun()).receive_some, max_bytes)
+        return await self._report_errors((await self._detect_protocol()).receive_some, max_bytes)
 
     async def wait_send_all_might_not_block(self) -> None:
-        await (await self._begun()).wait_send_all_might_not_block()
+        await (await self._detect_protocol()).wait_send_all_might_not_block()
 
     def setsockopt(self, level: int, option: int, value: int | bytes) -> None:
         """Set an option on the underlying socket, if there is one."""
@@ -106,55 +105,41 @@ class SecureStream(trio.abc.Stream):
     async def aclose(self) -> None:
         await self._tls.aclose()
 
-    async def _begun(self) -> trio.abc.Stream:
-        if self._carrier is None:
-            if isinstance(self.transport, trio.SocketStream) and await _speaks_in_clear(self.transport):
-                if self._in_clear is not None:
-                    await self._in_clear(self.transport)
-                self._carrier = self.transport
+    async def _detect_protocol(self) -> trio.abc.Stream:
+        if self._active is None:
+            if isinstance(self.transport, trio.SocketStream) and await _is_plaintext(self.transport):
+                if self._on_plaintext is not None:
+                    await self._on_plaintext(self.transport)
+                self._active = self.transport
             else:
-                self._carrier = self._tls
-        return self._carrier
+                self._active = self._tls
+        return self._active
 
-    async def _watched(
+    async def _report_errors(
         self, operation: Callable[[Unpack[Arguments]], Awaitable[Result]], *arguments: *Arguments
     ) -> Result:
         """Run a TLS operation and report any error to both sides."""
         try:
             return await operation(*arguments)
         except trio.BrokenResourceError as error:
-            fault = fault_of(error)
-            if fault is not None:
-                self._on_fault(fault)
-                with suppress(*NO_ALERT), trio.move_on_after(ALERT_TIMEOUT_S):
-                    await self.transport.send_all(self._recorder.outgoing.read())
+            failure = ssl_error_of(error)
+            if failure is not None:
+                self._on_error(failure)
+                with suppress(*CANNOT_SEND), trio.move_on_after(ALERT_TIMEOUT_S):
+                    await self.transport.send_all(self._capture.outgoing.read())
             raise
 
 
-def fault_of(error: trio.BrokenResourceError) -> ssl.SSLError | None:
+def ssl_error_of(error: trio.BrokenResourceError) -> ssl.SSLError | None:
     """Return the TLS error that broke a stream, or None if it ended for another reason."""
     cause = error.__cause__
     return cause if isinstance(cause, ssl.SSLError) and not isinstance(cause, ssl.SSLEOFError) else None
 
 
-async def _speaks_in_clear(stream: trio.SocketStream) -> bool:
+async def _is_plaintext(stream: trio.SocketStream) -> bool:
     """Peek at the first byte and return whether the stream is plaintext."""
     try:
         first = await stream.socket.recv(1, socket.MSG_PEEK)
     except OSError as error:
         raise trio.BrokenResourceError(str(error)) from error
     return first not in (b"", HANDSHAKE_RECORD)
-
-
-class SecureListener(trio.abc.Listener[SecureStream]):
-    """Wraps each stream that ``listener`` accepts in a ``SecureStream``."""
-
-    def __init__(self, listener: trio.abc.Listener[AnyStream], secure: Callable[[AnyStream], SecureStream]) -> None:
-        self._listener = listener
-        self._secure = secure
-
-    async def accept(self) -> SecureStream:
-        return self._secure(await self._listener.accept())
-
-    async def aclose(self) -> None:
-        await self._listener.aclose()

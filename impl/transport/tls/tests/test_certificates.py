@@ -8,14 +8,14 @@ import structlog
 import trio
 
 from impl.transport.tls.certificates import (
-    LOOK_S,
+    POLL_INTERVAL_S,
     CertificateFiles,
     Certificates,
     CertificateUnusable,
     for_clients,
     for_peers,
 )
-from impl.transport.tls.expiry import Expiry, end_of
+from impl.transport.tls.expiry import Expiry, expiry_time
 from impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
 
 NAME = f"node-1.{CLUSTER}.telegraft"
@@ -106,17 +106,17 @@ def expires_in(**time):
 def test_the_end_of_a_certificate_is_read_in_both_of_its_forms(tmp_path):
     for year in (2049, 2050):  # from then on the year has four digits
         end = datetime.datetime(year, 2, 3, 4, 5, 6, tzinfo=datetime.UTC)
-        assert end_of(files_of_node(tmp_path, 1, expires=end).certificate) == end
+        assert expiry_time(files_of_node(tmp_path, 1, expires=end).certificate) == end
     (tmp_path / "other.pem").write_text("no certificate")
-    assert end_of(tmp_path / "other.pem") is end_of(tmp_path / "none.pem") is None
+    assert expiry_time(tmp_path / "other.pem") is expiry_time(tmp_path / "none.pem") is None
 
 
 async def watched(certificates):
     """Watch for a while, until the thread of the last look has ended too: cancelling does not wait for it."""
-    with trio.move_on_after(10 * LOOK_S):
+    with trio.move_on_after(10 * POLL_INTERVAL_S):
         await certificates.watch()
     while trio.to_thread.current_default_thread_limiter().borrowed_tokens:
-        await trio.sleep(LOOK_S)
+        await trio.sleep(POLL_INTERVAL_S)
 
 
 async def test_a_warning_is_logged_30_and_7_days_before_the_end(tmp_path, autojump_clock):
@@ -148,5 +148,5 @@ async def test_new_files_are_noticed_while_the_node_runs(tmp_path, autojump_cloc
     async with trio.open_nursery() as nursery:
         nursery.start_soon(certificates.watch)
         while certificates.current is first:
-            await trio.sleep(LOOK_S)
+            await trio.sleep(POLL_INTERVAL_S)
         nursery.cancel_scope.cancel()

@@ -7,8 +7,8 @@ import pytest
 import trio
 from trio.testing import check_two_way_stream, memory_stream_pair
 
-from impl.transport.tls.certificates import for_clients, for_peers, words_of
-from impl.transport.tls.streams import ALERT_TIMEOUT_S, SecureListener, SecureStream
+from impl.transport.tls.certificates import describe_ssl_error, for_clients, for_peers
+from impl.transport.tls.streams import ALERT_TIMEOUT_S, SecureStream
 from impl.transport.tls.tests.authority import CLUSTER, YESTERDAY, files, files_of_node
 
 
@@ -21,8 +21,8 @@ def pair(server, client):
     near, far = memory_stream_pair()
     faults = {"server": [], "client": []}
     return (
-        SecureStream(near, server, lambda fault: faults["server"].append(words_of(fault))),
-        SecureStream(far, client, lambda fault: faults["client"].append(words_of(fault)), dialled=name(1)),
+        SecureStream(near, server, lambda fault: faults["server"].append(describe_ssl_error(fault))),
+        SecureStream(far, client, lambda fault: faults["client"].append(describe_ssl_error(fault)), dialed=name(1)),
         faults,
     )
 
@@ -45,7 +45,7 @@ async def talk(server, client):
     """Have the client send a word, and say what the server reads: None if either refuses the other."""
     heard = []
 
-    async def say():
+    async def warn():
         try:
             await client.send_all(b"tea")
             await client.receive_some()
@@ -69,7 +69,7 @@ async def talk(server, client):
 async def test_each_side_knows_the_names_of_the_other(tmp_path):
     one = for_peers(files_of_node(tmp_path, 1), name(1))
     two = for_peers(files_of_node(tmp_path, 2), name(2))
-    server, client, _ = pair(one.accepting, two.dialling)
+    server, client, _ = pair(one.accepting, two.dialing)
     assert (server.names(), client.names()) == (set(), set())
     async with trio.open_nursery() as nursery:
         nursery.start_soon(client.send_all, b"tea")
@@ -115,7 +115,7 @@ async def test_both_sides_learn_why_the_certificate_of_a_client_is_refused(tmp_p
 async def test_both_sides_learn_why_the_certificate_of_a_server_is_refused(tmp_path, node_id, shown, server, client):
     contexts = for_peers(files_of_node(tmp_path, 2), name(2))
     bad = loose(files_of_node(tmp_path, node_id, **shown), ssl.PROTOCOL_TLS_SERVER)
-    *ends, faults = pair(bad, contexts.dialling)
+    *ends, faults = pair(bad, contexts.dialing)
     assert await talk(*ends) is None
     assert faults == {"server": [server], "client": [client]}
 
@@ -123,46 +123,46 @@ async def test_both_sides_learn_why_the_certificate_of_a_server_is_refused(tmp_p
 async def loopback(secure):
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
     port = listener.socket.getsockname()[1]
-    async with SecureListener(listener, secure) as secured:
-        dialled = await trio.open_tcp_stream("127.0.0.1", port)
-        return await secured.accept(), dialled
+    async with listener:
+        dialed = await trio.open_tcp_stream("127.0.0.1", port)
+        return secure(await listener.accept()), dialed
 
 
 async def test_what_is_said_in_clear_is_still_there_to_be_read(tmp_path):
     asked = []
 
-    async def in_clear(stream):
+    async def on_plaintext(stream):
         asked.append(stream)
 
     context = for_clients(files(tmp_path, "localhost"))
-    accepted, dialled = await loopback(partial(SecureStream, context=context, on_fault=print, in_clear=in_clear))
-    async with accepted, dialled:
-        await dialled.send_all(b"GET")
+    accepted, dialed = await loopback(partial(SecureStream, context=context, on_error=print, on_plaintext=on_plaintext))
+    async with accepted, dialed:
+        await dialed.send_all(b"GET")
         assert await accepted.receive_some() == b"GET"
         await accepted.send_all(b"200")
-        assert await dialled.receive_some() == b"200"
+        assert await dialed.receive_some() == b"200"
         assert (accepted.is_encrypted, asked) == (False, [accepted.transport])
 
 
 async def test_what_is_said_in_clear_can_be_refused(tmp_path):
-    async def in_clear(stream):
+    async def on_plaintext(stream):
         await stream.send_all(b"speak TLS")
         raise trio.BrokenResourceError
 
     context = for_clients(files(tmp_path, "localhost"))
-    accepted, dialled = await loopback(partial(SecureStream, context=context, on_fault=print, in_clear=in_clear))
-    async with accepted, dialled:
-        await dialled.send_all(b"GET")
+    accepted, dialed = await loopback(partial(SecureStream, context=context, on_error=print, on_plaintext=on_plaintext))
+    async with accepted, dialed:
+        await dialed.send_all(b"GET")
         with pytest.raises(trio.BrokenResourceError):
             await accepted.receive_some()
-        assert await dialled.receive_some() == b"speak TLS"
+        assert await dialed.receive_some() == b"speak TLS"
 
 
 async def test_a_socket_that_closes_before_its_first_byte_has_ended(tmp_path):
     context = for_clients(files(tmp_path, "localhost"))
-    accepted, dialled = await loopback(partial(SecureStream, context=context, on_fault=print))
+    accepted, dialed = await loopback(partial(SecureStream, context=context, on_error=print))
     async with accepted:
-        await dialled.aclose()
+        await dialed.aclose()
         assert await accepted.receive_some() == b""
 
 

@@ -1,0 +1,85 @@
+"""The base class of the endpoint groups, and helpers for replies and pagination. Must not import the web framework,
+because the fast path uses it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from impl.api import error_mapping
+from impl.api.auth.passwords import Passwords
+from impl.api.rate_limiter import RateLimiter
+from impl.chat.commands import Command, Page, Reply
+from impl.chat.service import ChatService
+from impl.chat.subscriptions.dispatcher import Feed
+from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
+from impl.node.service import ClusterService, Consistency
+
+Expected = TypeVar("Expected")
+Item = TypeVar("Item")
+
+
+@dataclass(frozen=True)
+class Context:
+    """The settings and state that all endpoints of a node share. See ``impl.api.app.create_app``."""
+
+    request_timeout_s: float
+    make_id: Callable[[], str]
+    writes: RateLimiter
+    cluster: ClusterService | None = None
+    metrics: Callable[[], bytes] | None = None
+    feed: Feed | None = None
+    passwords: Passwords = field(default_factory=Passwords)
+    account_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
+    address_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ADDRESS))
+
+
+class EndpointGroup:
+    """A group of related endpoints. For a request with a token, ``service`` is bound to the caller's session."""
+
+    def __init__(self, service: ChatService, context: Context) -> None:
+        self._service = service
+        self._context = context
+        self._writes = context.writes
+        self._request_timeout_s = context.request_timeout_s
+        self._make_id = context.make_id
+
+    async def _run(self, command: Command, consistency: Consistency = "linearizable") -> Reply:
+        """Execute a command and return its reply. Raises ``Problem`` for a rejection."""
+        reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
+        return error_mapping.accepted(command, reply)
+
+    async def _execute(
+        self, command: Command, expected: type[Expected], consistency: Consistency = "linearizable"
+    ) -> Expected:
+        """Execute a command whose reply must have the expected type. Raises ``Problem`` for a rejection."""
+        reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
+        return expect(command, reply, expected)
+
+
+class UnexpectedReply(Exception):
+    """The chat service returned the wrong type of reply. This is a bug and results in a 500."""
+
+
+def expect(command: Command, reply: Reply, expected: type[Expected]) -> Expected:
+    """Return the reply if it has the expected type. Raises ``Problem`` for a rejection."""
+    if isinstance(reply, expected):
+        return reply
+    other = error_mapping.accepted(command, reply)
+    raise UnexpectedReply(f"the chat service returned {type(other).__name__} instead of {expected.__name__}")
+
+
+def one_more(page: Page | None) -> Page | None:
+    """Extend the page by one item, to detect whether another page follows."""
+    return None if page is None else Page(page.after, page.limit + 1)
+
+
+def cut(items: Sequence[Item], page: Page | None, id_of: Callable[[Item], int]) -> tuple[Sequence[Item], int | None]:
+    """Return the page's items and the next ``after`` cursor (None on the last page), or all items if ``page`` is None.
+    The items must be sorted by id."""
+    if page is None:
+        return items, None
+    left = [item for item in items if id_of(item) > page.after]
+    shown = left[: page.limit]
+    return shown, id_of(shown[-1]) if len(left) > page.limit else None
