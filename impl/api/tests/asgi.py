@@ -1,10 +1,11 @@
-"""Calls an application as a server would, and checks every answer against the API's description.
+"""Calls an application as a server would, and checks every response against the API's description.
 
 Theory of operation
 -------------------
-``call`` speaks ASGI to the application, without a server or a network. Before it hands back an answer it looks the
+``call`` speaks ASGI to the application, without a server or a network. Before it hands back a response it looks the
 operation up in ``/v1/openapi.json``'s source table: a status that is not described, a body that does not fit its model
-or an error that is no problem fails the test that provoked it. So each test of this room is a test of the description.
+or an error that is no problem fails the test that provoked it. So each test of this room is a test of the OpenAPI
+document.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ class Answer(NamedTuple):
 
 
 class NotDescribed(AssertionError):
-    """The application answered something that the description of the API does not allow."""
+    """The application answered something that the OpenAPI document of the API does not allow."""
 
 
 async def call(app, method, path, body=b"", *, user="7", headers=None, receive=None):
@@ -96,7 +97,7 @@ def operation_of(app, scope):
 
 
 def check_described(operation, answer):
-    """Raises ``NotDescribed`` for an answer that a reader of the description could not expect."""
+    """Raises ``NotDescribed`` for a response that a reader of the OpenAPI document could not expect."""
     if answer.status >= 400:
         _check_problem(operation, answer)
     elif answer.status == 304:
@@ -140,5 +141,5 @@ def _check_problem(operation, answer):
 
 
 def head_of(method, target, headers):
-    """The head of a request as a quick way gets it, also of one that the server would refuse."""
+    """The head of a request as a fast path gets it, also of one that the server would refuse."""
     return SimpleNamespace(method=method, target=target, fields=SimpleNamespace(headers=headers, fast_path_cache=None))

@@ -1,4 +1,4 @@
-"""A chat service in memory that answers what a test tells it to, and remembers what it was asked."""
+"""A fake chat service that returns scripted replies and records the commands it receives."""
 
 from contextlib import asynccontextmanager
 

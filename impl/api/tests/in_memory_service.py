@@ -1,4 +1,4 @@
-"""A chat service that is one state machine in memory: what it answers is what a cluster answers."""
+"""A chat service backed by one in-memory state machine, which replies as a cluster would."""
 
 from contextlib import closing
 

@@ -1,4 +1,4 @@
-"""A chat with a feed, served in memory, and what reads its streams."""
+"""An in-memory chat server with subscriptions, and a reader of its event streams."""
 
 import json
 from contextlib import asynccontextmanager
@@ -56,7 +56,7 @@ class Events:
         self.comments = 0
 
     async def listen(self, path, user, **headers):
-        """The status, once the head of the answer is there."""
+        """The status, once the head of the response is there."""
         await self._stream.send_all(request_bytes("GET", path, Telegraft_User=str(user), **headers))
         head = await self._until(b"\r\n\r\n")
         return int(head.split()[1])

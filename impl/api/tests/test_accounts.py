@@ -1,4 +1,4 @@
-"""Accounts and sessions over HTTP: who gets in, what ends a session, and what is told to those who try."""
+"""Accounts and sessions over HTTP: login, session termination and error responses."""
 
 import pytest
 
@@ -43,7 +43,7 @@ async def log_in(app, body=ANN):
     return answer.json["token"]
 
 
-def kept_by(service):
+def stored_by(service):
     """All that is in a snapshot, and so in backups."""
     with service.machine.open_snapshot() as snapshot:
         return b"".join(snapshot.blocks())
@@ -72,7 +72,7 @@ async def test_a_token_stands_for_its_user(app, ann):
 async def test_a_wrong_name_and_a_wrong_password_are_told_the_same(app, ann, name):
     body = b'{"username":"%b","password":"wrong"}' % name.encode()
     answer = await ask(app, "", "POST", "/v1/sessions", body)
-    assert (answer.status, answer.json["detail"]) == (401, "The name or the password is wrong.")
+    assert (answer.status, answer.json["detail"]) == (401, "The username or password is wrong.")
     assert answer.headers["www-authenticate"].startswith("Bearer")
 
 
@@ -114,7 +114,7 @@ async def test_a_session_that_was_ended_elsewhere_is_refused_at_once(app, servic
     assert (await ask(elsewhere, two, "GET", "/v1/users/me")).status == 200
 
 
-async def test_the_quick_way_knows_the_tokens_that_the_application_has_met(service, ann, app):
+async def test_the_fast_path_knows_the_tokens_that_the_application_has_met(service, ann, app):
     authenticator = Authenticator(service, request_timeout_s=1.0)
     app, fast_path = create_app(service, authenticator=authenticator), FastPath(service, authenticator=authenticator)
     token = await log_in(app)
@@ -262,7 +262,7 @@ async def test_of_a_closed_account_only_its_messages_stay(app, service, ann):
         return (await ask(app, token, "PUT", "/v1/users/me/closed", b'{"password":"%b"}' % password)).status
 
     assert [await close(b"wrong"), await close(b"correct horse")] == [401, 200]
-    kept = kept_by(service)
+    kept = stored_by(service)
     assert b"\xa3bob" in kept  # a text of three characters
     assert b"\xa3ann" not in kept
     for ended in (token, bot):
@@ -286,13 +286,13 @@ async def test_a_chat_is_deleted_with_all_that_was_said_there(app, service, ann,
     for number in range(5):
         said = await ask(app, bobs, "PUT", f"/v1/chats/{chat}/messages/t{number}", b'{"text":"for @ann alone"}')
         assert said.status == 201
-    assert b"our plans" in kept_by(service)
-    assert b"for @ann alone" in kept_by(service)
+    assert b"our plans" in stored_by(service)
+    assert b"for @ann alone" in stored_by(service)
     assert (await ask(app, bobs, "DELETE", f"/v1/chats/{chat}")).json["reason"] == "not-allowed"
     for _ in range(2):
         assert (await ask(app, token, "DELETE", f"/v1/chats/{chat}")).status == 200
-    assert b"our plans" not in kept_by(service)
-    assert b"alone" not in kept_by(service)
+    assert b"our plans" not in stored_by(service)
+    assert b"alone" not in stored_by(service)
     assert (await ask(app, bobs, "GET", f"/v1/chats/{chat}/messages")).json["reason"] == "unknown-chat"
     assert (await ask(app, token, "GET", "/v1/users/me/chats")).json["items"] == []
 
@@ -319,9 +319,9 @@ async def test_all_that_a_user_has_written_is_deleted(app, service, ann, monkeyp
 
     assert (await ask(app, bobs, "PUT", f"/v1/administrators/{bob}")).status == 200
     assert (await ask(app, bobs, "PUT", f"/v1/users/{ann}/closed")).status == 200
-    assert b"secret" in kept_by(service)
+    assert b"secret" in stored_by(service)
     assert (await ask(app, bobs, "DELETE", f"/v1/users/{ann}/messages")).status == 200
-    assert b"secret" not in kept_by(service)
+    assert b"secret" not in stored_by(service)
 
 
 async def test_an_administrator_closes_the_account_of_another(app, ann):
@@ -385,7 +385,7 @@ async def test_no_secret_can_be_guessed_at_will(app, ann, method, path, body, li
 
 
 async def test_a_password_is_checked_for_names_that_nobody_has(app, ann, monkeypatch):
-    """The answer would come sooner otherwise."""
+    """The response would come sooner otherwise."""
     hasher, checked = passwords._hasher(), []
     verify = type(hasher).verify
     monkeypatch.setattr(type(hasher), "verify", lambda *of: checked.append(of[1]) or verify(*of))

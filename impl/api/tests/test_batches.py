@@ -1,4 +1,4 @@
-"""Many messages in one request: an outcome for each, in their order."""
+"""Batch sends: one outcome per message, in request order."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""What each route lets caches and clients keep: the headers Cache-Control and ETag of its answer."""
+"""The Cache-Control and ETag headers of each route."""
 
 import json
 
@@ -116,7 +116,7 @@ def app(monkeypatch):
 
 
 @pytest.mark.parametrize(("name", "path", "body", "caching", "has_etag"), TABLE, ids=[row[0] for row in TABLE])
-async def test_an_answer_says_who_may_keep_it(app, name, path, body, caching, has_etag):
+async def test_a_response_says_who_may_keep_it(app, name, path, body, caching, has_etag):
     answer = await call(app, name.split()[0], path, b"" if body is None else json.dumps(body).encode())
     assert 200 <= answer.status < 300, answer
     assert (answer.headers["cache-control"], "etag" in answer.headers) == (caching, has_etag)
@@ -126,7 +126,7 @@ async def test_an_answer_says_who_may_keep_it(app, name, path, body, caching, ha
 
 
 @pytest.mark.parametrize("name", LISTENING)
-async def test_so_does_an_answer_to_a_listener(name):
+async def test_so_does_a_response_to_a_subscriber(name):
     method, path, has_etag = LISTENING[name]
     service = SubscribableService()
     await service.begin()

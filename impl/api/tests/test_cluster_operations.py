@@ -1,4 +1,4 @@
-"""The operations about the group: what is asked of the service, what is answered, what is refused."""
+"""The cluster endpoints: service calls, responses and rejections."""
 
 import json
 
@@ -22,7 +22,7 @@ CHANGE = {
 }
 
 
-async def test_the_group_is_shown_whole_and_its_incarnations_as_strings():
+async def test_the_cluster_is_shown_whole_and_its_incarnations_as_strings():
     answer = await call(create_app(FakeService(), cluster=FakeCluster()), "GET", "/v1/cluster", user=None)
     assert answer.status == 200
     assert answer.json["configuration_index"] == CLUSTER.configuration_index

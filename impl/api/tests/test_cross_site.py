@@ -1,4 +1,4 @@
-"""A page of another site may change nothing; everything else that sends requests may."""
+"""Cross-site requests cannot make changes; all other clients can."""
 
 import msgspec
 import pytest
@@ -82,7 +82,7 @@ async def test_programs_and_pages_of_ones_own_are_served(headers):
 
 BEHIND_A_PROXY = [
     ({"Origin": "http://chat.corp"}, False),  # the proxy sends the address of the node as Host
-    ({"Origin": "http://chat.corp", "Host": "chat.corp"}, False),  # a name that a stranger could point to the node
+    ({"Origin": "http://chat.corp", "Host": "chat.corp"}, False),  # a name that an unknown node could point to the node
     ({"Origin": "http://chat:8080", "Host": "chat"}, True),  # the proxy drops the port
     ({"Origin": "https://chat.corp"}, True),  # a browser without Sec-Fetch-Site
     ({"Origin": "https://app.corp", "Sec-Fetch-Site": "same-site"}, False),  # the proxy answers with CORS headers
@@ -95,8 +95,8 @@ async def test_a_refusal_names_the_remedy(headers, is_host_enough):
     answer = await transfer(headers, FakeCluster())
     assert answer.status == 403
     assert headers["Origin"] in answer.json["detail"]
-    assert "name its origin in the node's option allowed_origins" in answer.json["detail"]
-    assert ("pass the browser's Host on" in answer.json["detail"]) is is_host_enough
+    assert "add its origin to the node's option allowed_origins" in answer.json["detail"]
+    assert ("forward the Host header" in answer.json["detail"]) is is_host_enough
     if is_host_enough:
         passed_on = headers | {"Host": headers["Origin"].partition("://")[2]}
         assert (await transfer(passed_on, FakeCluster())).status == 200
@@ -115,7 +115,7 @@ async def test_an_allowed_origin_may_write_and_no_other(headers):
 ELSEWHERE = ("http://node.example.org", "https://node.example.org:8102", "http://elsewhere.example:8102", "null", "")
 
 
-async def ask_before(origin):
+async def preflight(origin):
     """What a browser asks before it lets a page of one address write at another."""
     service = FakeService()
     service.current = msgspec.structs.replace(STATUS, peers={3: "http://node.example.org:8102"})
@@ -125,7 +125,7 @@ async def ask_before(origin):
 
 @pytest.mark.parametrize("origin", ["http://node.example.org:8102", "http://127.0.0.1:8103", "http://localhost:8103"])
 async def test_a_page_of_a_member_may_use_every_node(origin):
-    answer = await ask_before(origin)
+    answer = await preflight(origin)
     assert (answer.status, answer.headers["access-control-allow-origin"]) == (204, origin)
     assert "PUT" in answer.headers["access-control-allow-methods"]
     assert "Authorization" in answer.headers["access-control-allow-headers"]
@@ -133,7 +133,7 @@ async def test_a_page_of_a_member_may_use_every_node(origin):
 
 @pytest.mark.parametrize("origin", ELSEWHERE)
 async def test_no_other_page_is_told_anything(origin):
-    answer = await ask_before(origin)
+    answer = await preflight(origin)
     assert answer.status == 405
     assert not [name for name in answer.headers if name.startswith("access-control")]
 

@@ -1,4 +1,4 @@
-"""Every way in which a request can fail: the status, the problem's type, and words that name what to change."""
+"""Every way in which a request can fail: its status, problem type and detail message."""
 
 import gzip
 import json
@@ -360,11 +360,11 @@ async def test_not_ready_without_a_leader():
     ("membership", "words"),
     [
         ("waiting", "telegraft member add"),
-        ("removed", "was removed from the group"),
+        ("removed", "was removed from the cluster"),
         ("superseded", "knows another data directory"),
     ],
 )
-async def test_not_ready_without_a_place_in_the_group(membership, words):
+async def test_not_ready_without_a_place_in_the_cluster(membership, words):
     service = FakeService()
     service.current = msgspec.structs.replace(STATUS, membership=membership)
     assert service.current.leader_id

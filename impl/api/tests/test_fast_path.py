@@ -1,4 +1,4 @@
-"""The quick way answers as the application does, or leaves the request alone."""
+"""The fast path responds exactly as the application does, or declines the request."""
 
 import pytest
 from structlog.testing import capture_logs
@@ -36,8 +36,8 @@ REPLIES = [
 ]
 
 
-class BothWays:
-    """The quick way and the application, over one service."""
+class BothPaths:
+    """The fast path and the application, over one service."""
 
     def __init__(self, reply=None):
         self._service = service = FakeService(default_reply if reply is None else lambda command: reply)
@@ -47,7 +47,7 @@ class BothWays:
         self._app = create_app(service, make_id=lambda: "made")
 
     async def ask(self, method, target, headers, body):
-        """What each way answers, logs, and asks the service for; None if the quick way leaves the request alone."""
+        """What each way answers, logs, and asks the service for; None if the fast path leaves the request alone."""
         with capture_logs() as logged:
             answer = await self._quick(head_of(method, target, headers), body)
         asked = self._asked()
@@ -77,11 +77,11 @@ class BothWays:
 async def test_the_plain_form_is_answered_as_the_application_answers_it(method, target, body, reply):
     if method == "GET" and isinstance(reply, OutcomeUnknown):
         reply = None  # a query has no effect to be unsure of
-    fast_path, usual = await BothWays(reply).ask(method, target, [HOST, ANN], body)
+    fast_path, usual = await BothPaths(reply).ask(method, target, [HOST, ANN], body)
     assert fast_path == usual
 
 
-WAYS = BothWays()
+WAYS = BothPaths()
 
 
 @pytest.mark.parametrize(
@@ -188,7 +188,7 @@ class Together(FakeService):
 
 
 @pytest.mark.parametrize(("request_", "most_calls"), OF_CLIENTS)
-async def test_what_the_client_library_sends_is_answered_the_quick_way_with_few_calls(request_, most_calls):
+async def test_what_the_client_library_sends_is_answered_the_fast_path_with_few_calls(request_, most_calls):
     """The bounds are a fifth above what is needed."""
     headers = [(name.lower().encode(), value.encode()) for name, value in request_.headers.items()]
     head, body = head_of(request_.method, request_.path.encode(), [HOST, ANN, *headers]), request_.body or b""

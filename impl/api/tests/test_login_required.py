@@ -1,4 +1,4 @@
-"""In a group that asks for tokens, nobody without one gets a word, whatever is asked."""
+"""A cluster that requires login rejects every request without a token."""
 
 import json
 from urllib.parse import urlencode
@@ -20,17 +20,17 @@ OPEN = {"status", "metrics", "livez", "readyz", "openapi", "openapi_at_the_root"
 WEB_SOCKET = {"Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "A"}
 
 
-def least(schema):
+def minimal_value(schema):
     """The smallest value that fits a schema, so that it is not for its values that a request is refused."""
     if "$ref" in schema:
-        return least(DOCUMENT["components"]["schemas"][schema["$ref"].rpartition("/")[2]])
+        return minimal_value(DOCUMENT["components"]["schemas"][schema["$ref"].rpartition("/")[2]])
     if "enum" in schema:
         return schema["enum"][0]
     match schema.get("type"):
         case "object":
-            return {name: least(schema["properties"][name]) for name in schema.get("required", ())}
+            return {name: minimal_value(schema["properties"][name]) for name in schema.get("required", ())}
         case "array":
-            return [least(schema["items"])]
+            return [minimal_value(schema["items"])]
         case "integer":
             return schema.get("minimum", 0)
         case "boolean":
@@ -38,15 +38,15 @@ def least(schema):
     return "1" if "pattern" in schema else "kettle drums"[: schema.get("minLength", 1)]
 
 
-def least_request(operation, user, chat):
+def minimal_request(operation, user, chat):
     """The smallest request for an operation: its target, its body and its headers."""
     path = openapi.template(operation.path).format(user=user, chat=chat, session=1, txn_id=1)
     needed = [parameter for parameter in operation.parameters if parameter["in"] == "query" and parameter["required"]]
-    query = {one["name"]: least(one["schema"]) for one in needed} | (
+    query = {one["name"]: minimal_value(one["schema"]) for one in needed} | (
         {"ids": 1} if operation.endpoint == "users" else {}
     )
     told = DOCUMENT["paths"][openapi.template(operation.path)][operation.method.lower()].get("requestBody")
-    body = json.dumps(least(told["content"]["application/json"]["schema"])).encode() if told else b""
+    body = json.dumps(minimal_value(told["content"]["application/json"]["schema"])).encode() if told else b""
     return f"{path}?{urlencode(query)}", body, WEB_SOCKET if operation.endpoint == "socket" else {}
 
 
@@ -63,7 +63,7 @@ async def service():
 @pytest.mark.parametrize("named", [True, False], ids=["as a member", "as nobody"])
 async def test_nobody_without_a_token_gets_a_word(service, operation, named):
     app = create_app(service, cluster=FakeCluster(), metrics=lambda: b"")
-    target, body, headers = least_request(operation, service.bob, service.chat)
+    target, body, headers = minimal_request(operation, service.bob, service.chat)
     user = str(service.ann) if named else None
     answer = await call(app, operation.method, target, body, user=user, headers=headers)
     outcomes = answer.json["outcomes"] if operation.endpoint == "send_many" and answer.status == 200 else ()

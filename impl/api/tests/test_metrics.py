@@ -1,4 +1,4 @@
-"""The metrics of a node that has done something."""
+"""The Prometheus metrics of an active node."""
 
 import pytest
 import trio

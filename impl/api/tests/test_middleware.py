@@ -1,4 +1,4 @@
-"""What every request and every answer passes: the headers of all answers, also of two requests at once."""
+"""The middleware: common response headers, including for concurrent requests."""
 
 import pytest
 import trio
@@ -35,7 +35,7 @@ TEXT = b'{"text":"a"}'
         ("GET", "/readyz", b""),
     ],
 )
-async def test_no_answer_may_be_stored(method, path, body):
+async def test_no_response_may_be_stored(method, path, body):
     app = create_app(FakeService(), cluster=FakeCluster(), metrics=lambda: b"")
     answer = await call(app, method, path, body)
     assert (answer.headers["cache-control"], answer.headers["vary"]) == ("no-store", "Authorization, Telegraft-User")
@@ -72,7 +72,7 @@ async def test_an_endpoint_may_state_otherwise():
 # --- the leader --------------------------------------------------------------------------------------------------
 
 
-async def test_an_answer_tells_the_leader_of_the_moment():
+async def test_a_response_tells_the_leader_of_the_moment():
     service = FakeService()
     app = create_app(service)
     for change in ({"term": 8}, {"leader_id": 2}, {"leader_url": "http://moved"}, {"leader_id": 0, "leader_url": ""}):

@@ -1,4 +1,4 @@
-"""The description of the API: complete, and consistent in itself."""
+"""The OpenAPI document is complete and consistent."""
 
 import json
 import re
@@ -85,8 +85,8 @@ def test_the_reference_is_that_of_the_code():
 
 
 SHORT = {"users", "cluster", "send_many"}
-"""Lists without pages: a look-up of 250 users at most, the members of the group, and one outcome for each message that
-was sent."""
+"""Lists without pages: a look-up of 250 users at most, the members of the cluster, and one outcome for each message
+that was sent."""
 
 
 def fields_of(model):

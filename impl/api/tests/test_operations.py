@@ -1,4 +1,4 @@
-"""Each operation when it succeeds: the command it becomes, the body it answers, the headers around it."""
+"""Each operation on success: its command, response body and headers."""
 
 import json
 

@@ -9,7 +9,7 @@ from impl.chat.commands import Message, Messages
 
 
 @pytest.fixture(autouse=True)
-def no_pages(monkeypatch):
+def empty_page_cache(monkeypatch):
     monkeypatch.setattr(from_replies, "_pages", {})
 
 

@@ -1,4 +1,4 @@
-"""The pages of a list, one after the other, are the list."""
+"""The concatenated pages of a list equal the entire list."""
 
 import pytest
 
@@ -26,7 +26,7 @@ async def test_pages_one_after_the_other_are_the_whole_list(path, limit):
     app = create_app(FakeService(lambda command: reply))
     whole = (await call(app, "GET", path)).json
     assert len(whole[name]) == len(IDS)
-    assert "next" not in whole  # without the new arguments the answer is that of earlier releases
+    assert "next" not in whole  # without the new arguments the response is that of earlier releases
     found, after = [], 0
     while after is not None:
         page = (await call(app, "GET", f"{path}?after={after}&limit={limit}")).json

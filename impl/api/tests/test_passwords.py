@@ -1,4 +1,4 @@
-"""Hashes are made one at a time, and only a few requests wait for theirs."""
+"""Passwords are hashed one at a time, with a bounded queue."""
 
 import os
 import sys

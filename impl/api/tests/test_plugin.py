@@ -1,4 +1,4 @@
-"""The operations on somebody's own state machine, and the client's calls for them."""
+"""The endpoints and client methods for a custom state machine."""
 
 import json
 
@@ -56,7 +56,7 @@ async def test_what_no_program_gets_to_see(path, body, status, words):
     assert words in problem["detail"]
 
 
-async def test_a_group_without_a_state_machine_says_so():
+async def test_a_cluster_without_a_state_machine_says_so():
     service = FakeService()
     service.raises(NotDone("no-state-machine", "name a program in the option state_machine of all nodes"))
     answer = await call(create_app(service), "POST", COMMANDS, b'{"command": 1}')

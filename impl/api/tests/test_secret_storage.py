@@ -1,4 +1,4 @@
-"""Passwords and tokens: what is kept of them, and that all of each counts."""
+"""Passwords and tokens are stored only as hashes, and are verified in full."""
 
 import json
 from base64 import urlsafe_b64decode
@@ -14,7 +14,7 @@ PASSWORD = "Ünter den \N{SNOWMAN} 9 " + "x" * 240 + "Y"
 
 
 @pytest.fixture
-def quick_hashes(monkeypatch):
+def cheap_hashes(monkeypatch):
     monkeypatch.setattr(passwords, "MEMORY_KIB", 8)
     monkeypatch.setattr(passwords, "TIME_COST", 1)
     passwords._hasher.cache_clear()
@@ -29,7 +29,7 @@ def test_passwords_are_hashed_slowly_and_each_with_its_own_salt():
     assert one != two
 
 
-async def test_only_digests_are_kept_and_all_of_a_password_counts(quick_hashes):
+async def test_only_digests_are_kept_and_all_of_a_password_counts(cheap_hashes):
     service = InMemoryService()
     app = create_app(service)
 

@@ -1,4 +1,4 @@
-"""Whatever a client sends on a WebSocket, in whatever pieces, and whatever people write: the streams stay in order."""
+"""Streams stay ordered for any WebSocket input, fragmentation and concurrent writes."""
 
 import json
 from collections import Counter
@@ -82,7 +82,7 @@ async def hear(socket, answers, items):
             answers.append(json.loads(frame))
 
 
-async def chat_on_a_socket(steps, cuts):
+async def chat_over_websocket(steps, cuts):
     """(what the answers have to be, the answers, what was posted, what was told, the credits given)."""
     wanted, answers, told, credits_given, numbers = [], [], [], 0, iter(range(1000))
     async with subscription_server() as (service, connect), trio.open_nursery() as nursery:
@@ -120,7 +120,7 @@ async def chat_on_a_socket(steps, cuts):
 @settings(max_examples=40)
 @given(STEPS, CUTS)
 def test_a_web_socket_answers_in_order_and_tells_as_much_as_it_may(steps, cuts):
-    wanted, answers, log, told, credits_given = run(chat_on_a_socket, steps, cuts)
+    wanted, answers, log, told, credits_given = run(chat_over_websocket, steps, cuts)
     assert [len(answer.get("outcomes", ())) for answer in answers] == wanted
     assert all(outcome["status"] == 201 for answer in answers for outcome in answer.get("outcomes", ()))
     assert all("outcomes" in answer or answer["status"] == 422 for answer in answers)
@@ -161,7 +161,7 @@ def test_bytes_that_are_no_frames_hurt_nobody_else(data, cuts):
     assert run(garbage, data, cuts) == "still here"
 
 
-async def told_by_events(texts, cuts):
+async def stream_events(texts, cuts):
     """What was posted, and what a client reads of it out of a stream that arrives in these pieces."""
     async with subscription_server() as (service, connect):
         for number, text in enumerate(texts):
@@ -196,7 +196,7 @@ async def events_of(body, cuts):
 @settings(max_examples=40)
 @given(TEXTS, CUTS)
 def test_texts_stay_texts_in_a_stream_of_events(texts, cuts):
-    log, body, found = run(told_by_events, texts, cuts)
+    log, body, found = run(stream_events, texts, cuts)
     assert [name for name, _, _ in found] == ["position"] + ["message"] * len(log)
     assert [event_of(data).message for _, _, data in found[1:]] == log
     assert [position for _, position, _ in found[1:]] == [one.message_id for one in log]
@@ -206,7 +206,7 @@ def test_texts_stay_texts_in_a_stream_of_events(texts, cuts):
 
 
 @pytest.mark.parametrize("last", [CloseConnection(1000), BytesMessage(b"{}")])
-def test_a_client_that_says_goodbye_or_sends_bytes_gets_an_answer_and_nothing_else(last):
+def test_a_client_that_says_goodbye_or_sends_bytes_gets_a_response_and_nothing_else(last):
     """Also if the node has had more to say, and the client has not read it."""
 
     async def heard_at_last():

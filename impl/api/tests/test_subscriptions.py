@@ -1,4 +1,4 @@
-"""Clients that listen: server-sent events and the long poll, on real sockets, and in memory for what takes time."""
+"""Server-sent events and long polling, on real sockets and in virtual time."""
 
 import json
 from functools import partial
@@ -252,8 +252,8 @@ async def test_a_web_socket_tells_who_is_there_if_it_was_asked_to(autojump_clock
     ("frame", "detail"),
     [
         ({"credits": 0}, "credits: input should be greater than or equal to 1"),
-        ({"credits": 1, "since": 2}, "since: there is no such field; leave it out"),
-        ({"else": 1}, "messages: missing; else: there is no such field; leave it out"),
+        ({"credits": 1, "since": 2}, "since: unknown field; remove it"),
+        ({"else": 1}, "messages: missing; else: unknown field; remove it"),
     ],
 )
 async def test_a_frame_that_is_refused_is_told_what_is_wrong_with_it(frame, detail, autojump_clock):

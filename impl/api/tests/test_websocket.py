@@ -1,4 +1,4 @@
-"""Who may open a WebSocket, how it is encrypted, and what ends it."""
+"""WebSocket authorization, encryption and termination."""
 
 import json
 from functools import partial
@@ -55,7 +55,7 @@ async def test_a_web_socket_is_encrypted_where_requests_are(tmp_path):
         ({"Sec_Fetch_Site": "cross-site"}, 403),
     ],
 )
-async def test_only_programs_and_pages_of_the_group_open_a_web_socket(headers, status, autojump_clock):
+async def test_only_programs_and_pages_of_the_cluster_open_a_web_socket(headers, status, autojump_clock):
     async with subscription_server() as (service, connect):
         stream = connect()
         asked = request_bytes("GET", "/v1/socket", Telegraft_User=str(service.ann), **HANDSHAKE, **headers)

@@ -46,7 +46,7 @@ def test_from_the_first_user_to_the_second_administrator(auth, monkeypatch):
     assert "there is no user 'cid'" in auth("require", "cid")
     assert auth("require", "ann") == ""
     assert "everybody has to log in here: export TELEGRAFT_TOKEN=" in auth("require", "bob")
-    assert "The name or the password is wrong" in auth("log-in", "ann", typed=NEW)
+    assert "The username or password is wrong" in auth("log-in", "ann", typed=NEW)
     token = auth("log-in", "ann", typed=OLD)
     assert re.fullmatch(r"tgs_\d+_[\w-]{43}", token)
     monkeypatch.setenv("TELEGRAFT_TOKEN", token)
@@ -64,7 +64,7 @@ def test_while_registration_is_closed_only_administrators_register(auth, monkeyp
     auth("require", "ann")
     monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
     assert auth("close-registration") == ""
-    assert "Registration is closed here. Ask an administrator" in auth("register", "bob", typed=OLD)
+    assert "Registration is closed. Ask an administrator" in auth("register", "bob", typed=OLD)
     assert auth("register", "bob", "--other", typed=OLD) == ""
     assert auth("log-in", "bob", typed=OLD).startswith("tgs_")
     assert auth("open-registration") == ""
@@ -74,7 +74,7 @@ def test_while_registration_is_closed_only_administrators_register(auth, monkeyp
 def test_a_password_is_changed_by_who_knows_it(auth, monkeypatch):
     auth("register", "ann", typed=OLD)
     monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
-    assert "The name or the password is wrong" in auth("password", "ann", typed=NEW + NEW)
+    assert "The username or password is wrong" in auth("password", "ann", typed=NEW + NEW)
     assert auth("password", "ann", typed=OLD + NEW) == ""
     assert auth("log-in", "ann", typed=NEW).startswith("tgs_")
     assert "holds no token of an open session of this group" in auth("require", "ann")
@@ -101,9 +101,9 @@ def test_accounts_are_closed_by_their_users_and_by_administrators(auth, monkeypa
     for name in ("ann", "bob", "cid"):
         auth("register", name, typed=OLD)
     auth("require", "ann")
-    assert "The name or the password is wrong" in auth("close", "bob", typed=NEW)
+    assert "The username or password is wrong" in auth("close", "bob", typed=NEW)
     assert auth("close", "bob", typed=OLD) == ""
-    assert "The name or the password is wrong" in auth("log-in", "bob", typed=OLD)
+    assert "The username or password is wrong" in auth("log-in", "bob", typed=OLD)
     assert "Make another user an administrator first" in auth("close", "ann", typed=OLD)
     monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
     assert auth("close", "cid", "--other") == ""

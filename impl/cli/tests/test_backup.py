@@ -95,7 +95,7 @@ async def test_a_node_that_does_not_answer_is_given_up_at_once(tmp_path):
 
     node = Node()
     node.answer = paused
-    with pytest.raises(OperatorError, match="http://node-2 does not answer"):
+    with pytest.raises(OperatorError, match="http://node-2 does not respond"):
         await node.save(tmp_path / "backup")
 
 

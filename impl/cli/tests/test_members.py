@@ -201,7 +201,7 @@ async def test_a_moment_without_a_leader_is_waited_out_and_a_long_time_is_explai
     ],
 )
 def test_what_is_no_url_is_said(url):
-    with pytest.raises(OperatorError, match="is not the URL of a node"):
+    with pytest.raises(OperatorError, match="is not a node URL"):
         NodeApi(url, open_http(1.0))
 
 

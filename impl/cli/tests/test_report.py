@@ -372,7 +372,7 @@ def test_certificates_of_a_configuration_are_looked_at(directory, capsys, tmp_pa
         'http_certificate = "certs/node-1/node.pem"\nhttp_key = "certs/node-1/node.key"\n'
     )
     assert main(directory, config=config) == 0
-    assert "node-1/node.pem: 5 days until it expires; put a new certificate" in capsys.readouterr().out
+    assert "node-1/node.pem: 5 days until it expires; replace the certificate" in capsys.readouterr().out
     assert main(directory, config=tmp_path / "none.toml") == 2
 
 

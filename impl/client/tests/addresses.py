@@ -1,4 +1,4 @@
-"""An address at which nobody answers, and which nobody else can get."""
+"""A reserved loopback address that refuses connections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Servers of one chat service that stand for nodes, for tests of clients that listen."""
+"""Several servers of one chat service that stand in for nodes in subscription tests."""
 
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,4 +1,4 @@
-"""A network that does what a script says: one step per attempt, in virtual time."""
+"""An HTTP transport that plays one scripted step per attempt, in virtual time."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import httpx2
 import trio
 
 Step = Callable[[httpx2.Request], httpx2.Response | Exception | float]
-"""What happens to a request: a response, an error, or as many seconds without an answer (then a broken connection)."""
+"""What happens to a request: a response, an error, or as many seconds without a response (then a broken connection)."""
 
 
 class Seen(NamedTuple):
@@ -80,7 +80,7 @@ def fails(error):
 
 
 def silent():
-    """No answer for longer than anybody waits."""
+    """No response for longer than anybody waits."""
     return lambda request: 1e6
 
 

@@ -1,4 +1,4 @@
-"""Many messages at once: the outcome of each, also when some have to be sent again."""
+"""Batch sends: the outcome of each message, including after retries."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Calls under a scripted network, in virtual time: retries, deadlines, outcomes, the way to the leader."""
+"""Calls over a scripted transport, in virtual time: retries, deadlines, outcomes and leader discovery."""
 
 from random import Random
 

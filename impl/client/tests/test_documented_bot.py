@@ -1,4 +1,4 @@
-"""The bot of docs/subscriptions.md does what the page says."""
+"""The bot in docs/subscriptions.md works as documented."""
 
 import re
 from pathlib import Path

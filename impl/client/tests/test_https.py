@@ -1,4 +1,4 @@
-"""Clients over HTTPS: whom they trust, and what they are told where that fails."""
+"""Clients over HTTPS: trusted CAs and TLS error messages."""
 
 import ssl
 from contextlib import asynccontextmanager
@@ -59,12 +59,12 @@ async def test_a_client_shows_a_certificate_to_a_server_that_asks_for_one(made, 
 async def test_a_node_that_is_not_trusted_is_told_from_one_that_is_down(made, tmp_path, monkeypatch):
     monkeypatch.setenv(CA_VARIABLE, str(files(tmp_path / "theirs", "127.0.0.1", ca="theirs").ca))
     async with serving(Https(made, allow_plain=False)) as address, open_http(10.0) as http:
-        with pytest.raises(OperatorError, match=f"its certificate is refused .* set {CA_VARIABLE}"):
+        with pytest.raises(OperatorError, match=f"its certificate was rejected .* set {CA_VARIABLE}"):
             await NodeApi(f"https://{address}", http).status()
         with pytest.raises(httpx2.ConnectError) as caught:
             await http.get(f"https://{address}")
-        assert "its certificate is refused" in outcomes.of_error(caught.value).detail
-        with pytest.raises(OperatorError, match="This port speaks HTTPS"):
+        assert "its certificate was rejected" in outcomes.of_error(caught.value).detail
+        with pytest.raises(OperatorError, match="This port requires HTTPS"):
             await NodeApi(f"http://{address}", http).status()
 
 
@@ -78,5 +78,5 @@ async def test_a_file_that_cannot_be_used_is_named(tmp_path, monkeypatch):
     monkeypatch.setenv(CA_VARIABLE, str(tmp_path / "absent.pem"))
     with refusing_address() as address:
         async with open_http(10.0) as http:
-            with pytest.raises(CertificateUnusable, match=r"absent\.pem cannot be used for https: No such file"):
+            with pytest.raises(CertificateUnusable, match=r"absent\.pem cannot be used for HTTPS: No such file"):
                 await NodeApi(f"https://{address}", http).status()

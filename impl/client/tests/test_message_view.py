@@ -1,4 +1,4 @@
-"""What a chat shows, whatever was said about its messages, and however its log was read."""
+"""The displayed messages reflect edits, deletions and reactions, in whatever order the log was read."""
 
 from hypothesis import given
 from hypothesis import strategies as st

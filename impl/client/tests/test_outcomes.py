@@ -116,7 +116,7 @@ async def test_a_refused_connection_is_not_done():
     [b"", b"HTTP/1.1 20", b"HTTP/1.1 201 Created\r\nContent-Length: 99\r\n\r\n{", b"SSH-2.0-OpenSSH_9.2\r\n"],
     ids=["nothing", "half a head", "half a body", "another protocol"],
 )
-async def test_a_connection_that_ends_before_the_answer_is_unknown(said):
+async def test_a_connection_that_ends_before_the_response_is_unknown(said):
     async def server(stream):
         async with stream:
             await stream.receive_some()

@@ -1,4 +1,4 @@
-"""Each request of the API has a method of the client that makes it, unless it is for other programs."""
+"""Every API operation for chat users has a client method."""
 
 import inspect
 import re

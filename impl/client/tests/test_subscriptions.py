@@ -1,4 +1,4 @@
-"""A client that listens while nodes come and go. Two servers of one chat service stand for two nodes."""
+"""Subscriptions survive node failures. Two servers of one chat service stand in for two nodes."""
 
 import httpx2
 import pytest
@@ -34,7 +34,7 @@ async def test_a_stream_goes_on_at_another_node():
                 await nodes.restart(number)
 
 
-async def test_a_listener_knows_its_node_and_since_when_it_has_none():
+async def test_a_subscriber_knows_its_node_and_since_when_it_has_none():
     note, links = trio.open_memory_channel(9)
     async with serving() as nodes, Client(nodes.urls, user_id=nodes.service.bob) as client:
         async with client.events(since=0, link=note.send_nowait) as events, trio.open_nursery() as nursery:
@@ -57,7 +57,7 @@ async def test_a_listener_knows_its_node_and_since_when_it_has_none():
         assert events.link.url == ""
 
 
-async def test_a_listener_that_moves_to_another_node_is_without_one_meanwhile():
+async def test_a_subscriber_that_moves_to_another_node_is_without_one_meanwhile():
     links = []
     async with serving(2) as nodes, Client(nodes.urls, user_id=nodes.service.bob) as client:
         async with client.events(since=0, link=links.append) as events:
@@ -96,7 +96,7 @@ async def test_a_node_that_is_killed_while_it_writes_takes_no_message_with_it():
 
 @pytest.fixture
 def gaps(monkeypatch):
-    """A listener is told of a gap when few messages are waiting for it."""
+    """A subscriber is told of a gap when few messages are waiting for it."""
     monkeypatch.setattr(subscriber, "READ_EVENTS", 2)
     monkeypatch.setattr(subscriber, "SKIP_EVENTS", 4)
 

@@ -1,4 +1,4 @@
-"""The client without trio offers what the other one does, and ends cleanly."""
+"""The blocking client has the same methods as the async one, and closes cleanly."""
 
 import inspect
 import threading
@@ -136,7 +136,7 @@ def test_a_user_logs_in_and_talks(client):
         again.chats()
 
 
-def test_the_secret_of_a_new_group_makes_its_first_administrator():
+def test_the_secret_of_a_new_cluster_makes_its_first_administrator():
     service = InMemoryService()
     trio.run(partial(service.execute, AskForSessions(digest_of("the secret")), timeout_s=1))
     with SyncClient(["http://node"], transport=httpx2.ASGITransport(create_app(service))) as client:

@@ -1,4 +1,4 @@
-"""One connection over a stream in memory: the quick way, bodies, applications that stream, and what they may not do."""
+"""One in-memory connection: the fast path, request bodies, streaming and invalid responses."""
 
 from contextlib import asynccontextmanager
 from itertools import pairwise
@@ -38,7 +38,7 @@ async def echo(scope, receive, send):
     await send({"type": "http.response.body", "body": body})
 
 
-# --- the quick way -----------------------------------------------------------------------------------------------
+# --- the fast path -----------------------------------------------------------------------------------------------
 
 
 async def fast_path(head, body):
@@ -50,7 +50,7 @@ async def fast_path(head, body):
     return CompleteResponse(201, b"X-Quick: %b\r\n" % dict(head.fields.headers)[b"host"], head.method.encode() + body)
 
 
-async def test_the_quick_way_comes_before_the_application(autojump_clock):
+async def test_the_fast_path_comes_before_the_application(autojump_clock):
     counters = HttpCounters()
     async with serving(echo, fast_path=fast_path, counters=counters) as connect:
         client = connect()
@@ -69,7 +69,7 @@ async def test_the_quick_way_comes_before_the_application(autojump_clock):
 @pytest.mark.parametrize(
     ("pause_s", "expected"), [(FAST_PATH_BODY_TIMEOUT_S / 2, b"PUThello"), (FAST_PATH_BODY_TIMEOUT_S * 2, b"PUT hello")]
 )
-async def test_the_quick_way_waits_a_moment_for_a_body(pause_s, expected, autojump_clock):
+async def test_the_fast_path_waits_a_moment_for_a_body(pause_s, expected, autojump_clock):
     whole = request_bytes("PUT", "/", b"hello")
     async with serving(echo, fast_path=fast_path) as connect:
         client = connect()
@@ -78,7 +78,7 @@ async def test_the_quick_way_waits_a_moment_for_a_body(pause_s, expected, autoju
         assert (await client.ask(whole[-3:])).body == expected
 
 
-async def test_a_body_that_is_too_large_is_nothing_for_the_quick_way(autojump_clock):
+async def test_a_body_that_is_too_large_is_nothing_for_the_fast_path(autojump_clock):
     async with serving(echo, fast_path=fast_path) as connect:
         for coding in ({}, {"Transfer_Encoding": "chunked"}):
             body = b"x" * (BATCH_MAX_BYTES + 1)
@@ -96,7 +96,7 @@ async def test_requests_that_do_not_wait_for_answers_get_them_in_order(autojump_
         assert [(await client.answer()).body for _ in range(500)] == [b"PUT %d" % i for i in range(500)]
 
 
-@pytest.mark.parametrize("options", [{}, {"fast_path": fast_path}], ids=["application", "quick way"])
+@pytest.mark.parametrize("options", [{}, {"fast_path": fast_path}], ids=["application", "fast path"])
 async def test_each_connection_gets_its_own_answers_however_its_requests_are_cut(options, autojump_clock):
     async def slow_echo(scope, receive, send):
         await trio.sleep(0.01)
@@ -188,7 +188,7 @@ async def test_the_end_of_a_body_that_is_not_read_over_is_no_request(autojump_cl
         assert await client.is_closed()
 
 
-async def test_an_old_client_gets_its_answer_and_the_end(autojump_clock):
+async def test_an_old_client_gets_its_response_and_the_end(autojump_clock):
     async with serving(echo) as connect:
         client = connect()
         answer = await client.ask(b"GET / HTTP/1.0\r\n\r\n")
@@ -200,7 +200,7 @@ async def test_an_old_client_gets_its_answer_and_the_end(autojump_clock):
             assert (answer.body, answer.headers["connection"]) == (b"GET ", "keep-alive")
 
 
-async def test_a_client_that_sends_more_behind_its_last_request_sees_the_answer_and_no_reset(autojump_clock):
+async def test_a_client_that_sends_more_behind_its_last_request_sees_the_response_and_no_reset(autojump_clock):
     async with serving(echo) as connect:
         client = connect()
         assert (await client.ask(request_bytes("GET", "/", Connection="close"))).body == b"GET "
@@ -228,7 +228,7 @@ async def test_each_answer_has_the_date_of_its_second(autojump_clock, monkeypatc
             assert (await client.ask(request_bytes("GET", "/"))).headers["date"] == expected
 
 
-async def test_an_answer_to_head_has_no_body(autojump_clock):
+async def test_a_response_to_head_has_no_body(autojump_clock):
     for options in ({}, {"fast_path": fast_path}):
         async with serving(echo, **options) as connect:
             stream = connect().stream
@@ -250,7 +250,7 @@ def streaming(pieces, headers=()):
     return app
 
 
-async def test_an_answer_without_a_length_comes_in_chunks(autojump_clock):
+async def test_a_response_without_a_length_comes_in_chunks(autojump_clock):
     async with serving(streaming([b"one ", b"", b"two"])) as connect:
         client = connect()
         for _ in range(2):
@@ -262,7 +262,7 @@ async def test_an_answer_without_a_length_comes_in_chunks(autojump_clock):
 
 
 @pytest.mark.parametrize("size", [b"6", b"8"])
-async def test_an_answer_with_another_length_than_it_states_is_cut(size, autojump_clock):
+async def test_a_response_with_another_length_than_it_states_is_cut(size, autojump_clock):
     async with serving(streaming([b"one ", b"two"], [(b"content-length", size)])) as connect:
         with capture_logs() as logged, pytest.raises((h11.RemoteProtocolError, trio.BrokenResourceError)):
             await connect().ask(request_bytes("GET", "/"))
@@ -302,7 +302,7 @@ async def test_requests_that_arrive_while_an_application_listens_are_answered(au
 
 @pytest.mark.parametrize("listens", [True, False])
 async def test_an_application_learns_that_its_client_has_left(listens, autojump_clock):
-    """It asks, or it goes on writing until it is cancelled."""
+    """It asks, or it goes on writing until it is canceled."""
     ended = trio.Event()
 
     async def endless(scope, receive, send):

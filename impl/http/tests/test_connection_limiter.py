@@ -1,4 +1,4 @@
-"""Who gets a place, and whose is taken back: addresses apart."""
+"""Slot allocation and eviction, per client address."""
 
 import pytest
 import trio
@@ -31,7 +31,7 @@ async def test_an_address_that_has_all_it_may_have_gives_up_its_own(autojump_clo
     assert (older.is_closed, limiter.evicted) == (True, 2)
 
 
-async def test_a_place_with_a_request_in_progress_is_never_taken_back(autojump_clock):
+async def test_a_slot_with_a_request_in_progress_is_never_taken_back(autojump_clock):
     limiter = ConnectionLimiter(1, for_address=1)
     connection = Connection()
     slot = await limiter.take(connection, "10.0.0.1")
@@ -47,7 +47,7 @@ async def test_a_place_with_a_request_in_progress_is_never_taken_back(autojump_c
     assert not connection.is_closed
 
 
-async def test_a_place_that_comes_free_as_the_wait_ends_is_taken(autojump_clock):
+async def test_a_slot_that_comes_free_as_the_wait_ends_is_taken(autojump_clock):
     class SlowlyClosed(Connection):
         async def aclose(self):
             autojump_clock.jump(SLOT_TIMEOUT_S)

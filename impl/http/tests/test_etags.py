@@ -1,4 +1,4 @@
-"""A client that polls a list with ``If-None-Match`` gets every answer that is another one."""
+"""A client that polls with ``If-None-Match`` never misses a changed response."""
 
 import json
 
@@ -25,7 +25,7 @@ POLLED = (
 )
 
 
-class Group:
+class Cluster:
     """Two users and a chat, over one state machine."""
 
     def __init__(self):
@@ -50,7 +50,7 @@ class Group:
         return await call(self._app, method, path, content, user=self.named.get(by), headers=headers)
 
     async def polled(self, path, etag=""):
-        """Status, tag and body, from the application and the quick way alike."""
+        """Status, tag and body, from the application and the fast path alike."""
         path = path.format(**self.named)
         answer = await self.ask("GET", path, headers={"If-None-Match": etag} if etag else None)
         headers = [(b"telegraft-user", self.named["ann"].encode()), (b"if-none-match", etag.encode())]
@@ -62,7 +62,7 @@ class Group:
 
 
 async def changes(group):
-    """Each command that changes an answer, one after the other."""
+    """Each command that changes a response, one after the other."""
     message = "/v1/chats/{chat}/messages/"
     yield await group.ask("PUT", message + "1", text="hello")
     yield await group.ask("PUT", message + "2", text="hallo", kind="edit", about=2)
@@ -78,8 +78,8 @@ async def changes(group):
     yield await group.ask("POST", "/v1/users", username="cat")
 
 
-async def test_an_answer_is_not_sent_again_until_it_is_another_one():
-    group = await Group().found()
+async def test_a_response_is_not_sent_again_until_it_is_another_one():
+    group = await Cluster().found()
     known = {path: await group.polled(path) for path in POLLED}
     changed = set()
     async for answer in changes(group):
@@ -110,7 +110,7 @@ async def test_what_is_refused_is_refused_whatever_the_client_has():
     assert answer.status == 404
 
 
-async def test_the_description_may_be_stored_and_nothing_else():
+async def test_the_openapi_document_may_be_stored_and_nothing_else():
     answer = await call(create_app(FakeService()), "GET", PATH, user=None)
     assert answer.headers["cache-control"] == "no-cache"
     assert {operation.path for operation in OPERATIONS if operation.cache_control != "no-store"} == {

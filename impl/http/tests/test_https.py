@@ -1,4 +1,4 @@
-"""The server over TLS: in memory and virtual time for what takes time, on real sockets for what is said in clear."""
+"""The server over TLS: in memory for timeouts, and on real sockets for plaintext clients."""
 
 import ssl
 from contextlib import asynccontextmanager
@@ -103,7 +103,7 @@ async def test_a_client_that_stops_reading_is_dropped(tmp_path, autojump_clock):
 
 
 async def test_a_server_stops_in_order(tmp_path, autojump_clock):
-    """A request in progress gets its answer, an idle connection ends."""
+    """A request in progress gets its response, an idle connection ends."""
     go_on = trio.Event()
 
     async def slow(scope, receive, send):
@@ -128,7 +128,7 @@ async def test_a_server_stops_in_order(tmp_path, autojump_clock):
         assert await busy.is_closed()
 
 
-async def test_an_answer_that_the_kernel_has_no_room_for_arrives_whole(tmp_path):
+async def test_a_response_that_the_kernel_has_no_room_for_arrives_whole(tmp_path):
     content = bytes(range(256)) * 16 * 1024
 
     async def fast_path(head, body):
@@ -146,7 +146,7 @@ async def test_an_answer_that_the_kernel_has_no_room_for_arrives_whole(tmp_path)
         nursery.cancel_scope.cancel()
 
 
-async def test_a_client_without_a_place_is_told_so(tmp_path, autojump_clock):
+async def test_a_client_without_a_slot_is_told_so(tmp_path, autojump_clock):
 
     async def never(scope, receive, send):
         await trio.sleep_forever()
@@ -167,7 +167,7 @@ async def test_what_is_no_tls_ends_a_connection(tmp_path, autojump_clock):
             await carrier.send_all(b"no TLS at all")
             assert await client.is_closed()
             assert trio.current_time() < LIMITS.keep_alive_timeout_s
-    assert [line["event"] for line in said] == ["no TLS with a client"]
+    assert [line["event"] for line in said] == ["TLS with a client failed"]
 
 
 @pytest.mark.parametrize("allow_plain", [False, True])
@@ -189,7 +189,7 @@ async def test_plain_http_on_the_port_of_https(tmp_path, allow_plain):
                 assert (answer.status, (await client.ask(STATUS)).status) == (200, 200)
             else:
                 assert answer.status == 400
-                assert "This port speaks HTTPS" in answer.json["detail"]
+                assert "This port requires HTTPS" in answer.json["detail"]
                 assert await client.is_closed()
         async with encrypted(await trio.open_tcp_stream(*parse_bind(address))) as secure:
             assert (await PlainClient(secure).ask(STATUS)).status == 200

@@ -1,4 +1,4 @@
-"""Requests read out of bytes. h11 is the second opinion: what is accepted here, it reads in the same way."""
+"""The request parser. h11 is the oracle: it must parse every accepted request identically."""
 
 from random import Random
 

@@ -43,7 +43,8 @@ class Running:
         return PlainClient(self.listener.connect()[0])
 
     async def stall(self, nursery):
-        """A client that asks and never reads the answer. Returns the server's end once the answer is being written."""
+        """A client that asks and never reads the response. Returns the server's end once the response is being written.
+        """
         client, side = self.listener.connect_lockstep()
         nursery.start_soon(client.send_all, STATUS)
         await trio.testing.wait_all_tasks_blocked()
@@ -113,7 +114,7 @@ async def test_an_offer_to_upgrade_is_ignored(upgrade, autojump_clock):
 
 
 async def test_an_error_that_the_application_does_not_answer_is_a_problem_all_the_same(autojump_clock):
-    """Here the headers that every answer has cannot be made."""
+    """Here the headers that every response has cannot be made."""
     service = FakeService()
     service.current = None
     with capture_logs() as logged:
@@ -304,7 +305,7 @@ async def busy(server, count, nursery):
         ({"address_connections_max": 2}, "The address of this client has 2 connections open"),
     ],
 )
-async def test_a_connection_without_a_place_is_told_so(bounds, words, autojump_clock):
+async def test_a_connection_without_a_slot_is_told_so(bounds, words, autojump_clock):
     async with serving(FakeService(takes_s=5.0), ServerLimits(**bounds)) as server, trio.open_nursery() as nursery:
         clients = await busy(server, 2, nursery)
         refused = server.connect()
@@ -352,7 +353,7 @@ async def test_a_connection_that_has_just_become_idle_is_left_a_moment(autojump_
         assert await first.is_closed()
 
 
-async def test_connections_without_a_place_do_not_pile_up(autojump_clock):
+async def test_connections_without_a_slot_do_not_pile_up(autojump_clock):
     """Hundreds of clients that neither read nor leave: each is gone after two seconds, or at once."""
     one = ServerLimits(connections_max=1)
     async with serving(FakeService(takes_s=5.0), one) as server, trio.open_nursery() as nursery:
@@ -399,7 +400,7 @@ def test_connections_stay_within_what_the_process_may_have_open(open_files, conn
 
 async def test_what_a_server_does_is_counted(autojump_clock):
     async def counted():
-        """Bounds apart, once nothing goes on: an answer arrives before its request has ended."""
+        """Bounds apart, once nothing goes on: a response arrives before its request has ended."""
         await trio.testing.wait_all_tasks_blocked()
         statistics = server.counters.statistics()
         return msgspec.structs.replace(statistics, connections_max=0, address_connections=0, address_connections_max=0)

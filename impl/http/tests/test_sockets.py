@@ -23,7 +23,7 @@ from impl.runtime import event_loop
 
 
 async def serve(*arguments, **named):
-    """As in a node: the quick loop runs the requests."""
+    """As in a node: the inner event loop runs the requests."""
     event_loop.install()
     await server.serve(*arguments, **named)
 
@@ -96,7 +96,7 @@ async def test_a_client_that_stops_reading_does_not_keep_the_server_from_stoppin
             await read_to_the_end(client)
 
 
-async def test_an_answer_that_the_kernel_has_no_room_for_arrives_whole():
+async def test_a_response_that_the_kernel_has_no_room_for_arrives_whole():
     content = bytes(range(256)) * 16 * 1024
 
     async def fast_path(head, body):
@@ -131,8 +131,8 @@ async def test_a_client_that_does_not_wait_for_answers_does_not_hold_up_the_othe
             nursery.cancel_scope.cancel()
 
 
-def answers_on_demand():
-    """A quick way whose requests wait, and the slots into which their answers are put."""
+def deferred_responses():
+    """A fast path whose requests wait, and the slots into which their answers are put."""
     slots, waiting = Slots(Tokens()), []
 
     async def fast_path(head, body):
@@ -143,8 +143,8 @@ def answers_on_demand():
     return fast_path, waiting
 
 
-async def test_a_client_that_sends_more_or_leaves_before_its_answer_wakes_nobody():
-    fast_path, waiting = answers_on_demand()
+async def test_a_client_that_sends_more_or_leaves_before_its_response_wakes_nobody():
+    fast_path, waiting = deferred_responses()
 
     async with trio.open_nursery() as nursery:
         address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=fast_path))
@@ -164,7 +164,7 @@ async def test_a_client_that_sends_more_or_leaves_before_its_answer_wakes_nobody
 
 async def test_requests_wake_no_task_of_their_connection():
     """Whether they come one after another, or 20 clients send theirs together."""
-    fast_path, waiting = answers_on_demand()
+    fast_path, waiting = deferred_responses()
 
     class Turns(trio.abc.Instrument):
         count = 0
@@ -179,7 +179,7 @@ async def test_requests_wake_no_task_of_their_connection():
             turns = Turns()
             for client in clients:
                 os.write(client.stream.socket.fileno(), request_bytes("GET", "/"))
-            if turn:  # the first request waits for a place
+            if turn:  # the first request waits for a slot
                 trio.lowlevel.add_instrument(turns)
             while len(waiting) < len(clients):
                 await wait_all_tasks_blocked()
@@ -214,7 +214,7 @@ async def test_an_application_can_ask_whether_its_client_has_left():
 
 
 async def test_a_client_that_reads_quickly_does_not_hold_up_the_others():
-    """The kernel takes every piece of its answer at once."""
+    """The kernel takes every piece of its response at once."""
     async with trio.open_nursery() as nursery:
         address = await nursery.start(partial(serve, flood, "127.0.0.1:0", fast_path=live))
         async with await connect(address) as greedy, await connect(address) as other:

@@ -1,4 +1,4 @@
-"""Two ends of a link between nodes on loopback, for tests."""
+"""Test helpers: two ends of a peer link on loopback."""
 
 from __future__ import annotations
 

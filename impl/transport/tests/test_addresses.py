@@ -1,4 +1,4 @@
-"""Addresses that cannot be used, and names that are looked up: no resolver can hold a node up."""
+"""Unusable addresses and name resolution: a hanging resolver cannot block a node."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def test_an_address_in_use_is_named() -> None:
 async def test_an_address_of_another_machine_is_named() -> None:
     network = End(1, 9, {}).network
     network._listen = ("192.0.2.1", 9)  # for documentation: nobody has it
-    with pytest.raises(AddressUnusable, match=r"192\.0\.2\.1:9 cannot be listened on .*: `peer` is an address of this"):
+    with pytest.raises(AddressUnusable, match=r"192\.0\.2\.1:9 cannot be listened on .*: `peer` must be an address"):
         await network.run()
 
 

@@ -1,4 +1,4 @@
-"""Frames: round trips in pieces of any size, golden bytes, and every kind of damage refused."""
+"""Frames: round trips in pieces of any size, golden bytes, and rejection of corrupt data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""TLS between nodes on loopback: who is let in, what both logs say, and the way from plain TCP to TLS."""
+"""TLS between nodes on loopback: authentication, log messages, and migration from plaintext."""
 
 import socket
 from contextlib import asynccontextmanager
@@ -60,14 +60,14 @@ async def test_peers_talk_over_tls(tmp_path):
                 assert await two.received.receive() == reply(number)
 
 
-async def test_a_node_of_another_authority_is_refused_and_both_logs_say_why(tmp_path):
+async def test_a_node_of_another_ca_is_refused_and_both_logs_say_why(tmp_path):
     with structlog.testing.capture_logs() as said:
         async with pair(security(tmp_path, 1), security(tmp_path, 2, ca="theirs")) as (one, two):
             await lines(
                 said,
-                "'who': 'node 1', 'reason': 'its certificate is refused: ",
-                "'who': 'node 2', 'reason': 'its certificate is refused: ",
-                "'who': 'a node at 127.0.0.1', 'reason': 'it refuses the certificate of this node: unknown ca'",
+                "'who': 'node 1', 'reason': 'its certificate was rejected: ",
+                "'who': 'node 2', 'reason': 'its certificate was rejected: ",
+                "'who': 'a node at 127.0.0.1', 'reason': \"it rejected this node's certificate: unknown ca\"",
             )
             assert not one.network.send(reply(1))
             assert two.received.statistics().current_buffer_used == 0
@@ -80,15 +80,15 @@ async def test_a_node_that_says_it_is_another_is_refused(tmp_path):
         async with pair(liar, security(tmp_path, 2)) as (_, two):
             await lines(
                 said,
-                "its certificate is for node-3.tea.telegraft, and not for node-1.tea.telegraft, which it says it is",
+                "its certificate is for node-3.tea.telegraft, but it claims to be node-1.tea.telegraft",
                 "certificate is not valid for 'node-1.tea.telegraft'",
-                "it refuses the certificate of this node: bad certificate",
+                "it rejected this node's certificate: bad certificate",
             )
             assert two.received.statistics().current_buffer_used == 0
 
 
 @pytest.mark.parametrize("ours", [None, "mixed"])
-async def test_a_group_can_be_changed_to_tls_while_it_runs(tmp_path, ours):
+async def test_a_cluster_can_be_changed_to_tls_while_it_runs(tmp_path, ours):
     """A node that allows both talks with one that has no TLS yet, one like itself, and one that has only TLS."""
     mixed = partial(security, tmp_path, 2, allow_plain=True)
     first = None if ours is None else security(tmp_path, 1, allow_plain=True)
@@ -106,11 +106,11 @@ async def test_a_bad_certificate_costs_no_link_while_both_are_allowed(tmp_path):
     assert any("certificate is refused" in line.get("reason", "") for line in said)
 
 
-async def test_a_peer_in_clear_is_refused_and_both_logs_say_why(tmp_path):
+async def test_a_peer_in_plaintext_is_refused_and_both_logs_say_why(tmp_path):
     with structlog.testing.capture_logs() as said:
         async with pair(None, security(tmp_path, 2)) as (one, two):
             one.network.send(reply(1))
-            await lines(said, "it speaks in clear", "the peer speaks TLS", "it may speak in clear only")
+            await lines(said, "it does not use TLS", "the peer uses TLS", "it may not support TLS")
             assert two.received.statistics().current_buffer_used == 0
 
 

@@ -1,4 +1,4 @@
-"""Who may speak to a node, and peers that come, go and move."""
+"""Peer admission, and peers that join, leave or change address."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, 
         (reply(1), "no hello"),
     ],
 )
-async def test_strangers_are_turned_away(first: WireMessage | Hello, why: str) -> None:
+async def test_unknown_nodes_are_turned_away(first: WireMessage | Hello, why: str) -> None:
     port = free_port()
     two = End(2, port, {1: free_port()})
     async with running(two):
@@ -41,7 +41,7 @@ async def test_strangers_are_turned_away(first: WireMessage | Hello, why: str) -
         assert two.received.statistics().current_buffer_used == 0, why
 
 
-async def test_a_stranger_is_heard_and_answered_for_as_long_as_its_stream_lasts() -> None:
+async def test_an_unknown_node_is_heard_and_answered_for_as_long_as_its_stream_lasts() -> None:
     ports = {1: free_port(), 2: free_port()}
     one, two = End(1, ports[1], {2: ports[2]}), End(2, ports[2], {})  # 2 has never heard of 1
     async with trio.open_nursery() as nursery:
@@ -61,7 +61,7 @@ async def test_a_stranger_is_heard_and_answered_for_as_long_as_its_stream_lasts(
         nursery.cancel_scope.cancel()
 
 
-async def test_a_configured_address_goes_before_what_a_stranger_says() -> None:
+async def test_a_configured_address_goes_before_what_an_unknown_node_says() -> None:
     ports = {1: free_port(), 2: free_port(), 3: free_port()}
     two = End(2, ports[2], {}, known={1: ("127.0.0.1", ports[3])})
     one = End(1, ports[1], {2: ports[2]})
@@ -77,7 +77,7 @@ async def test_a_configured_address_goes_before_what_a_stranger_says() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_strangers_beyond_the_bound_push_out_the_earliest(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unknown_nodes_beyond_the_bound_push_out_the_earliest(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("impl.transport.links.MAX_STRANGERS", 2)
     port = free_port()
     two = End(2, port, {1: free_port()})

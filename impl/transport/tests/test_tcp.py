@@ -91,7 +91,7 @@ async def test_loss_is_reported_when_a_stream_breaks_and_the_link_comes_back() -
         nursery.cancel_scope.cancel()
 
 
-async def test_a_peer_that_dials_is_dialled_back_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_peer_that_dials_is_dialed_back_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """It has just started; a pause of minutes between attempts shows that nobody waits for its end."""
     monkeypatch.setattr(tcp, "RECONNECT_MIN_S", 1000.0)
     monkeypatch.setattr(tcp, "RECONNECT_MAX_S", 1000.0)

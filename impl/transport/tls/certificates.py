@@ -77,7 +77,7 @@ def for_peers(files: CertificateFiles, name: str) -> PeerContexts:
         failure = describe_ssl_error(error)
     if failure:
         raise CertificateUnusable(
-            f"{files.certificate} cannot be used with peers: {failure}. It must be currently valid, signed by the CA in "
+            f"{files.certificate} cannot be used with peers: {failure}. It must be valid now, signed by the CA in "
             f"{files.ca}, usable by servers and clients, and issued for {name}"
         )
     return contexts

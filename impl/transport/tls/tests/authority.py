@@ -1,4 +1,4 @@
-"""Certificates for tests: PEM files of an authority that is made once."""
+"""PEM certificates for tests, signed by a cached CA."""
 
 import datetime
 from functools import cache

@@ -1,4 +1,4 @@
-"""The files of a node's certificates: what is wrong with them, and how new ones take the place of old ones."""
+"""Certificate files: validation errors and reloading."""
 
 import datetime
 import shutil
@@ -31,8 +31,8 @@ def test_key_and_certificate_may_be_one_file(tmp_path):
 @pytest.mark.parametrize(
     ("made", "words"),
     [
-        ({"expires": YESTERDAY}, "node.pem cannot be shown to peers: certificate has expired."),
-        ({"trusts": "theirs"}, "node.pem cannot be shown to peers: unable to get local issuer certificate."),
+        ({"expires": YESTERDAY}, "node.pem cannot be used with peers: certificate has expired."),
+        ({"trusts": "theirs"}, "node.pem cannot be used with peers: unable to get local issuer certificate."),
     ],
 )
 def test_a_certificate_that_the_peers_would_refuse_is_refused_by_its_own_node(tmp_path, made, words):
@@ -94,7 +94,7 @@ def test_new_files_are_used_once_they_are_whole(tmp_path):
         certificates.reload()
     assert certificates.current is not first
     assert [line["event"] for line in said] == [
-        "new certificate refused, the last one stays in use",
+        "new certificate rejected, keeping the previous one",
         "new certificate in use",
     ]
 

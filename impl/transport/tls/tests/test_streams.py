@@ -1,4 +1,4 @@
-"""Encrypted streams: as any other stream, and with both sides told why one is refused."""
+"""TLS streams behave like other streams, and both sides learn why a handshake failed."""
 
 import ssl
 from functools import partial
@@ -17,7 +17,7 @@ def name(node_id):
 
 
 def pair(server, client):
-    """Both ends of a stream in memory, dialled to node 1, and what each finds wrong."""
+    """Both ends of a stream in memory, dialed to node 1, and what each finds wrong."""
     near, far = memory_stream_pair()
     faults = {"server": [], "client": []}
     return (
@@ -45,7 +45,7 @@ async def talk(server, client):
     """Have the client send a word, and say what the server reads: None if either refuses the other."""
     heard = []
 
-    async def warn():
+    async def say():
         try:
             await client.send_all(b"tea")
             await client.receive_some()
@@ -128,7 +128,7 @@ async def loopback(secure):
         return secure(await listener.accept()), dialed
 
 
-async def test_what_is_said_in_clear_is_still_there_to_be_read(tmp_path):
+async def test_what_is_said_in_plaintext_is_still_there_to_be_read(tmp_path):
     asked = []
 
     async def on_plaintext(stream):
@@ -144,7 +144,7 @@ async def test_what_is_said_in_clear_is_still_there_to_be_read(tmp_path):
         assert (accepted.is_encrypted, asked) == (False, [accepted.transport])
 
 
-async def test_what_is_said_in_clear_can_be_refused(tmp_path):
+async def test_what_is_said_in_plaintext_can_be_refused(tmp_path):
     async def on_plaintext(stream):
         await stream.send_all(b"speak TLS")
         raise trio.BrokenResourceError
