@@ -8,6 +8,7 @@ absolute form (RFC 9112, section 3.2.2) is rewritten to a path and a ``Host`` he
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from functools import partial
 
 from starlette.datastructures import Headers
 from starlette.responses import Response
@@ -34,7 +35,7 @@ class ApiMiddleware:
         allowed_origins: Collection[str] = (),
     ) -> None:
         self._app = app
-        self._service = service
+        self._urls = partial(urls_of, service)
         self._common = CommonHeaders(service, make_id)
         self._allowed_origins = allowed_origins
 
@@ -66,13 +67,10 @@ class ApiMiddleware:
         except Disconnected:
             return
         except Exception:
-            problem = unexpected(request_id, scope["method"], scope["path"])
+            failure = unexpected(request_id, scope["method"], scope["path"])
             if started:
                 return  # the response has started, so the server closes the connection
-            await problem.response()(scope, receive, send_with_headers)
-
-    def _urls(self) -> list[str]:
-        return urls_of(self._service)
+            await failure.response()(scope, receive, send_with_headers)
 
 
 def urls_of(service: ChatService) -> list[str]:

@@ -95,7 +95,8 @@ class CallCounters:
     def __init__(self) -> None:
         self.attempts = 0
         self._open = 0
-        self._outcomes: Counter[str] = Counter()
+        self._answered = 0
+        self._failed: Counter[type[Exception]] = Counter()
 
     @contextmanager
     def counted(self) -> Iterator[None]:
@@ -103,24 +104,16 @@ class CallCounters:
         self._open += 1
         try:
             yield
-            self._outcomes["answered"] += 1
-        except NotDone:
-            self._outcomes["not done"] += 1
-            raise
-        except OutcomeUnknown:
-            self._outcomes["unknown"] += 1
-            raise
-        except RequestInvalid:
-            self._outcomes["invalid"] += 1
+            self._answered += 1
+        except (NotDone, OutcomeUnknown, RequestInvalid) as error:
+            self._failed[type(error)] += 1
             raise
         finally:
             self._open -= 1
 
     def statistics(self) -> ClientStatistics:
-        counts = self._outcomes
-        return ClientStatistics(
-            self._open, self.attempts, counts["answered"], counts["not done"], counts["unknown"], counts["invalid"]
-        )
+        failed = (self._failed[kind] for kind in (NotDone, OutcomeUnknown, RequestInvalid))
+        return ClientStatistics(self._open, self.attempts, self._answered, *failed)
 
 
 SendOutcome: TypeAlias = Posted | RequestRejected | NotDone | OutcomeUnknown | RequestInvalid

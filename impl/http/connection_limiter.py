@@ -1,6 +1,6 @@
 """Limit a server's connections, in total and per client address, evicting idle ones to admit new ones.
 
-Each connection takes a slot (``Slot``), and is idle while it has no request in progress. When no slot is free, the
+Each connection takes a ``Slot``, and is idle while it has no request in progress. When no slot is free, the
 longest-idle connection is closed, as RFC 9112, section 9.5, allows: one from the same address if that address is at its
 limit, otherwise any. A connection that just became idle may have a request in transit, so it is spared for
 ``IDLE_MIN_S``. A new connection waits up to ``SLOT_TIMEOUT_S`` and is then rejected.
@@ -31,7 +31,7 @@ class NoFreeSlot(Exception):
 class Slot:
     """The slot of one connection."""
 
-    def __init__(self, stream: trio.abc.AsyncResource, address: str, limiter: ConnectionLimiter | None = None) -> None:
+    def __init__(self, stream: trio.abc.AsyncResource, address: str, limiter: ConnectionLimiter) -> None:
         self.stream = stream
         self.limiter = limiter
         self.address = address

@@ -46,22 +46,19 @@ class Passwords:
 
     async def hashed(self, password: str) -> str:
         """Return a new hash, including its parameters and salt. Raises ``NotDone``."""
-        self._check_queue_length()
-        return await trio.to_thread.run_sync(_run_at_low_priority, _hash, password, limiter=self._limiter)
+        return await self._run(_hash, password)
 
     async def is_right(self, password: str, hashed: str) -> bool:
         """Return whether the password matches the hash. An empty hash never matches. Raises ``NotDone``."""
-        self._check_queue_length()
-        return await trio.to_thread.run_sync(_run_at_low_priority, _verify, password, hashed, limiter=self._limiter)
+        return await self._run(_verify, password, hashed)
 
-    def _check_queue_length(self) -> None:
+    async def _run(self, function: Callable[..., T], *arguments: str) -> T:
+        """Call a function in the low-priority thread."""
         if self._limiter.statistics().tasks_waiting >= MAX_WAITING:
             raise NotDone("overloaded", "too many concurrent logins")
-
-
-def _run_at_low_priority(function: Callable[..., T], *arguments: str) -> T:
-    """Call a function in the low-priority thread."""
-    return _thread().submit(function, *arguments).result()
+        return await trio.to_thread.run_sync(
+            lambda: _thread().submit(function, *arguments).result(), limiter=self._limiter
+        )
 
 
 @cache

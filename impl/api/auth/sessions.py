@@ -141,9 +141,8 @@ class SessionService:
         return await self._service.execute(self._wrap(command), timeout_s=timeout_s, consistency=upgraded)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
-        return await execute_many(
-            self._service, [self._wrap_write(command) for command in commands], timeout_s=timeout_s
-        )
+        wrapped = [self._wrap_write(command) for command in commands]
+        return await execute_many(self._service, wrapped, timeout_s=timeout_s)
 
     async def search(self, question: Question, *, timeout_s: float) -> FoundMessages:
         return await search(self._service, question, timeout_s=timeout_s)

@@ -61,9 +61,8 @@ class AccountEndpoints(EndpointGroup):
         if not await self._context.passwords.is_right(body.password, account.password):
             raise Problem(problems.WRONG_CREDENTIALS, "The username or password is wrong.")
         secret = new_secret()
-        opened = await self._execute(
-            commands.LogIn(account.user_id, account.password, digest_of(secret), body.label), commands.SessionOpened
-        )
+        command = commands.LogIn(account.user_id, account.password, digest_of(secret), body.label)
+        opened = await self._execute(command, commands.SessionOpened)
         self._context.account_logins.reset(body.username)
         return _token_response(opened, secret, account.user_id)
 

@@ -111,7 +111,7 @@ class ChatEndpoints(EndpointGroup):
         """Get or create the direct chat between the caller and a user."""
         self._writes.count(actor)
         command = commands.OpenDirect(actor, txn_id or self._make_id(), user_id)
-        reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
+        reply = await self._run(command)
         created = isinstance(reply, commands.ChatCreated)
         chat = reply if isinstance(reply, commands.ChatFound) else expect(command, reply, commands.ChatCreated)
         return schemas.DirectChat(chat_id=str(chat.chat_id), created=created, as_of=chat.as_of)
@@ -283,13 +283,12 @@ class ChatEndpoints(EndpointGroup):
         return schemas.sent_batch(map(_outcome, sends, outcomes))
 
     async def _change(self, command: commands.WriteOnChat) -> commands.Posted | commands.Unchanged:
-        reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
+        reply = await self._run(command)
         return reply if isinstance(reply, commands.Unchanged) else expect(command, reply, commands.Posted)
 
     async def _write(self, command: commands.CreateChat | commands.WriteOnChat, expected: type[Expected]) -> Expected:
         self._writes.count(command.actor)
-        reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
-        return expect(command, reply, expected)
+        return await self._execute(command, expected)
 
 
 def _outcome(send: commands.Send, outcome: Outcome) -> bytes:

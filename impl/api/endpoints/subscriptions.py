@@ -78,9 +78,7 @@ class SubscriptionEndpoints(EndpointGroup):
     async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Report that the caller is typing. The indicator expires after a few seconds and is not stored."""
         feed = self._get_feed()
-        await ChatEndpoints(self._service, self._context).members(
-            actor, chat, commands.Page(0, 1), "linearizable"
-        )  # refuses non-members
+        await self._run(commands.ListMembers(actor, chat, commands.Page(0, 2)))  # rejects non-members
         feed.presence.types(chat, actor)
         return schemas.Done()
 

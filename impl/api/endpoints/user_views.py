@@ -29,9 +29,8 @@ class UserViewEndpoints(EndpointGroup):
     async def chat(self, actor: Caller, chat: ChatId, consistency: ConsistencyParameter) -> schemas.OwnChat:
         """Get one of the caller's chats, with unread counts."""
         await self._run(commands.ListRoles(actor, chat), consistency)  # rejects non-members
-        reply = await self._execute(
-            commands.ListOwnChats(actor, commands.Page(chat - 1, 1)), commands.OwnChats, consistency
-        )
+        query = commands.ListOwnChats(actor, commands.Page(chat - 1, 1))
+        reply = await self._execute(query, commands.OwnChats, consistency)
         found = next((item for item in reply.items if item.chat_id == chat), None)
         if found is None:  # membership ended between the two reads
             raise problems.unknown_chat(str(chat))

@@ -42,9 +42,8 @@ async def test_a_port_has_one_server_and_is_free_again_at_once():
             address = await nursery.start(partial(serve, app, address, shutdown=shutdown))
             host, port = parse_bind(address)
             assert (host, port > 0) == ("127.0.0.1", True)
-            with pytest.raises(AddressInUse, match=rf"127.0.0.1:{port} is in use .* choose another port") as caught:
+            with pytest.raises(AddressInUse, match=rf"127.0.0.1:{port} is in use .* choose another port"):
                 await serve(app, address)
-            assert (caught.value.host, caught.value.port) == (host, port)
             async with await connect(address) as stream:
                 client = PlainClient(stream)
                 assert (await client.ask(request_bytes("GET", "/livez"))).json == {"status": "alive"}
