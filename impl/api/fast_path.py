@@ -93,7 +93,15 @@ def make_request_id() -> str:
 class ParsedHeaders:
     """The request headers that the fast path needs, parsed."""
 
-    __slots__ = ("is_unusual", "is_page", "is_forwarded", "authorization", "user", "request_id", "if_none_match")
+    __slots__ = (
+        "is_unusual",
+        "is_from_browser",
+        "is_forwarded",
+        "authorization",
+        "user",
+        "request_id",
+        "if_none_match",
+    )
 
     def __init__(self, fields: Fields) -> None:
         headers = dict(fields.headers)

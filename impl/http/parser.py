@@ -55,7 +55,7 @@ class Malformed(Exception):
 class Fields:
     """The headers of a request, and their meaning for its body and its connection."""
 
-    __slots__ = ("headers", "length", "keeps_alive", "expects_continue", "noted")
+    __slots__ = ("headers", "length", "keeps_alive", "expects_continue", "fast_path_cache")
 
     def __init__(self, lines: bytes, minor_version: int) -> None:
         """Parse a block of header lines. Raises ``Malformed``."""
@@ -158,7 +158,7 @@ def check_head_prefix(data: bytes) -> None:
 class Body:
     """An incremental parser for a request body of known length."""
 
-    __slots__ = ("kept", "seen_bytes", "is_complete", "_left")
+    __slots__ = ("buffer", "seen_bytes", "is_complete", "_left")
 
     def __init__(self, length: int) -> None:
         self.buffer = bytearray()

@@ -52,7 +52,7 @@ async def serving(folder, app=None, **limits):
     how = {
         "shutdown": running.shutdown,
         "limits": replace(LIMITS, **limits),
-        "traffic": running.counters,
+        "counters": running.counters,
         "https": https,
     }
     async with trio.open_nursery() as nursery:
@@ -203,6 +203,6 @@ async def test_the_log_says_that_clients_refuse_the_certificate(tmp_path, autoju
             for _ in range(3):
                 stranger = SecureStream(server.connect(), client_context(), print, dialled="elsewhere")
                 with pytest.raises(trio.BrokenResourceError):
-                    await stranger.shake_hands()
+                    await stranger.handshake()
                 await stranger.aclose()
     assert [(line["who"], line["reason"]) for line in said] == [("clients", "bad certificate")]

@@ -43,8 +43,7 @@ class Running:
         return PlainClient(self.listener.connect()[0])
 
     async def stall(self, nursery):
-        """A client that asks and never reads the response. Returns the server's end once the response is being written.
-        """
+        """Connect a client that never reads. Return the server's end once the response is being written."""
         client, side = self.listener.connect_lockstep()
         nursery.start_soon(client.send_all, STATUS)
         await trio.testing.wait_all_tasks_blocked()
@@ -59,7 +58,7 @@ async def serving(service=None, server_limits=LIMITS, listener=None, app=None, *
     async with trio.open_nursery() as nursery:
 
         async def run(task_status):
-            how = {"shutdown": running.shutdown, "limits": server_limits, "traffic": running.counters}
+            how = {"shutdown": running.shutdown, "limits": server_limits, "counters": running.counters}
             await serve_on(app, [running.listener], **how, task_status=task_status)
             running.stopped_at = trio.current_time()
 
