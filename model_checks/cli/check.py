@@ -8,10 +8,10 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import signal
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path as File
 from typing import Annotated, Any
 
@@ -20,12 +20,13 @@ import typer
 from impl.cli.options import JsonOption
 from linearizability.verdict import EXIT_CODES, ExitCode
 from model_checks import profiles
-from model_checks.cli.common import CommandError, print_list
+from model_checks.cli.common import CommandError, print_error, print_list, status_line
 from model_checks.cli.saved_paths import report_counterexample
 from model_checks.counterexamples.notation import action_text
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.text import constants_text
 from model_checks.explorer.explore import Search, explore
-from model_checks.explorer.limits import Limits, Progress
+from model_checks.explorer.limits import Limits, Progress, ProgressCallback
 from model_checks.explorer.result import Path, Result
 from model_checks.explorer.transition_system import ExplorerError, WorkerLost
 
@@ -99,9 +100,8 @@ def check_command(
             "ci" if size == "ci" else "deep", {name: value for name, value in given.items() if value is not None}
         )
         search: Search = "simulation" if simulate else "depth-first" if depth_first else "breadth-first"
-        interruption = Interruption()
-        limits = Limits(max_states, max_depth, deadline, parse_bytes(memory) if memory else None, interruption.is_set)
-        with interruption, ProgressPrinter() as progress:
+        memory_bytes = parse_bytes(memory) if memory else None
+        with deferred_interrupt() as interrupted, progress_printer() as progress:
             result = explore(
                 chosen.specification,
                 constants,
@@ -109,7 +109,7 @@ def check_command(
                 symmetry=symmetry,
                 grouped=False if direct else None,
                 workers=workers or free_cores() if search == "breadth-first" and not memory else workers or 1,
-                limits=limits,
+                limits=Limits(max_states, max_depth, deadline, memory_bytes, interrupted),
                 runs=simulate or 1,
                 seed=seed,
                 weights=parse_weights(weight or []),
@@ -125,9 +125,8 @@ def check_command(
         typer.echo(json.dumps({"profile": chosen.name, "constants": constants_json(constants), **to_json(result)}))
     lines, problems = report_lines(chosen.name, constants, result), list[str]()
     if result.path is not None:
-        trace, problems = report_counterexample(
-            chosen.name, chosen.specification, constants, result.path, save=save, page=page
-        )
+        model = ModelInstance(chosen.name, chosen.specification, constants)
+        trace, problems = report_counterexample(model, result.path, save, page)
         lines += trace
     typer.echo("\n".join(lines), err=as_json)
     for problem in problems:
@@ -175,65 +174,41 @@ def parse_weights(texts: Sequence[str]) -> dict[str, float]:
     return weights
 
 
-class Interruption:
-    """Context manager in which the first Ctrl-C only sets a flag; the next one interrupts as usual."""
+@contextmanager
+def deferred_interrupt() -> Iterator[Callable[[], bool]]:
+    """Yield a function that returns whether Ctrl-C was pressed. A second Ctrl-C interrupts as usual."""
+    # A background command of a shell script ignores Ctrl-C, and must continue to do so.
+    is_default = signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    is_pressed = False
 
-    def __init__(self) -> None:
-        self._is_set = False
-        self._is_installed = False
-
-    def is_set(self) -> bool:
-        return self._is_set
-
-    def __enter__(self) -> None:
-        # A background command of a shell script ignores Ctrl-C, and must continue to do so.
-        if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
-            signal.signal(signal.SIGINT, self._handle)
-            self._is_installed = True
-
-    def __exit__(self, *exc: object) -> None:
-        if self._is_installed:
-            signal.signal(signal.SIGINT, signal.default_int_handler)
-
-    def _handle(self, *signal_and_frame: object) -> None:
-        self._is_set = True
+    def handle(*signal_and_frame: object) -> None:
+        nonlocal is_pressed
+        is_pressed = True
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
-
-class ProgressPrinter:
-    """Prints progress to standard error: one updated line on a terminal, otherwise a line every ``LINE_EVERY_S``."""
-
-    def __init__(self) -> None:
-        self._on_terminal = sys.stderr.isatty()
-        self._next_s = 0.0 if self._on_terminal else LINE_EVERY_S
-        self._is_shown = False
-
-    def __enter__(self) -> Callable[[Progress], None]:
-        return self._print
-
-    def __exit__(self, *exc: object) -> None:
-        if self._is_shown:
-            sys.stderr.write("\r\x1b[K")
-
-    def _print(self, progress: Progress) -> None:
-        if progress.seconds < self._next_s:
-            return
-        if self._on_terminal:
-            sys.stderr.write(f"\r\x1b[K{str(progress)[: columns() - 1]}")
-            sys.stderr.flush()
-            self._is_shown = True
-            self._next_s = progress.seconds + 0.1
-        else:
-            typer.echo(str(progress), err=True)
-            self._next_s = progress.seconds + LINE_EVERY_S
-
-
-def columns() -> int:
-    """Return the terminal width of standard error; a progress line that wraps could not be erased."""
+    if is_default:
+        signal.signal(signal.SIGINT, handle)
     try:
-        return os.get_terminal_size(sys.stderr.fileno()).columns or shutil.get_terminal_size().columns
-    except (OSError, ValueError):
-        return shutil.get_terminal_size().columns
+        yield lambda: is_pressed
+    finally:
+        if is_default:
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@contextmanager
+def progress_printer() -> Iterator[ProgressCallback]:
+    """Yield a callback that updates one line on a terminal, and otherwise prints a line every ``LINE_EVERY_S``."""
+    on_terminal = sys.stderr.isatty()
+    next_s = 0.0 if on_terminal else LINE_EVERY_S
+
+    def report(progress: Progress) -> None:
+        nonlocal next_s
+        if progress.seconds >= next_s:
+            next_s = progress.seconds + (0.1 if on_terminal else LINE_EVERY_S)
+            (show if on_terminal else print_error)(str(progress))
+
+    with status_line() as show:
+        yield report
 
 
 def constants_json(value: Any) -> Any:
@@ -261,7 +236,7 @@ def to_json(result: Result) -> dict[str, Any]:
         "properties": list(result.properties),
         "sometimes": {each.name: each.reached for each in result.sometimes},
         "violated": result.violated,
-        "counterexample": steps(result.path) if result.path is not None else None,
+        "counterexample": action_texts(result.path) if result.path is not None else None,
         "loop": result.path.loop if result.path is not None else None,
         "search": result.search,
         "compilation": result.compilation,
@@ -273,7 +248,7 @@ def to_json(result: Result) -> dict[str, Any]:
     }
 
 
-def steps(path: Path) -> list[str]:
+def action_texts(path: Path) -> list[str]:
     """Return the actions of a path in the notation of traces and path files."""
     return ["stays as it is" if action is None else action_text(action) for action in path.actions]
 

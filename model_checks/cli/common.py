@@ -7,10 +7,12 @@ exits with 2 and an internal error with 3 (unknown). With ``--json``, a ``Comman
 from __future__ import annotations
 
 import json
+import os
+import shutil
 import sys
 import traceback
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from functools import wraps
 from pathlib import Path as File
 
@@ -18,6 +20,8 @@ import typer
 
 from linearizability.output import OutputLost, writing_to
 from linearizability.verdict import ExitCode
+
+ERASE_LINE = "\r\x1b[K"
 
 
 class CommandError(typer.Exit):
@@ -79,3 +83,30 @@ def print_list(about: Mapping[str, str], *, as_json: bool) -> None:
     width = max(map(len, about))
     for name, description in about.items():
         print(f"{name:{width}}  {description}")
+
+
+@contextmanager
+def status_line() -> Iterator[Callable[[str], None]]:
+    """Yield a function that rewrites one line of standard error if that is a terminal. The line is erased on exit."""
+    is_shown = False
+
+    def show(text: str) -> None:
+        nonlocal is_shown
+        if sys.stderr.isatty():
+            is_shown = True
+            sys.stderr.write(f"{ERASE_LINE}{text[: _columns() - 1]}")  # a line that wraps could not be erased
+            sys.stderr.flush()
+
+    try:
+        yield show
+    finally:
+        if is_shown:
+            sys.stderr.write(ERASE_LINE)
+
+
+def _columns() -> int:
+    """Return the terminal width of standard error."""
+    try:
+        return os.get_terminal_size(sys.stderr.fileno()).columns or shutil.get_terminal_size().columns
+    except (OSError, ValueError):
+        return shutil.get_terminal_size().columns

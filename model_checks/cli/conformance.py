@@ -5,7 +5,6 @@ from __future__ import annotations
 import importlib.util
 import json
 import os
-import sys
 import time
 from dataclasses import asdict
 from pathlib import Path
@@ -15,7 +14,7 @@ import typer
 
 from impl.cli.options import JsonOption
 from linearizability.verdict import EXIT_CODES, ExitCode
-from model_checks.cli.common import CommandError, print_list
+from model_checks.cli.common import CommandError, print_list, status_line
 from model_checks.contracts.contract import NoSuchContract, all_contracts, find_contract
 from model_checks.contracts.run import (
     BUDGET_S,
@@ -26,6 +25,12 @@ from model_checks.contracts.run import (
     table_rows,
     to_json,
 )
+
+if TYPE_CHECKING:
+    from model_checks.conformance.traces.validation import Result
+
+MAX_CHARACTERS = 400
+"""Characters shown of a message or difference; ``--json`` has the full text."""
 
 
 def cover_command(
@@ -52,22 +57,14 @@ def cover_command(
     chosen = [models.MODELS[name] for name in model] if model else models.CI if size == "ci" else models.DEEP
     reports = []
     for each in chosen:
-        begun = time.perf_counter()
+        started = time.perf_counter()
         reports.append(report.cover_model(each))
-        typer.echo(f"{each.name}: {time.perf_counter() - begun:.1f} s", err=True)
+        typer.echo(f"{each.name}: {time.perf_counter() - started:.1f} s", err=True)
         typer.echo("\n".join(report.report_lines(reports[-1])), err=as_json)
     typer.echo("\n".join(report.summary_lines(reports)), err=as_json)
     if as_json:
         typer.echo(json.dumps(report.to_json(reports)))
     raise typer.Exit(EXIT_CODES[report.verdict(reports)])
-
-
-if TYPE_CHECKING:
-    from model_checks.conformance.traces.validation import Result
-
-
-MAX_CHARACTERS = 400
-"""Characters shown of a message or difference; ``--json`` has the full text."""
 
 
 def trace_command(
@@ -85,34 +82,15 @@ def trace_command(
     from model_checks.conformance.traces.reader import InvalidTraceFile
     from model_checks.conformance.traces.validation import validate
 
-    progress = _Progress()
     try:
-        result = validate(files, progress.update)
+        with status_line() as show:
+            result = validate(files, lambda done, total: show(f"{done:,} of {total:,} records validated"))
     except InvalidTraceFile as error:
-        progress.end()
         raise CommandError(str(error)) from None
-    progress.end()
     if as_json:
         typer.echo(json.dumps(_trace_json(result)))
     typer.echo("\n".join(_trace_lines(result)), err=as_json)
     raise typer.Exit(EXIT_CODES[result.verdict])
-
-
-class _Progress:
-    """Shows a progress line if standard error is a terminal."""
-
-    def __init__(self) -> None:
-        self._shown = False
-
-    def update(self, explained: int, records: int) -> None:
-        if sys.stderr.isatty():
-            self._shown = True
-            sys.stderr.write(f"\r{explained:,} of {records:,} records explained ")
-            sys.stderr.flush()
-
-    def end(self) -> None:
-        if self._shown:
-            sys.stderr.write("\r\033[K")
 
 
 def _trace_json(result: Result) -> dict[str, Any]:
@@ -129,7 +107,7 @@ def _trace_json(result: Result) -> dict[str, Any]:
 def _trace_lines(result: Result) -> list[str]:
     """Return the report as lines of text."""
     lines = [
-        f"{result.verdict}: {_short(result.why)}",
+        f"{result.verdict}: {_truncate(result.why)}",
         f"  {result.explained:,} of {result.records:,} records; nodes: {len(result.nodes)}, processes: {result.lives}; "
         f"{result.seconds:.1f} s; {result.leaders} leaders elected, {result.committed} entries committed",
     ]
@@ -141,19 +119,19 @@ def _trace_lines(result: Result) -> list[str]:
     for stop in result.frontier:
         lines += ["", f"node {stop.node}: {stop.explained:,} of {stop.records:,} records explained"]
         if stop.where:
-            lines.append(f"  next, at {stop.where}: {_short(stop.record)}")
+            lines.append(f"  next, at {stop.where}: {_truncate(stop.record)}")
         if stop.problem:
-            lines.append(f"  {_short(stop.problem)}")
+            lines.append(f"  {_truncate(stop.problem)}")
         if stop.refusals:
             lines.append("  actions that it might be, and why each does not fit:")
-            lines += [f"    {_short(refusal.action)}: {_short(refusal.why)}" for refusal in stop.refusals]
+            lines += [f"    {_truncate(refusal.action)}: {_truncate(refusal.why)}" for refusal in stop.refusals]
     if result.actions:
         counts = ", ".join(f"{name} {count:,}" for name, count in result.actions.items())
         lines += ["", f"actions: {counts}"]
     return lines
 
 
-def _short(text: str) -> str:
+def _truncate(text: str) -> str:
     return text if len(text) <= MAX_CHARACTERS else f"{text[:MAX_CHARACTERS]}..."
 
 
@@ -173,8 +151,7 @@ def contracts_command(
     """
     if importlib.util.find_spec("crosshair") is None:
         raise CommandError(
-            "contracts are explored with crosshair-tool, which is not installed: install the project with its extra "
-            "`verify`, or run `make setup`"
+            "crosshair-tool is not installed; install the project with the `verify` extra, or run `make setup`"
         )
     try:
         chosen = [find_contract(name) for name in target] if target else list(all_contracts())

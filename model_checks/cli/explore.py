@@ -6,16 +6,13 @@ import json
 import signal
 import sys
 from pathlib import Path as File
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from impl.cli.options import JsonOption
 from model_checks.cli.common import CommandError
 from model_checks.cli.saved_paths import find_model, read_path
-
-if TYPE_CHECKING:
-    import trio
 
 DEFAULT_PORT = 8190
 
@@ -36,15 +33,15 @@ def explore_command(
     import trio
 
     from model_checks.cli.state_browser.app import PortInUse, serve_browser
-    from model_checks.cli.state_browser.page import address
-    from model_checks.cli.state_browser.walk import StateBrowser
+    from model_checks.cli.state_browser.navigation import StateBrowser
+    from model_checks.cli.state_browser.page import url_for
 
     if bool(profile) == (path is not None):
         raise CommandError("give either --profile NAME or --path FILE")
     if path is not None:
-        model, walked = read_path(path)
+        model, saved = read_path(path)
         browser = StateBrowser(model)
-        start = address(browser.choices_of(walked))
+        start = url_for(browser.choices_of(saved))
     else:
         try:
             browser, start = StateBrowser(find_model(profile, "deep" if deep else "ci")), "/"
@@ -54,8 +51,13 @@ def explore_command(
     def started(url: str) -> None:
         if as_json:
             print(json.dumps({"url": url + start, "profile": browser.model.profile}), flush=True)
-        message = f"{browser.model.profile} is explored at {url}{start} (Ctrl-C to stop)"
+        message = f"Exploring {browser.model.profile} at {url}{start} (Ctrl-C to stop)"
         print(message, file=sys.stderr if as_json else sys.stdout, flush=True)
+
+    async def set_on_signal(event: trio.Event) -> None:
+        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+            async for _ in signals:
+                event.set()
 
     async def run() -> None:
         shutdown = trio.Event()
@@ -71,12 +73,3 @@ def explore_command(
     trio.run(run)
     if failures:
         raise CommandError(failures[0])
-
-
-async def set_on_signal(event: trio.Event) -> None:
-    """Set the event at Ctrl-C or SIGTERM."""
-    import trio
-
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
-        async for _ in signals:
-            event.set()

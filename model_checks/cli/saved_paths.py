@@ -13,14 +13,14 @@ from impl.cli.options import JsonOption
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.cli.common import CommandError, write_file
-from model_checks.counterexamples.behavior import ModelInstance, to_behavior
 from model_checks.counterexamples.disabled_actions import explain_action, vocabulary_of
 from model_checks.counterexamples.narrative import Trace, build_trace
 from model_checks.counterexamples.notation import NotationError, action_text, fields_of, text_of
 from model_checks.counterexamples.page import render
 from model_checks.counterexamples.path_file import PathFileError, dumps, read
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.text import as_text, headlines
-from model_checks.explorer.result import Path
+from model_checks.explorer.result import Path, to_behavior
 from model_checks.explorer.transition_system import ExplorerError
 
 PathArgument = Annotated[
@@ -62,9 +62,9 @@ def _replay_json(model: ModelInstance, trace: Trace, out: File | None) -> dict[s
                 "name": status.checked.name,
                 "kind": status.kind,
                 "source": status.checked.source,
-                "standing": str(status.standing),
+                "standing": str(status.outcome),
                 "since": status.since,
-                "missed": status.missed,
+                "missed": status.details,
             }
             for status in trace.statuses
         ],
@@ -97,38 +97,31 @@ def why_command(file: PathArgument, action: ActionArgument, at: AtOption = None,
     found = explain_action(model, states[step], wanted)
     message = f"At step {step}, {found.text()}."
     if as_json:
-        fields = {"action": action_text(wanted), "at": step, "answer": str(found.answer), "reason": found.reason}
+        fields = {"action": action_text(wanted), "at": step, "answer": str(found.enablement), "reason": found.reason}
         print(json.dumps(fields))
     print(message, file=sys.stderr if as_json else sys.stdout)
     raise typer.Exit(ExitCode.VALID)
 
 
 def report_counterexample(
-    profile: str,
-    specification: Any,
-    constants: Any,
-    path: Path,
-    *,
-    save: File | None = None,
-    page: File | None = None,
+    model: ModelInstance, path: Path, save: File | None, page: File | None
 ) -> tuple[list[str], list[str]]:
     """Save a counterexample as requested, and return its text lines and any write errors.
 
     A write error does not suppress the text, because the search may have taken hours.
     """
-    model = ModelInstance(profile, specification, constants)
-    trace = build_trace(specification, constants, path, profile)
+    trace = build_trace(model.specification, model.constants, path, model.profile)
     lines = as_text(trace).splitlines()
-    kept = dumps(model, path)
+    contents = dumps(model, path)
     problems = []
     if page is not None:
-        if problem := write_file(page, render(trace, kept)):
+        if problem := write_file(page, render(trace, contents)):
             problems.append(problem)
         else:
             lines.append(f"The page is in {page}.")
     if save is None:
         lines.append("Use --save FILE to keep the path for `telegraft model replay`, `why` and `explore --path`.")
-    elif problem := write_file(save, kept):
+    elif problem := write_file(save, contents):
         problems.append(problem)
     else:
         lines.append(f"The path is in {save}: telegraft model replay {save}")

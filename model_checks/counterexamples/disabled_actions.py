@@ -10,9 +10,8 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.notation import Vocabulary, action_name, action_text
-from model_checks.counterexamples.spec_introspection import Narration
+from model_checks.counterexamples.spec_introspection import ModelInstance, Narration
 from spec.language import Disabled
 
 EXAMPLE_STATES = 400
@@ -29,12 +28,12 @@ class Explanation(NamedTuple):
     """Whether an action is enabled. ``reason`` is the failed guard or another remark."""
 
     action: Any
-    answer: Enablement
+    enablement: Enablement
     reason: str
 
     def text(self) -> str:
         what = action_text(self.action)
-        match self.answer:
+        match self.enablement:
             case Enablement.ENABLED:
                 return f"{what} is enabled" + (f"; {self.reason}" if self.reason else "")
             case Enablement.DISABLED:
@@ -53,9 +52,7 @@ def explain_action(model: ModelInstance, state: Any, action: Any) -> Explanation
     except Exception as error:  # invalid parameters, such as an unknown server
         return Explanation(action, Enablement.NO_ACTION, f"its step raises {type(error).__name__}: {error}")
     if action_text(action) not in map(action_text, specification.actions(constants, state)):
-        return Explanation(
-            action, Enablement.NO_ACTION, "a step would take it, but it is not among the enabled actions"
-        )
+        return Explanation(action, Enablement.NO_ACTION, "step() accepts it, but it is not among the enabled actions")
     bound = specification.within(constants, after)
     return Explanation(action, Enablement.ENABLED, "" if bound is None else f"it leads outside the bound {bound}")
 
@@ -79,16 +76,16 @@ def actions_near_start(model: ModelInstance) -> list[Any]:
     Actions are compared by text, because named tuples of different classes are equal if their fields are.
     """
     specification, constants = model.specification, model.constants
-    waiting = list(dict.fromkeys(specification.initial(constants)))
-    seen = set(waiting)
+    queue = list(dict.fromkeys(specification.initial(constants)))
+    seen = set(queue)
     found: dict[str, Any] = {}
-    for state in waiting:  # grows while it is read
+    for state in queue:  # grows while it is read
         for action in specification.actions(constants, state):
             found.setdefault(action_text(action), action)
-            if len(waiting) >= EXAMPLE_STATES:
+            if len(queue) >= EXAMPLE_STATES:
                 continue
             after = specification.step(constants, state, action)
             if after not in seen and specification.within(constants, after) is None:
                 seen.add(after)
-                waiting.append(after)
+                queue.append(after)
     return [found[text] for text in sorted(found, key=lambda text: (action_name(found[text]), text))]

@@ -11,9 +11,9 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
-from model_checks.counterexamples.behavior import Behavior
 from model_checks.counterexamples.notation import text_of
 from model_checks.counterexamples.spec_introspection import Fate, Narration
+from model_checks.explorer.result import Behavior
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,21 +44,21 @@ def traffic(narration: Narration, before: Any, action: Any, after: Any) -> Traff
     """Return the traffic of one step."""
     old, new = narration.in_flight(before), narration.in_flight(after)
     sent, gone = new - old, old - new
-    about = narration.message_of(action, old)
+    subject = narration.message_of(action, old)
     fate = narration.fate(action)
     received: Counter[Any] = Counter()
     read: Counter[Any] = Counter()
     lost: Counter[Any] = Counter()
     duplicated: Counter[Any] = Counter()
-    if about is not None and fate is Fate.DUPLICATED:
-        duplicated[about] = max(sent.pop(about, 0), 1)
+    if subject is not None and fate is Fate.DUPLICATED:
+        duplicated[subject] = max(sent.pop(subject, 0), 1)
         lost = gone
     elif fate is Fate.LOST:
         lost = gone
     else:
         received = gone
-        if about is not None and not gone[about]:
-            read[about] = 1
+        if subject is not None and not gone[subject]:
+            read[subject] = 1
     return Traffic(*(_in_order(counted) for counted in (sent, received, read, lost, duplicated)))
 
 
@@ -75,16 +75,13 @@ def flights(narration: Narration, path: Behavior) -> tuple[list[Traffic], list[F
     ]
     for number, step in enumerate(by_step, 1):
         for message in step.read:
-            flight = _oldest(found, message)
-            if flight is not None:
+            if flight := _oldest(found, message):
                 flight.readings.append(number)
         for message in step.received:
-            flight = _oldest(found, message)
-            if flight is not None:
+            if flight := _oldest(found, message):
                 flight.arrived_at, flight.ended = number, True
         for message in step.lost:
-            flight = _oldest(found, message)
-            if flight is not None:
+            if flight := _oldest(found, message):
                 flight.lost_at, flight.ended = number, True
         for message in step.duplicated:
             position = next((at for at, flight in enumerate(found) if flight.message == message), None)

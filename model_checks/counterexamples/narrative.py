@@ -10,13 +10,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from model_checks.counterexamples.behavior import Behavior, to_behavior
 from model_checks.counterexamples.message_tracking import Flight, Traffic, flights
 from model_checks.counterexamples.notation import action_text
 from model_checks.counterexamples.property_results import Outcome, Status, evaluate_properties, violations
 from model_checks.counterexamples.spec_introspection import Narration
 from model_checks.counterexamples.state_diff import Change, difference
-from model_checks.explorer.result import Path
+from model_checks.explorer.result import Behavior, Path, to_behavior
 from spec.language import Eventually
 
 
@@ -96,13 +95,13 @@ Story, tell = Trace, build_trace  # the names in earlier releases
 
 def _step(narration: Narration, path: Behavior, number: int, moved: Traffic, statuses: tuple[Status, ...]) -> Step:
     before, action, after = path.states[number - 1], path.actions[number - 1], path.states[number]
-    about = narration.message_of(action, narration.in_flight(before))
-    actor = narration.actor(action, about)
+    subject = narration.message_of(action, narration.in_flight(before))
+    actor = narration.actor(action, subject)
     return Step(
         number=number,
         action=action,
         text=action_text(action),
-        words=narration.describe(action, about),
+        words=narration.describe(action, subject),
         actor_id=actor,
         actor="" if actor is None else narration.server_name(actor),
         changes=tuple(changes(narration, before, after)),
@@ -112,12 +111,12 @@ def _step(narration: Narration, path: Behavior, number: int, moved: Traffic, sta
     )
 
 
-def _names(statuses: Iterable[Status], standing: Outcome, since: int) -> tuple[str, ...]:
+def _names(statuses: Iterable[Status], outcome: Outcome, since: int) -> tuple[str, ...]:
     """Return the properties that got this status at this step. Liveness is excluded: only a loop violates it."""
     return tuple(
         status.checked.name
         for status in statuses
-        if status.standing is standing and status.since == since and not isinstance(status.checked, Eventually)
+        if status.outcome is outcome and status.since == since and not isinstance(status.checked, Eventually)
     )
 
 

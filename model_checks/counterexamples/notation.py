@@ -152,7 +152,7 @@ def action_parameters(action: Any) -> dict[str, Any]:
     for name, value in fields.items():
         if name == held:
             found.update({str(position): inner for position, inner in enumerate(value, len(found) + 1)})
-        elif name != "name" and not _is_left_out(action, name, value):
+        elif name != "name" and not _is_default_field(action, name, value):
             found[name] = value
     return found
 
@@ -169,7 +169,7 @@ def _positional_field(fields: Mapping[str, Any]) -> str | None:
     return None
 
 
-def _is_left_out(action: Any, field: str, value: Any) -> bool:
+def _is_default_field(action: Any, field: str, value: Any) -> bool:
     """Return whether a field of a shared action class has its default, and so is not a parameter."""
     defaults = _defaults_of(type(action))
     return "name" in (fields_of(action) or {}) and field in defaults and bool(defaults[field] == value)
@@ -198,9 +198,9 @@ class Vocabulary:
         self._names = frozenset(names)
         self._classes: dict[str, type] = {}
         self._actions: dict[str, Any] = {}
-        home = specification if isinstance(specification, ModuleType) else sys.modules[type(specification).__module__]
-        found = _classes_in(home)
-        siblings = {kind.__module__ for kind in found if _package(kind.__module__) == _package(home.__name__)}
+        module = specification if isinstance(specification, ModuleType) else sys.modules[type(specification).__module__]
+        found = _classes_in(module)
+        siblings = {kind.__module__ for kind in found if _package(kind.__module__) == _package(module.__name__)}
         for kind in [*found, *(kind for name in sorted(siblings) for kind in _classes_in(sys.modules[name]))]:
             self._classes.setdefault(kind.__name__, kind)
         for action in actions:
@@ -222,9 +222,6 @@ class Vocabulary:
     def action_names(self) -> list[str]:
         return sorted(self._names.union(self._actions))
 
-    def examples(self) -> list[Any]:
-        return [self._actions[name] for name in sorted(self._actions)]
-
     def value(self, text: str) -> Any:
         """Parse a value. Raises ``NotationError``."""
         return self._read(_parse(text), text)
@@ -233,12 +230,12 @@ class Vocabulary:
         """Parse an action, enabled or not. Raises ``NotationError`` for an unknown name or wrong parameters."""
         if len(text) > ACTION_MAX_CHARACTERS:
             raise NotationError(f"an action has at most {ACTION_MAX_CHARACTERS:,} characters")
-        name, arguments = call_parts(text)
+        name, arguments = _parse_call(text)
         example = self._actions.get(name)
         if example is None:
             if name in self._names:
                 return self._build_without_example(name, arguments, text)
-            raise NotationError(f"no action is named {_short(name)}: {suggestion(name, self.action_names())}")
+            raise NotationError(f"no action is named {_truncate(name)}: {suggestion(name, self.action_names())}")
         parameters = list(action_parameters(example))
         values: dict[str, Any] = {}
         for position, (keyword_name, node) in enumerate(arguments):
@@ -263,15 +260,17 @@ class Vocabulary:
         fields = fields_of(next(iter(self._actions.values()))) or {}
         known = [field for field in fields if field != "name"]
         given = {parameter: self._read(node, text) for parameter, node in arguments if parameter is not None}
-        row = [self._read(node, text) for parameter, node in arguments if parameter is None]
+        positional = [self._read(node, text) for parameter, node in arguments if parameter is None]
         held = _positional_field(fields)
-        if row and held is None:
+        if positional and held is None:
             raise NotationError(
                 f"{name} was enabled nowhere near this path: write its parameters by name, {', '.join(known)}, "
                 f"as in {name}({known[0] if known else 'parameter'}=1)"
             )
         try:
-            return found(name=name, **(_in_fields(found, known, held, row) if row and held else {}), **given)
+            return found(
+                name=name, **(_assign_to_fields(found, known, held, positional) if positional and held else {}), **given
+            )
         except TypeError as error:
             raise NotationError(f"{name}: {error}") from error
 
@@ -300,15 +299,15 @@ class Vocabulary:
                 found = self._classes.get(name)
                 if found is not None and issubclass(found, Enum) and member in found.__members__:
                     return found[member]
-                raise NotationError(f"{_short(f'{name}.{member}')} is not a known value")
+                raise NotationError(f"{_truncate(f'{name}.{member}')} is not a known value")
             case ast.Call(func=ast.Name(id=name), args=positional, keywords=named) if all(k.arg for k in named):
                 return self._construct(name, positional, named, text)
-        raise NotationError(f"{_source(node, text)} in {_short(text)!r} is not a plain value")
+        raise NotationError(f"{_source(node, text)} in {_truncate(text)!r} is not a plain value")
 
     def _construct(self, name: str, positional: list[ast.expr], named: list[ast.keyword], text: str) -> Any:
         found = self._classes.get(name)
         if found is None or issubclass(found, Enum):
-            raise NotationError(f"nothing is named {_short(name)} here: {suggestion(name, self._classes)}")
+            raise NotationError(f"nothing is named {_truncate(name)} here: {suggestion(name, self._classes)}")
         given = {str(inner.arg): self._read(inner.value, text) for inner in named}
         fields = getattr(found, "_fields", ())
         if TAG in fields[len(positional) :]:
@@ -333,7 +332,7 @@ def _package(module: str) -> str:
     return module.removeprefix("telegraft.").partition(".")[0]
 
 
-def call_parts(text: str) -> tuple[str, list[tuple[str | None, ast.expr]]]:
+def _parse_call(text: str) -> tuple[str, list[tuple[str | None, ast.expr]]]:
     """Split ``Name(1, field=2)`` into its name and arguments. Raises ``NotationError``."""
     node = _parse(text)
     match node:
@@ -343,7 +342,9 @@ def call_parts(text: str) -> tuple[str, list[tuple[str | None, ast.expr]]]:
             keyword_.arg for keyword_ in named
         ):
             return name, [*((None, arg) for arg in args), *((keyword_.arg, keyword_.value) for keyword_ in named)]
-    raise NotationError(f"{_short(text)!r} is not an action: write its name and its parameters, as in BecomeLeader(2)")
+    raise NotationError(
+        f"{_truncate(text)!r} is not an action: write its name and its parameters, as in BecomeLeader(2)"
+    )
 
 
 def _parse(text: str) -> ast.expr:
@@ -359,7 +360,7 @@ def _parse(text: str) -> ast.expr:
     try:
         return ast.parse(text.strip(), mode="eval").body
     except (SyntaxError, ValueError, MemoryError, RecursionError):
-        raise NotationError(f"{_short(text)!r} cannot be read: write values as traces show them") from None
+        raise NotationError(f"{_truncate(text)!r} cannot be read: write values as traces show them") from None
 
 
 def _check_size(number: float) -> float:
@@ -374,10 +375,10 @@ def _check_size(number: float) -> float:
 
 def _source(node: ast.expr, text: str) -> str:
     """Return the source text of a node. Slicing, unlike unparsing, works at any depth."""
-    return _short(ast.get_source_segment(text.strip(), node) or text)
+    return _truncate(ast.get_source_segment(text.strip(), node) or text)
 
 
-def _short(text: str) -> str:
+def _truncate(text: str) -> str:
     return text if len(text) <= QUOTED_MAX_CHARACTERS else text[: QUOTED_MAX_CHARACTERS - 3] + "..."
 
 
@@ -397,10 +398,10 @@ def _with_parameters(example: Any, values: list[Any]) -> Any:
         raise NotationError(f"{action_name(example)}: {error}") from error
 
 
-def _in_fields(kind: type, fields: list[str], held: str, row: list[Any]) -> dict[str, Any]:
+def _assign_to_fields(kind: type, fields: list[str], held: str, positional: list[Any]) -> dict[str, Any]:
     """Assign each positional value to the next field of its type, and the rest to ``held``."""
     defaults = getattr(kind, "_field_defaults", {})
-    rest = list(row)
+    rest = list(positional)
     given: dict[str, Any] = {}
     for field in fields:
         if field != held and rest and isinstance(rest[0], type(defaults.get(field))):

@@ -47,7 +47,7 @@ def render(trace: Trace, path_file: str | None) -> str:
         diagram=draw(trace),
         steps=steps(trace),
         count=len(trace.steps),
-        opens_at=initial_step(trace),
+        opens_at=opening_step(trace),
         statuses=status_table(trace.statuses),
         text=block(as_text(trace)),
         file=path_file_section(path_file) if path_file is not None else "",
@@ -68,7 +68,7 @@ def banner(trace: Trace) -> str:
     return f'<div class="banner {"violated" if trace.violated else "holds"}"><h1>{escaped(first)}</h1>{more}</div>'
 
 
-def initial_step(trace: Trace) -> int:
+def opening_step(trace: Trace) -> int:
     """Return the step to show first: that of the violation, or the last one for a liveness property."""
     if not trace.violated:
         return min(1, len(trace.steps))
@@ -122,7 +122,7 @@ def step_body(step: Step) -> str:
         arrow_list(step.arrows)
         + change_list(step.changes)
         + ("" if step.arrows or step.changes else '<p class="nothing">nothing changes</p>')
-        + marks(step.violated, step.reached)
+        + property_badges(step.violated, step.reached)
     )
 
 
@@ -138,7 +138,7 @@ def arrow_list(arrows: Iterable[Arrow]) -> str:
 
 def change_list(changes: Iterable[Change]) -> str:
     rows = "".join(
-        f'<tr><th scope="row"><code>{escaped(change.place())}</code></th><td>{_change(change)}</td></tr>'
+        f'<tr><th scope="row"><code>{escaped(change.location())}</code></th><td>{_change(change)}</td></tr>'
         for change in changes
     )
     return f'<table class="changes"><tbody>{rows}</tbody></table>' if rows else ""
@@ -155,7 +155,7 @@ def _change(change: Change) -> str:
             return f'<span class="before">− <code>{escaped(brief_text(change.before))}</code></span>'
 
 
-def marks(violated: Iterable[str], reached: Iterable[str]) -> str:
+def property_badges(violated: Iterable[str], reached: Iterable[str]) -> str:
     items = [f'<li class="violated">violates {escaped(name)}</li>' for name in violated]
     items += [f'<li class="reached">reaches {escaped(name)}</li>' for name in reached]
     return f'<ul class="marks">{"".join(items)}</ul>' if items else ""
@@ -249,9 +249,9 @@ _CSS_CLASSES = {
 def status_table(statuses: Iterable[Status]) -> str:
     """Return an HTML table of all properties with their kind, status and source."""
     rows = "".join(
-        f'<tr class="{_CSS_CLASSES[status.standing]}"><th scope="row">{escaped(status.checked.name)}</th>'
+        f'<tr class="{_CSS_CLASSES[status.outcome]}"><th scope="row">{escaped(status.checked.name)}</th>'
         f"<td>{status.kind}</td>"
-        f'<td class="standing">{status.standing}{escaped(status_when(status))}</td>'
+        f'<td class="standing">{status.outcome}{escaped(status_when(status))}</td>'
         f'<td class="source">{escaped(status.checked.source)}</td></tr>'
         for status in statuses
     )

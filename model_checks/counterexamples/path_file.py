@@ -18,11 +18,11 @@ from typing import Any
 
 import msgspec
 
-from model_checks.counterexamples.behavior import ModelInstance, to_behavior
 from model_checks.counterexamples.disabled_actions import Enablement, explain_action, vocabulary_of
 from model_checks.counterexamples.notation import NotationError, Vocabulary, action_text, digest_of, fields_of, text_of
 from model_checks.counterexamples.property_results import evaluate_properties, violations
-from model_checks.explorer.result import Path
+from model_checks.counterexamples.spec_introspection import ModelInstance
+from model_checks.explorer.result import Path, to_behavior
 
 FORMAT = "telegraft-path-1"
 
@@ -76,7 +76,7 @@ def dumps(model: ModelInstance, path: Path) -> str:
         start="",
         steps=[],
         loop=unrolled.loop,
-        stays=unrolled.stays,
+        stays=unrolled.stutters,
         violated=[
             status.checked.name
             for status in violations(evaluate_properties(model.specification, model.constants, unrolled))
@@ -233,7 +233,7 @@ def _find_enabled(model: ModelInstance, states: list[Any], actions: list[Any], t
     except NotationError as error:
         raise PathFileError(str(error), number) from None
     explanation = explain_action(model, states[-1], wanted)
-    if explanation.answer is Enablement.ENABLED:
+    if explanation.enablement is Enablement.ENABLED:
         raise PathFileError(f"the action is now written {action_text(wanted)}, and in the file {text}", number)
     raise PathFileError(explanation.text(), number)
 

@@ -13,7 +13,7 @@ from itertools import combinations
 from types import FunctionType
 from typing import Any, NamedTuple
 
-from model_checks.counterexamples.behavior import Behavior
+from model_checks.explorer.result import Behavior
 from spec.language import (
     Always,
     EachPair,
@@ -38,12 +38,12 @@ class Outcome(StrEnum):
 
 
 class Status(NamedTuple):
-    """A property's outcome, the step that first violated or reached it, and (in ``missed``) what is wrong."""
+    """A property's outcome, the step that first violated or reached it, and (in ``details``) what is wrong."""
 
     checked: Property
-    standing: Outcome
+    outcome: Outcome
     since: int | None = None
-    missed: str = ""
+    details: str = ""
 
     @property
     def kind(self) -> str:
@@ -66,8 +66,8 @@ def evaluate_properties(specification: Any, constants: Any, path: Behavior) -> l
     """Return the status of every property at the end of the path."""
     found = [_status(specification, constants, checked, path) for checked in specification.properties(constants)]
     return [
-        status._replace(missed=describe_violation(specification, constants, status.checked, path, status.since))
-        if status.standing is Outcome.VIOLATED
+        status._replace(details=describe_violation(specification, constants, status.checked, path, status.since))
+        if status.outcome is Outcome.VIOLATED
         else status
         for status in found
     ]
@@ -76,12 +76,12 @@ def evaluate_properties(specification: Any, constants: Any, path: Behavior) -> l
 def _status(specification: Any, constants: Any, checked: Property, path: Behavior) -> Status:
     if isinstance(checked, Eventually):
         return _liveness(specification, constants, checked, path)
-    wanted = isinstance(checked, Sometimes | SometimesStep)
+    is_goal = isinstance(checked, Sometimes | SometimesStep)
     begins_at = 1 if isinstance(checked, EachStep | EachServerStep | SometimesStep) else 0
     for number in range(begins_at, len(path.states)):
-        if holds(constants, checked, *path.step_to(number)) is wanted:
-            return Status(checked, Outcome.REACHED if wanted else Outcome.VIOLATED, number)
-    return Status(checked, Outcome.NOT_REACHED if wanted else Outcome.HOLDS)
+        if holds(constants, checked, *path.step_to(number)) is is_goal:
+            return Status(checked, Outcome.REACHED if is_goal else Outcome.VIOLATED, number)
+    return Status(checked, Outcome.NOT_REACHED if is_goal else Outcome.HOLDS)
 
 
 def _liveness(specification: Any, constants: Any, checked: Eventually, path: Behavior) -> Status:
@@ -115,13 +115,13 @@ def is_fair(specification: Any, constants: Any, checked: Eventually, path: Behav
 
 
 def violations(statuses: Sequence[Status]) -> list[Status]:
-    return [status for status in statuses if status.standing is Outcome.VIOLATED]
+    return [status for status in statuses if status.outcome is Outcome.VIOLATED]
 
 
 def describe_violation(specification: Any, constants: Any, checked: Property, path: Behavior, since: int | None) -> str:
     """Describe the first violation of a property (for liveness, the last state), or return "".
 
-    The specification's own method missed() (see ``Narrated``) takes precedence over ``describe_failure``.
+    The specification's own method missed() (see ``NarrationHooks``) takes precedence over ``describe_failure``.
     """
     last = len(path.states) - 1
     number = last if isinstance(checked, Eventually) or since is None else since
@@ -136,8 +136,8 @@ def describe_violation(specification: Any, constants: Any, checked: Property, pa
 
 def holds(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> bool:
     """Return whether a property holds in a state or the step to it, or whether a ``Sometimes`` is reached there."""
-    answers = (checked.holds(constants, *arguments) for _, arguments in predicate_calls(checked, before, action, state))
-    return any(answers) if isinstance(checked, SometimesStep) else all(answers)
+    results = (checked.holds(constants, *arguments) for _, arguments in predicate_calls(checked, before, action, state))
+    return any(results) if isinstance(checked, SometimesStep) else all(results)
 
 
 def describe_failure(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> str:
@@ -146,17 +146,17 @@ def describe_failure(constants: Any, checked: Property, before: Any, action: Any
     Uses ``holds.problems`` if the predicate has it (see ``spec.raft.correctness_properties.unless``), and otherwise the
     first sentence of its docstring with the offending servers.
     """
-    wrong = [
+    failures = [
         (ids, arguments)
         for ids, arguments in predicate_calls(checked, before, action, state)
         if not checked.holds(constants, *arguments)
     ]
     problems = getattr(checked.holds, "problems", None)
     if problems is not None:
-        return next((text for _, arguments in wrong for text in problems(constants, *arguments)), "")
+        return next((text for _, arguments in failures for text in problems(constants, *arguments)), "")
     sentence = " ".join((checked.holds.__doc__ or "").split()) if isinstance(checked.holds, FunctionType) else ""
     sentence = sentence.partition(". ")[0].rstrip(".")
-    named = wrong[0][0] if isinstance(checked, EachPair) else [i for ids, _ in wrong for i in ids]
+    named = failures[0][0] if isinstance(checked, EachPair) else [i for ids, _ in failures for i in ids]
     servers = f"server{'s' if len(named) > 1 else ''} {' and '.join(map(str, named))}" if named else ""
     if not sentence:
         return f"it does not hold for {servers}" if servers else ""

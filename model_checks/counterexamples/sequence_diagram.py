@@ -20,11 +20,11 @@ from model_checks.counterexamples.spec_introspection import Log
 LABEL_COLUMNS = 33
 """Width of a step's label, left of the lanes."""
 
-CHARACTER = 7.2
+CHARACTER_WIDTH = 7.2
 """Width of a character at font size 12: 0.6 em in all common monospaced fonts."""
 
 NUMBER_WIDTH = 54
-LEFT = NUMBER_WIDTH + LABEL_COLUMNS * CHARACTER + 18
+LEFT = NUMBER_WIDTH + LABEL_COLUMNS * CHARACTER_WIDTH + 18
 """The position of the first lane. No arrow goes to the left of it."""
 
 LANE_GAP = 162
@@ -32,34 +32,34 @@ ARROW_COLUMNS = 22
 """The width of an arrow's label, which ends before the next lane."""
 
 NAME_COLUMNS = 20
-RIGHT = 74
+RIGHT_MARGIN = 74
 """Margin right of the last lane, for half of its name."""
 
-RIGHT_OF_LABELS = 166
+WIDE_RIGHT_MARGIN = 166
 """The right margin if the last lane sends messages to itself, for their labels."""
 
-HEAD = 34
+HEADING_HEIGHT = 34
 LINE = 17
 """Vertical distance between two messages of a row; a label fits in between."""
 
 ROW_PADDING = 13
-TAIL = 20
+BOTTOM_MARGIN = 20
 """Margin below the last row."""
 
 ENTRY = 17
 """Width of the box of one entry."""
 
-ENTRIES = 8
+MAX_ENTRIES = 8
 """Number of log entries that fit between two lanes. Longer logs show their last entries."""
 
 ENTRY_COLUMNS = 2
-LOGS = 24
+LOG_HEIGHT = 24
 """Height of the line of logs under a step."""
 
 STUB = 70
 """Length of the stub of a message that never arrives."""
 
-BACKGROUND = 4000
+BACKGROUND_WIDTH = 4000
 """Width of the background of a row: the page may give the drawing more room than it needs."""
 
 LOOP_X = 13
@@ -94,9 +94,9 @@ class Diagram:
         self._rows = list(self._layout())
         last = trace.lanes[-1][0] if trace.lanes else None
         to_itself = any(trace.narration.ends(flight.message) == (last, last) for flight in trace.flights)
-        right = RIGHT_OF_LABELS if to_itself else RIGHT
+        right = WIDE_RIGHT_MARGIN if to_itself else RIGHT_MARGIN
         self.width = LEFT + max(len(trace.lanes) - 1, 0) * LANE_GAP + right
-        self.height = (self._rows[-1].top + self._rows[-1].height if self._rows else 0) + TAIL
+        self.height = (self._rows[-1].top + self._rows[-1].height if self._rows else 0) + BOTTOM_MARGIN
 
     def _layout(self) -> Iterator[_Row]:
         top, shown = 0.0, dict[int, Log]()
@@ -115,7 +115,7 @@ class Diagram:
             logs = self._trace.narration.logs(self._trace.path.states[number])
             changed = {i: log for i, log in logs.items() if shown.get(i, NO_LOG) != log or number == last}
             shown = logs
-            height += LOGS if changed else 0
+            height += LOG_HEIGHT if changed else 0
             yield _Row(top, height, arrivals, departures, changed)
             top += height
 
@@ -125,10 +125,10 @@ class Diagram:
 
     def heads(self) -> str:
         names = "".join(
-            f'<text x="{_n(self._lanes[id_])}" y="21" text-anchor="middle">{_cut(name, NAME_COLUMNS)}</text>'
+            f'<text x="{_n(self._lanes[id_])}" y="21" text-anchor="middle">{_truncate(name, NAME_COLUMNS)}</text>'
             for id_, name in self._trace.lanes
         )
-        return f"{self._open('heads', HEAD, '')}{names}</svg>"
+        return f"{self._open('heads', HEADING_HEIGHT, '')}{names}</svg>"
 
     def rows(self) -> str:
         what = f"sequence diagram of {len(self._trace.steps)} steps"
@@ -156,11 +156,11 @@ class Diagram:
             words = action_name(step.action)
         kind = "row broken" if step is not None and step.violated else "row"
         y = row.middle + 4
-        back = f'<rect x="0" y="{_n(row.top)}" width="{BACKGROUND}" height="{_n(row.height)}"/>'
+        back = f'<rect x="0" y="{_n(row.top)}" width="{BACKGROUND_WIDTH}" height="{_n(row.height)}"/>'
         tooltip = "" if step is None else f"<title>{escaped(f'{number}  {step.headline()}')}</title>"
         label = (
             f'<text class="number" x="{NUMBER_WIDTH - 12}" y="{_n(y)}" text-anchor="end">{number}</text>'
-            f'<text x="{NUMBER_WIDTH}" y="{_n(y)}">{_cut(words, LABEL_COLUMNS)}</text>'
+            f'<text x="{NUMBER_WIDTH}" y="{_n(y)}">{_truncate(words, LABEL_COLUMNS)}</text>'
         )
         href = escaped(self._link(number))
         lane = self._lanes.get(step.actor_id, LEFT) if step is not None else LEFT
@@ -177,15 +177,15 @@ class Diagram:
     def _log(self, row: _Row, server: int, log: Log) -> str:
         if server not in self._lanes:
             return ""
-        shown = list(enumerate(log.entries, 1))[-ENTRIES:]
-        y = row.top + row.height - LOGS + 2
+        shown = list(enumerate(log.entries, 1))[-MAX_ENTRIES:]
+        y = row.top + row.height - LOG_HEIGHT + 2
         x = self._lanes[server] - ENTRY * max(len(shown), 1) / 2
         if not shown:
             return f'<text class="entry" x="{_n(x + ENTRY / 2)}" y="{_n(y + 12)}" text-anchor="middle">empty</text>'
         boxes = "".join(
             f'<rect class="entry{" committed" if index <= log.committed else ""}" x="{_n(x + ENTRY * offset)}" '
             f'y="{_n(y)}" width="{ENTRY}" height="16"/><text class="entry" x="{_n(x + ENTRY * (offset + 0.5))}" '
-            f'y="{_n(y + 12)}" text-anchor="middle">{_cut(_entry_label(entry), ENTRY_COLUMNS)}</text>'
+            f'y="{_n(y + 12)}" text-anchor="middle">{_truncate(_entry_label(entry), ENTRY_COLUMNS)}</text>'
             for offset, (index, entry) in enumerate(shown)
         )
         listing = ", ".join(f"{index}: {brief_text(entry)}" for index, entry in shown)
@@ -196,7 +196,7 @@ class Diagram:
         if path.loop is None or not self._rows:
             return ""
         top, bottom = self._rows[path.loop].middle, self._rows[-1].middle
-        if path.stays:
+        if path.stutters:
             top = bottom - ROW_PADDING
             turn = f"M{LOOP_X + 9} {_n(bottom + 4)}h-9v-{_n(bottom - top + 4)}h9"
         else:
@@ -236,12 +236,12 @@ class Diagram:
     def _line(self, x1: float, y1: float, x2: float, y2: float, kind: str, *, head: bool = True) -> str:
         if x1 == x2:
             curve = f"M{_n(x1)} {_n(y1)}C{_n(x1 + BULGE)} {_n(y1)} {_n(x2 + BULGE)} {_n(y2)} {_n(x2)} {_n(y2)}"
-            return f'<path class="{kind}" d="{curve}"/>' + (_head(x2 + BULGE, y2, x2, y2) if head else "")
+            return f'<path class="{kind}" d="{curve}"/>' + (_arrowhead(x2 + BULGE, y2, x2, y2) if head else "")
         line = f'<path class="{kind}" d="M{_n(x1)} {_n(y1)}L{_n(x2)} {_n(y2)}"/>'
-        return line + (_head(x1, y1, x2, y2) if head else "")
+        return line + (_arrowhead(x1, y1, x2, y2) if head else "")
 
 
-def _head(x1: float, y1: float, x2: float, y2: float) -> str:
+def _arrowhead(x1: float, y1: float, x2: float, y2: float) -> str:
     """Return the head of an arrow that ends at (x2, y2)."""
     length = ((x2 - x1) ** 2 + (y2 - y1) ** 2) ** 0.5 or 1.0
     ux, uy = (x2 - x1) / length, (y2 - y1) / length
@@ -262,10 +262,10 @@ def _label(x: float, y: float, dest: float, label: str) -> str:
     left = dest < x
     anchor = ' text-anchor="end"' if left else ""
     at = f'x="{_n(x - 10 if left else x + 10)}" y="{_n(y - 3)}"'
-    return f'<text class="label" {at}{anchor}>{_cut(label, ARROW_COLUMNS)}</text>'
+    return f'<text class="label" {at}{anchor}>{_truncate(label, ARROW_COLUMNS)}</text>'
 
 
-def _cut(text: str, columns: int) -> str:
+def _truncate(text: str, columns: int) -> str:
     return escaped(shortened(visible(text), columns))
 
 

@@ -1,6 +1,6 @@
 """Finds the servers, in-flight messages and actors of a specification, for presenting its traces.
 
-A specification may implement any method of ``Narrated``. For the others, these conventions apply:
+A specification may implement any method of ``NarrationHooks``. For the others, these conventions apply:
 
     server_names    positions in the state's ``servers``, from 1; else the constants' ``servers`` (a count or ids)
     in_flight       the state's ``messages``: a tuple or set of messages, or of (message, count) pairs
@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
+from types import ModuleType
 from typing import Any, NamedTuple, Protocol
 
 from model_checks.counterexamples.notation import (
@@ -28,9 +29,25 @@ from model_checks.counterexamples.notation import (
     non_default_fields,
     text_of,
 )
+from telegraft.compat import released_name
 
 
-class Narrated(Protocol):
+class ModelInstance(NamedTuple):
+    """A specification with its constants, and the name of the profile that they come from."""
+
+    profile: str
+    specification: Any
+    constants: Any
+
+    def specification_name(self) -> str:
+        """Return the name stored in path files: the released name of the module, or of the object's class."""
+        if isinstance(self.specification, ModuleType):
+            return released_name(self.specification.__name__)
+        kind = type(self.specification)
+        return f"{released_name(kind.__module__)}.{kind.__qualname__}"
+
+
+class NarrationHooks(Protocol):
     """Optional methods that make a specification's traces more readable. None affects the explorer's results."""
 
     def server_names(self, constants: Any) -> Mapping[Any, str]:
@@ -92,7 +109,7 @@ class Log(NamedTuple):
 
 
 class Narration:
-    """Presents one specification, through its ``Narrated`` methods or by convention."""
+    """Presents one specification, through its ``NarrationHooks`` methods or by convention."""
 
     def __init__(self, specification: Any, constants: Any, first_state: Any = None) -> None:
         self._specification = specification
@@ -107,14 +124,10 @@ class Narration:
     # --- servers --------------------------------------------------------------------------------------------------
 
     def _server_names(self, first_state: Any) -> dict[Any, str]:
-        override = self._override("server_names")
-        if override is not None:
-            given: Mapping[Any, str] = override(self._constants)
-            return dict(given)
+        if override := self._override("server_names"):
+            return dict(override(self._constants))
         servers = getattr(first_state, "servers", None)
-        if isinstance(servers, tuple):
-            return {position: f"server {position}" for position in range(1, len(servers) + 1)}
-        wanted = getattr(self._constants, "servers", None)
+        wanted = len(servers) if isinstance(servers, tuple) else getattr(self._constants, "servers", None)
         if isinstance(wanted, int):
             return {position: f"server {position}" for position in range(1, wanted + 1)}
         if isinstance(wanted, tuple | frozenset):
@@ -156,8 +169,7 @@ class Narration:
         return counted
 
     def _count(self, state: Any) -> Counter[Any]:
-        override = self._override("in_flight")
-        if override is not None:
+        if override := self._override("in_flight"):
             return Counter(override(self._constants, state))
         held = getattr(state, "messages", None)
         found: Counter[Any] = Counter()
@@ -171,8 +183,7 @@ class Narration:
 
     def ends(self, message: Any) -> tuple[Any, Any] | None:
         """Return (source, destination), or None if the value is not a message."""
-        override = self._override("message_ends")
-        if override is not None:
+        if override := self._override("message_ends"):
             try:
                 source, dest = override(self._constants, message)
             except (TypeError, ValueError, AttributeError, LookupError):
@@ -184,8 +195,7 @@ class Narration:
         return None if source_field is None or dest_field is None else (fields[source_field], fields[dest_field])
 
     def label(self, message: Any) -> str:
-        override = self._override("message_label")
-        if override is not None:
+        if override := self._override("message_label"):
             return str(override(self._constants, message))
         fields = fields_of(message) or {}
         kind = next((fields[name] for name in KIND_FIELDS if isinstance(fields.get(name), str)), None)
@@ -215,8 +225,7 @@ class Narration:
         return None
 
     def fate(self, action: Any) -> Fate:
-        override = self._override("message_fate")
-        if override is not None:
+        if override := self._override("message_fate"):
             return Fate(override(self._constants, action))
         name = action_name(action).lower()
         if self._named_actor(action) is not None:
@@ -227,8 +236,7 @@ class Narration:
 
     def actor(self, action: Any, message: Any) -> Any:
         """Return the id of the server that takes the action on ``message``, or None for the network."""
-        override = self._override("actor")
-        if override is not None:
+        if override := self._override("actor"):
             return override(self._constants, action)
         if message is not None and self.fate(action) is not Fate.RECEIVED:
             return None

@@ -33,13 +33,13 @@ class Change(NamedTuple):
     before: Any
     after: Any
 
-    def place(self) -> str:
+    def location(self) -> str:
         """Format the location as ``servers[2].log[3]``; empty for the root."""
         return "".join(f"[{hop}]" if isinstance(hop, int) else f".{hop}" for hop in self.where).removeprefix(".")
 
     def text(self) -> str:
         """Format as ``servers[2].current_term: 1 -> 2`` or ``servers[2].log[3]: + Entry(...)``."""
-        return f"{self.place()}: {self.what()}" if self.where else self.what()
+        return f"{self.location()}: {self.what()}" if self.where else self.what()
 
     def what(self) -> str:
         """Format the change without its location."""

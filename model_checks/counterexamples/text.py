@@ -50,7 +50,7 @@ def opening(story: Trace) -> list[str]:
 
 
 def missed_lines(status: Status) -> list[str]:
-    return [f"  {visible(status.missed)}"] if status.missed else []
+    return [f"  {visible(status.details)}"] if status.details else []
 
 
 def _violation(status: Status) -> str:
@@ -75,7 +75,7 @@ def ending(story: Trace) -> str:
     """Describe how a lasso continues, or return "" for a finite path."""
     if story.path.loop is None:
         return ""
-    if story.path.stays:
+    if story.path.stutters:
         return "... and it stutters here forever: no fair action is enabled."
     where = "the beginning" if story.path.loop == 0 else f"step {story.path.loop}"
     return f"... and from there back to {where}, forever."
@@ -98,12 +98,12 @@ def _step_lines(story: Trace, step: Step) -> Iterator[str]:
 
 def status_text(status: Status) -> str:
     """Format a property's status as ``always     MutualExclusion: violated at step 5``."""
-    return f"{status.kind:<10} {status.checked.name}: {status.standing}{status_when(status)}"
+    return f"{status.kind:<10} {status.checked.name}: {status.outcome}{status_when(status)}"
 
 
 def status_when(status: Status) -> str:
     """Return the suffix that names the step of a status, such as `` at step 5``, or ""."""
-    if status.since is None or status.standing in (Outcome.HOLDS, Outcome.NOT_REACHED):
+    if status.since is None or status.outcome in (Outcome.HOLDS, Outcome.NOT_REACHED):
         return ""
     if isinstance(status.checked, Eventually):
         return ", required from the beginning" if status.since == 0 else f", required since step {status.since}"

@@ -15,16 +15,13 @@ from __future__ import annotations
 import os
 from array import array
 
-from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback, ignore_progress
-from model_checks.explorer.paths import walk
-from model_checks.explorer.property_checker import PropertyChecker
+from model_checks.explorer.path_reconstruction import path_through_orbits
 from model_checks.explorer.result import Path
-from model_checks.explorer.search import Search
+from model_checks.explorer.search import BaseSearch
 from model_checks.explorer.transition_system import (
     FINGERPRINT_BYTES,
     ExplorerError,
     Key,
-    System,
     canonical_bytes,
     name_of,
 )
@@ -52,17 +49,11 @@ def physical_memory_bytes() -> int:
         return MAX_SLOTS * BYTES_PER_SLOT
 
 
-class BoundedMemory(Search):
+class BoundedMemory(BaseSearch):
     """A breadth-first search that stores fingerprints instead of states."""
 
-    def __init__(
-        self,
-        system: System,
-        checker: PropertyChecker,
-        limits: Limits,
-        clock: Clock,
-        on_progress: ProgressCallback = ignore_progress,
-    ) -> None:
+    def _allocate_table(self) -> None:
+        limits = self.limits
         assert limits.memory_bytes is not None
         slots = limits.memory_bytes // BYTES_PER_SLOT
         if not MIN_SLOTS <= slots <= MAX_SLOTS:
@@ -74,7 +65,6 @@ class BoundedMemory(Search):
             raise ExplorerError(
                 f"{limits.memory_bytes:,} bytes of memory requested, but this machine has {physical_memory_bytes():,}"
             )
-        super().__init__(system, checker, limits, clock, on_progress)
         self._slots = slots
         self._capacity = int(slots * MAX_LOAD_FACTOR)
         try:
@@ -82,10 +72,6 @@ class BoundedMemory(Search):
             self._parents = array("L" if array("L").itemsize == 4 else "I", bytes(4)) * slots
         except MemoryError:
             raise ExplorerError(f"cannot allocate {limits.memory_bytes:,} bytes of memory; use a lower limit") from None
-
-    @property
-    def collision_probability(self) -> float:
-        return self.distinct * (self.distinct - 1) / 2.0 ** (8 * FINGERPRINT_BYTES + 1)
 
     def _fingerprint(self, key: Key) -> int:
         return self.system.fingerprint(key) or 1
@@ -103,8 +89,11 @@ class BoundedMemory(Search):
             slot = slot + 1 if slot + 1 < slots else 0
 
     def run(self) -> None:
+        self._allocate_table()
+        starts = self.system.initial()
+        self.starts = len(starts)
         level: list[tuple[Key, int]] = []
-        for key in self.system.canonical(set(self.system.initial())):
+        for key in self.system.canonical(set(starts)):
             fingerprint = self._fingerprint(key)
             slot, known = self._find_slot(fingerprint)
             if not known:
@@ -114,13 +103,14 @@ class BoundedMemory(Search):
         self.distinct = len(level)
         while level:
             self.depth += 1
-            if self._check(level) or self.stopped is not None:
-                return
-            if self.limits.max_depth is not None and self.depth >= self.limits.max_depth:
-                self.stopped = f"depth {self.limits.max_depth}"
-                return
+            if self._check(level):
+                break
+            self.stopped = self.stopped or self._depth_limit(self.depth)
+            if self.stopped is not None:
+                break
             level = self._next_level(level)
-            self.on_progress(Progress(self.distinct, len(level), self.depth, self.clock.seconds))
+            self._report_progress(len(level))
+        self.collision_probability = self.distinct * (self.distinct - 1) / 2.0 ** (8 * FINGERPRINT_BYTES + 1)
 
     def _next_level(self, level: list[tuple[Key, int]]) -> list[tuple[Key, int]]:
         system, limits = self.system, self.limits
@@ -151,8 +141,7 @@ class BoundedMemory(Search):
                 self.distinct += 1
                 self.by_action[name] += 1
                 found.append((after, slot))
-        if limits.max_states is not None and self.distinct >= limits.max_states:
-            self.stopped = f"{limits.max_states:,} states"
+        self.stopped = self._state_limit()
         return found
 
     def _check(self, level: list[tuple[Key, int]]) -> bool:
@@ -163,10 +152,11 @@ class BoundedMemory(Search):
             violations += self.checker.steps(keys)
         for index in self.checker.reached.keys() - known:
             self.witnesses[index] = self._path(*self.checker.reached[index], index)
-        self.violation = self.checker.least(violations)
-        if self.violation is None:
+        violation = self.checker.first_violation(violations)
+        if violation is None:
             return False
-        self.path = self._path(self.violation.key, self.violation.action, self.violation.property_index)
+        self.violated = violation.property_index
+        self.path = self._path(violation.key, violation.action, violation.property_index)
         return True
 
     def _path(self, key: Key, action: object, property_index: int) -> Path:
@@ -181,7 +171,7 @@ class BoundedMemory(Search):
         for fingerprint in trail[1:]:
             after = {step.key for step in self.system.steps(chain[-1]) if step.key is not None}
             chain.append(self._with_fingerprint(self.system.canonical(after), fingerprint))
-        return walk(self.system, chain, action, self.checker.shows(property_index))
+        return path_through_orbits(self.system, chain, action, self.checker.step_predicate(property_index))
 
     def _with_fingerprint(self, keys: set[Key], fingerprint: int) -> Key:
         return min(

@@ -14,11 +14,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any
 
-from model_checks.explorer.limits import Clock, Limits, OutOfTime, Progress, ProgressCallback, ignore_progress
-from model_checks.explorer.property_checker import Occurrence, PropertyChecker, Violation
-from model_checks.explorer.transition_system import Key, System, no_deadline
+from model_checks.explorer.limits import OutOfTime
+from model_checks.explorer.path_reconstruction import StepPredicate, path_to
+from model_checks.explorer.property_checker import Occurrence, Violation
+from model_checks.explorer.result import Path
+from model_checks.explorer.search import BaseSearch
+from model_checks.explorer.transition_system import Key, no_deadline
 
 
 @dataclass
@@ -32,68 +35,41 @@ class Level:
     by_action: Counter[str] = field(default_factory=Counter)
 
 
-class Communicator(Protocol):
-    """Collective operations between the processes of a search."""
-
-    size: int
-
-    def agree(self, parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]: ...
-
-    def share(self, reached: dict[str, set[Key]]) -> dict[str, set[Key]]:
-        """Send each state to its owner, and return the states that this process owns."""
-        ...
-
-    def add_up(self, level: Level) -> Level:
-        """Return the sum of the results of all processes."""
-        ...
-
-
-class SingleProcess:
-    """The communicator of a search that has only one process."""
+class Communicator:
+    """Collective operations between the processes of a search. This base class serves a single process."""
 
     size = 1
 
     def agree(self, parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
+        """Return the new parts of all processes, in the same order in each."""
         return parts
 
     def share(self, reached: dict[str, set[Key]]) -> dict[str, set[Key]]:
+        """Send each state to its owner, and return the states that this process owns."""
         return reached
 
     def add_up(self, level: Level) -> Level:
+        """Return the sum of the results of all processes."""
         return level
 
 
-class BreadthFirst:
-    """A breadth-first search that stores full states. ``levels`` holds only this process's share.
+@dataclass(eq=False)
+class BreadthFirst(BaseSearch):
+    """A breadth-first search that stores full states. ``levels`` holds only this process's share."""
 
-    ``by_action`` counts the new states per action name. ``stopped`` is the reason if the search ended early.
-    """
+    communicator: Communicator = field(default_factory=Communicator)
+    levels: list[list[Key]] = field(default_factory=list)
+    seen: set[Key] = field(default_factory=set)
+    frontier: list[Key] = field(default_factory=list)
+    queue: int = 0  # size of the last level, over all workers
+    violations: list[Violation] = field(default_factory=list)
+    expanded: int = -1  # index of the last expanded level
+    _timed_out: bool = False
 
-    def __init__(
-        self,
-        system: System,
-        checker: PropertyChecker,
-        limits: Limits,
-        clock: Clock,
-        on_progress: ProgressCallback = ignore_progress,
-    ) -> None:
-        self.system = system
-        self.checker = checker
-        self.limits = limits
-        self.clock = clock
-        self.on_progress = on_progress
-        self.communicator: Communicator = SingleProcess()
-        self.levels: list[list[Key]] = []
-        self.seen: set[Key] = set()
-        self.frontier: list[Key] = []
-        self.distinct = 0
-        self.queue = 0  # size of the last level, over all workers
-        self.depth = 0
-        self.by_action: Counter[str] = Counter()
-        self.violations: list[Violation] = []
-        self.stopped: str | None = None
-        self.expanded = -1  # index of the last expanded level
-        self._timed_out = False
+    def shortest_path(self, key: Key, action: object = None, shows: StepPredicate | None = None) -> Path:
+        """Return a shortest path to a visited state, extended by ``action`` if given."""
+        depth = next(n for n, level in enumerate(self.levels) if key in level)
+        return path_to(self.system, self.levels[: depth + 1], key, action, shows)
 
     def run(self, fork: Callable[[BreadthFirst], Communicator | None] | None = None) -> None:
         """Run the search, or continue it in a forked worker. ``fork`` is called before each level until it forks."""
@@ -106,19 +82,21 @@ class BreadthFirst:
                     self.communicator, fork = communicator, None
             if not self._expand_level():
                 break
-            self.on_progress(Progress(self.distinct, self.queue, self.depth, self.clock.seconds))
+            self._report_progress(self.queue)
 
     def _start(self) -> None:
         self.frontier = list(self.system.canonical(set(self.system.initial())))
         self.seen = set(self.frontier)
+        self.starts = len(self.frontier)
         level = Level(new=len(self.frontier))
         self._check_states(level)
         self._record_level(level)
 
     def _expand_level(self) -> bool:
         """Expand the frontier and check the new states. Return False if the search is over."""
-        if stopped := self._limit_reached():
-            self.stopped = stopped
+        timeout = self.clock.stop_reason if self._timed_out else None
+        self.stopped = self._depth_limit(self.depth) or self._state_limit() or timeout
+        if self.stopped is not None:
             return False
         # Workers wait for each other, so with several of them the clock is only checked between levels.
         check = self.clock.check if self.communicator.size == 1 else no_deadline
@@ -142,15 +120,6 @@ class BreadthFirst:
             return False
         self._record_level(level)
         return True
-
-    def _limit_reached(self) -> str | None:
-        """Return the limit that prevents expanding the frontier, if any."""
-        limits = self.limits
-        if limits.max_depth is not None and self.depth >= limits.max_depth:
-            return f"depth {limits.max_depth}"
-        if limits.max_states is not None and self.distinct >= limits.max_states:
-            return f"{limits.max_states:,} states"
-        return self.clock.stop_reason if self._timed_out else None
 
     def _new_states(self, reached: dict[str, set[Key]], level: Level) -> list[Key]:
         """Return the states that were not seen before, and mark them as seen."""

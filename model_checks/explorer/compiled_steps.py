@@ -43,14 +43,14 @@ from model_checks.explorer.transition_system import (
 WIDTH = 24
 """Bits per id. Sixteen million distinct parts in one position would not fit in memory anyway."""
 
-ID = (1 << WIDTH) - 1
+ID_MASK = (1 << WIDTH) - 1
 
-FINGERPRINT = (1 << 8 * FINGERPRINT_BYTES) - 1
+FINGERPRINT_MASK = (1 << 8 * FINGERPRINT_BYTES) - 1
 
 BUCKETS_PER_CLOCK_CHECK = 2048
 """A few milliseconds of work."""
 
-SPREAD = 0x9E3779B1
+HASH_MULTIPLIER = 0x9E3779B1
 """Multiplicative hash constant: spreads an id over the bits above ``WIDTH`` (Knuth, TAOCP 6.4)."""
 
 
@@ -84,7 +84,7 @@ class CachedMoves:
         self.uses = 0
 
 
-class Table:
+class MoveTable:
     """The moves of a group, by key."""
 
     __slots__ = ("group", "mask", "moves", "shifts")
@@ -92,7 +92,7 @@ class Table:
     def __init__(self, group: Group) -> None:
         self.group = group
         self.shifts = tuple((position, position * WIDTH) for position in group.parts)
-        self.mask = sum(ID << shift for _, shift in self.shifts)
+        self.mask = sum(ID_MASK << shift for _, shift in self.shifts)
         self.moves: dict[int, tuple[Move, ...]] = {}
 
 
@@ -101,15 +101,15 @@ class Pass:
 
     __slots__ = ("entries", "mask", "tables")
 
-    def __init__(self, tables: Sequence[Table]) -> None:
+    def __init__(self, tables: Sequence[MoveTable]) -> None:
         self.tables = tables
         self.mask = tables[0].mask
         self.entries: dict[int, CachedMoves] = {}
 
 
-def plan_passes(tables: Sequence[Table]) -> list[Pass]:
+def plan_passes(tables: Sequence[MoveTable]) -> list[Pass]:
     """Assign each group to one pass, creating a pass for each group that no other group contains."""
-    by_host: dict[int, list[Table]] = {}
+    by_host: dict[int, list[MoveTable]] = {}
     for k, table in enumerate(tables):
         within = set(table.group.parts)
         hosts = [
@@ -131,23 +131,19 @@ class GroupedSystem:
     def __init__(self, specification: Any, constants: Any, *, symmetry: bool = False) -> None:
         self.specification = specification
         self.constants = constants
-        self._ids: list[dict[Part, int]] = []
-        self._parts: list[list[Part]] = []
-        self._bounds: list[list[str | None]] = []  # by position and id: the bound that the part exceeds
-        self._fingerprints: list[list[int]] = []  # by position and id: the part's fingerprint
         self.is_symmetric = symmetry
         states, self._cut_at_start = initial_states(specification, constants)
         self._initial_states = states
         self.positions = len(specification.split(constants, states[0])) if states else 0
-        for _ in range(self.positions):
-            self._ids.append({})
-            self._parts.append([])
-            self._bounds.append([])
-            self._fingerprints.append([])
-        self._tables = [Table(group) for group in specification.groups(constants)] if states else []
+        positions = range(self.positions)
+        self._ids: list[dict[Part, int]] = [{} for _ in positions]
+        self._parts: list[list[Part]] = [[] for _ in positions]
+        self._bounds: list[list[str | None]] = [[] for _ in positions]  # by id: the bound that the part exceeds
+        self._fingerprints: list[list[int]] = [[] for _ in positions]  # by id; -1 until computed
+        self._tables = [MoveTable(group) for group in specification.groups(constants)] if states else []
         self._passes = plan_passes(self._tables)
         self._orbits = (
-            Orbits(specification, constants, self.positions, WIDTH, self._number, self._id) if symmetry else None
+            Orbits(specification, constants, self.positions, WIDTH, self._assign_id, self._id) if symmetry else None
         )
         self.servers = self._count_servers()
 
@@ -164,12 +160,12 @@ class GroupedSystem:
 
     # Part ids
 
-    def _number(self, position: int, part: Part) -> int:
+    def _assign_id(self, position: int, part: Part) -> int:
         """Assign the next id to a new part."""
         known = self._parts[position]
         number = len(known)
-        if number > ID:
-            raise ExplorerError(f"more than {ID} distinct parts in position {position}; use smaller bounds")
+        if number > ID_MASK:
+            raise ExplorerError(f"more than {ID_MASK} distinct parts in position {position}; use smaller bounds")
         self._ids[position][part] = number
         known.append(part)
         self._bounds[position].append(self.specification.part_within(self.constants, position, part))
@@ -182,16 +178,13 @@ class GroupedSystem:
     def _intern(self, position: int, part: Part) -> None:
         if part not in self._ids[position]:
             if self._orbits is None:
-                self._number(position, part)
+                self._assign_id(position, part)
             else:
                 self._orbits.intern(position, part)
 
-    def _pack(self, parts: Sequence[Part]) -> int:
-        return sum(self._ids[position][part] << position * WIDTH for position, part in enumerate(parts))
-
     def part(self, position: int, key: int) -> Part:
         """Return the part of a state at ``position``. Only that position's bits of ``key`` are read."""
-        return self._parts[position][key >> position * WIDTH & ID]
+        return self._parts[position][key >> position * WIDTH & ID_MASK]
 
     # The System protocol
 
@@ -207,7 +200,7 @@ class GroupedSystem:
         parts = self.specification.split(self.constants, state)
         for position, part in enumerate(parts):
             self._intern(position, part)
-        return self._pack(parts)
+        return sum(self._ids[position][part] << position * WIDTH for position, part in enumerate(parts))
 
     def steps(self, key: int) -> list[Successor]:
         found = []
@@ -258,24 +251,24 @@ class GroupedSystem:
             moves = [move for table in one_pass.tables for move in table.moves[key & table.mask]]
             one_pass.entries[key] = CachedMoves(moves)
 
-    def _group_steps(self, table: Table, key: int) -> list[tuple[Any, tuple[Part, ...]]]:
+    def _group_steps(self, table: MoveTable, key: int) -> list[tuple[Any, tuple[Part, ...]]]:
         parts = tuple(self.part(position, key) for position, _ in table.shifts)
         return list(self.specification.group_steps(self.constants, table.group, parts))
 
     def _compile_moves(
-        self, table: Table, key: int, outcomes: Iterable[tuple[Any, tuple[Part, ...]]]
+        self, table: MoveTable, key: int, outcomes: Iterable[tuple[Any, tuple[Part, ...]]]
     ) -> tuple[Move, ...]:
         moves = []
         for action, after in outcomes:
             difference, bound = 0, None
             for (position, shift), part in zip(table.shifts, after, strict=True):
                 number = self._ids[position][part]
-                difference += number - (key >> shift & ID) << shift
+                difference += number - (key >> shift & ID_MASK) << shift
                 bound = bound or self._bounds[position][number]
             moves.append(Move(action, difference, bound))
         return tuple(moves)
 
-    def _moves(self, table: Table, key: int) -> tuple[Move, ...]:
+    def _moves(self, table: MoveTable, key: int) -> tuple[Move, ...]:
         known = table.moves.get(key)
         if known is None:
             outcomes = self._group_steps(table, key)
@@ -286,8 +279,7 @@ class GroupedSystem:
         return known
 
     def tally(self) -> Tally:
-        tally = Tally()
-        tally.cut += self._cut_at_start
+        tally = Tally(cut=self._cut_at_start.copy())
         for one_pass in self._passes:
             for entry in one_pass.entries.values():
                 uses = entry.uses
@@ -305,22 +297,24 @@ class GroupedSystem:
         """Return the 64-bit sum of the parts' fingerprints, which does not depend on their ids."""
         total = 0
         for position in range(self.positions):
-            number = key >> position * WIDTH & ID
-            mark = self._fingerprints[position][number]
-            if mark < 0:
+            number = key >> position * WIDTH & ID_MASK
+            part_fingerprint = self._fingerprints[position][number]
+            if part_fingerprint < 0:
                 text = b"%d:%b" % (position, canonical_bytes(self._parts[position][number]))
                 digest = blake2b(text, digest_size=FINGERPRINT_BYTES).digest()
-                mark = self._fingerprints[position][number] = int.from_bytes(digest, "little")
-            total += mark
-        return total & FINGERPRINT
+                part_fingerprint = self._fingerprints[position][number] = int.from_bytes(digest, "little")
+            total += part_fingerprint
+        return total & FINGERPRINT_MASK
 
     def owned(self, keys: Iterable[int], worker: int, workers: int) -> list[int]:
         """Return the worker's keys, chosen by the first part only: most steps keep it and so stay in one worker."""
-        return [key for key in keys if ((key & ID) * SPREAD >> WIDTH) % workers == worker]
+        return [key for key in keys if ((key & ID_MASK) * HASH_MULTIPLIER >> WIDTH) % workers == worker]
 
     # For properties of parts
 
-    def group_moves(self, frontier: Collection[int], done: dict[int, set[int]]) -> Iterator[tuple[Table, int, Move]]:
+    def group_moves(
+        self, frontier: Collection[int], done: dict[int, set[int]]
+    ) -> Iterator[tuple[MoveTable, int, Move]]:
         """Yield the moves from the frontier, once per key. ``done`` holds the keys of earlier calls."""
         for k, table in enumerate(self._tables):
             seen = done.setdefault(k, set())

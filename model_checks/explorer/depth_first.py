@@ -7,10 +7,8 @@ not exhaustive.
 
 from __future__ import annotations
 
-from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback, ignore_progress
-from model_checks.explorer.property_checker import PropertyChecker
 from model_checks.explorer.search import PathSearch
-from model_checks.explorer.transition_system import Key, Successor, System, name_of
+from model_checks.explorer.transition_system import Key, Successor, name_of
 
 STEPS_PER_CLOCK_CHECK = 4096
 """Steps between clock checks and progress reports."""
@@ -19,33 +17,18 @@ STEPS_PER_CLOCK_CHECK = 4096
 class DepthFirst(PathSearch):
     """A search that follows one path to its end and then backtracks."""
 
-    def __init__(
-        self,
-        system: System,
-        checker: PropertyChecker,
-        limits: Limits,
-        clock: Clock,
-        on_progress: ProgressCallback = ignore_progress,
-    ) -> None:
-        super().__init__(system, checker, limits, clock, on_progress)
-        self.cut_by_depth = False  # some states have successors that were not visited
-        self._seen: set[Key] = set()
-        self._taken = 0
+    _visits = 0
+    _depth_cut: str | None = None  # set if ``max_depth`` left some successors unvisited
 
     def run(self) -> None:
-        for key in self.system.initial():
+        starts = self.system.initial()
+        self.starts = len(starts)
+        for key in starts:
             if self._is_new(key):
                 self._search_from(key)
-            if self.stopped is not None or self.violation is not None:
-                return
-
-    def _is_new(self, key: Key) -> bool:
-        canonical = next(iter(self.system.canonical({key})))
-        if canonical in self._seen:
-            return False
-        self._seen.add(canonical)
-        self.distinct += 1
-        return True
+            if self.stopped is not None or self.violated is not None:
+                break
+        self.stopped = self.stopped or self._depth_cut
 
     def _search_from(self, start: Key) -> None:
         keys: list[Key] = [start]
@@ -72,30 +55,22 @@ class DepthFirst(PathSearch):
     def _visit(self, keys: list[Key], actions: list[object], pending: list[list[Successor]]) -> bool:
         """Check the last state of the path and push its successors. Return True if the search is over."""
         self.depth = max(self.depth, len(keys))
-        pending.append(self._steps(keys[-1]))
+        steps = self.system.steps(keys[-1])
+        for step in steps:
+            self.tally.count(name_of(step.action), step.bound)
+        pending.append(steps[::-1])
         if self._check(keys, actions) or self._is_over():
             return True
-        if self.limits.max_depth is not None and len(keys) >= self.limits.max_depth and pending[-1]:
-            self.cut_by_depth = True
+        if steps and (limit := self._depth_limit(len(keys))):
+            self._depth_cut = limit
             pending[-1] = []
         return False
 
-    def _steps(self, key: Key) -> list[Successor]:
-        """Count the successors of a state and return them in reverse order."""
-        steps = self.system.steps(key)
-        for step in steps:
-            self.tally.generated[name_of(step.action)] += 1
-            if step.bound is not None:
-                self.tally.cut[step.bound] += 1
-        return steps[::-1]
-
     def _is_over(self) -> bool:
-        limits = self.limits
-        if limits.max_states is not None and self.distinct >= limits.max_states:
-            self.stopped = f"{limits.max_states:,} states"
-        self._taken += 1
-        if self._taken % STEPS_PER_CLOCK_CHECK == 0:
-            self.on_progress(Progress(self.distinct, 0, self.depth, self.clock.seconds))
+        self.stopped = self._state_limit()
+        self._visits += 1
+        if self._visits % STEPS_PER_CLOCK_CHECK == 0:
+            self._report_progress(0)
             if self.clock.is_over:
                 self.stopped = self.clock.stop_reason
         return self.stopped is not None

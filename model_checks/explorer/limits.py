@@ -12,7 +12,7 @@ class OutOfTime(Exception):
     """Raised on a deadline or interrupt. Unfinished work is discarded."""
 
 
-def never() -> bool:
+def never_interrupted() -> bool:
     """Return False: the default interrupt check."""
     return False
 
@@ -25,7 +25,7 @@ class Limits:
     max_depth: int | None = None  # states on a path
     deadline_s: float | None = None  # wall-clock time
     memory_bytes: int | None = None  # selects the bounded-memory search and sizes its table
-    interrupted: Callable[[], bool] = never  # polled; True ends the search
+    interrupted: Callable[[], bool] = never_interrupted  # polled; True ends the search
 
     def clock(self) -> Clock:
         return Clock(self.deadline_s, self.interrupted)
@@ -34,7 +34,7 @@ class Limits:
 class Clock:
     """Tracks the elapsed time of a search, its deadline and interrupts."""
 
-    def __init__(self, deadline_s: float | None, interrupted: Callable[[], bool] = never) -> None:
+    def __init__(self, deadline_s: float | None, interrupted: Callable[[], bool] = never_interrupted) -> None:
         self._deadline_s = deadline_s
         self._interrupted = interrupted
         self._began = time.perf_counter()

@@ -18,9 +18,9 @@ Symmetry is rejected because a cycle of orbits need not be a cycle of states.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Hashable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from model_checks.explorer.limits import Clock
 from model_checks.explorer.result import Path
@@ -51,7 +51,6 @@ class Graph:
 
     def __init__(self, system: System, property_: Eventually, keys: Collection[Key], clock: Clock) -> None:
         self.nodes: list[Node] = []
-        self.starts: list[int] = []
         self._system = system
         self._property = property_
         constants, decode = system.constants, system.decode
@@ -65,7 +64,7 @@ class Graph:
                 number[key] = len(self.nodes)
                 self.nodes.append(Node(key))
         self.starts = list(range(len(self.nodes)))
-        broken: dict[Key, bool] = dict.fromkeys(number, True)
+        is_pending: dict[Key, bool] = dict.fromkeys(number, True)
         at = 0
         while at < len(self.nodes):
             if at % 1024 == 0:
@@ -80,9 +79,9 @@ class Graph:
                     node.enabled.add(fair)
                 if after not in visited:  # or None, outside the bounds
                     continue
-                if after not in broken:
-                    broken[after] = not property_.holds(constants, decode(after))
-                if broken[after]:
+                if after not in is_pending:
+                    is_pending[after] = not property_.holds(constants, decode(after))
+                if is_pending[after]:
                     target = number.get(after)
                     if target is None:
                         target = number[after] = len(self.nodes)
@@ -113,28 +112,23 @@ class Graph:
         cycle: list[tuple[Action, int]] = []
         at = entry
         for fair in sorted(set.union(*(self.nodes[n].enabled for n in component)), key=canonical_bytes):
-            without = {n for n in component if fair not in self.nodes[n].enabled}
-            if without & {entry, *(n for _, n in cycle)} or any(self._in_class(step, fair) for step in cycle):
+            disabled_in = {n for n in component if fair not in self.nodes[n].enabled}
+            if disabled_in & {entry, *(n for _, n in cycle)} or any(self._in_class(step, fair) for step in cycle):
                 continue
-            if without:
-                at, part = self._last(at, self._shortest_path([at], without, inside)[1])
-                cycle += part
-                continue
-            sources = {n for n in component if any(e.fair == fair and e.target in inside for e in self.nodes[n].edges)}
-            at, part = self._last(at, self._shortest_path([at], sources, inside)[1])
-            edge = next(e for e in self.nodes[at].edges if e.fair == fair and e.target in inside)
-            cycle += [*part, (edge.action, edge.target)]
-            at = edge.target
+            class_edges = {
+                n: e for n in component for e in self.nodes[n].edges[::-1] if e.fair == fair and e.target in inside
+            }
+            cycle += self._shortest_path([at], disabled_in or set(class_edges), inside)[1]
+            at = cycle[-1][1] if cycle else entry
+            if not disabled_in:
+                cycle.append((class_edges[at].action, class_edges[at].target))
+                at = class_edges[at].target
         if at != entry:
             cycle += self._shortest_path([at], {entry}, inside)[1]
         return self.nodes[start].key, steps, cycle
 
     def _in_class(self, step: tuple[Action, int], fair: Hashable) -> bool:
         return self._property.fair(self._system.constants, step[0]) == fair
-
-    @staticmethod
-    def _last(at: int, steps: list[tuple[Action, int]]) -> tuple[int, list[tuple[Action, int]]]:
-        return (steps[-1][1] if steps else at), steps
 
     def _shortest_path(
         self, starts: Sequence[int], goals: set[int], inside: set[int] | None
@@ -199,7 +193,7 @@ def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
 
 
 def violating_lasso(
-    system: System, property_: Eventually, keys: Collection[Key], path_to: Any, clock: Clock
+    system: System, property_: Eventually, keys: Collection[Key], path_to: Callable[[Key], Path], clock: Clock
 ) -> Path | None:
     """Return a lasso that violates the liveness property, or None. ``path_to(key)`` supplies the prefix."""
     graph = Graph(system, property_, keys, clock)
@@ -207,7 +201,7 @@ def violating_lasso(
     if component is None:
         return None
     start, steps, cycle = graph.lasso(component)
-    prefix: Path = path_to(start)
+    prefix = path_to(start)
     states = [*prefix.states, *(system.decode(graph.nodes[n].key) for _, n in steps)]
     actions = [*prefix.actions, *(action for action, _ in steps)]
     loop = len(states) - 1

@@ -14,8 +14,8 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import combinations
 from typing import Any, NamedTuple
 
-from model_checks.explorer.compiled_steps import ID, WIDTH, GroupedSystem
-from model_checks.explorer.paths import StepPredicate
+from model_checks.explorer.compiled_steps import ID_MASK, WIDTH, GroupedSystem
+from model_checks.explorer.path_reconstruction import StepPredicate
 from model_checks.explorer.specification import Action, Property
 from model_checks.explorer.transition_system import Key, System, canonical_bytes
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Sometimes, SometimesStep
@@ -45,58 +45,55 @@ class PropertyChecker:
         self._system = system
         self._grouped = system if isinstance(system, GroupedSystem) and system.servers else None
         self._checked: dict[int, set[int]] = {}
-        self._checked_steps: dict[int, dict[int, set[int]]] = {}
-        self._of_states: list[tuple[int, Property]] = []
-        self._of_parts: list[tuple[int, EachServer | EachPair]] = []
-        self._of_steps: list[tuple[int, EachStep | EachServerStep]] = []
-        self._of_server_steps: list[tuple[int, EachServerStep]] = []
+        self._checked_steps: dict[int, set[int]] = {}
+        self._state_invariants: list[tuple[int, Property]] = []
+        self._part_invariants: list[tuple[int, EachServer | EachPair]] = []
+        self._step_invariants: list[tuple[int, EachStep | EachServerStep]] = []
+        self._server_step_invariants: list[tuple[int, EachServerStep]] = []
         for index, each in enumerate(properties):
-            if isinstance(each, EachServer | EachPair):
-                if self._grouped is not None:
-                    self._of_parts.append((index, each))
-                else:
-                    self._of_states.append((index, each))
-            elif isinstance(each, Always):
-                self._of_states.append((index, each))
+            if isinstance(each, EachServer | EachPair) and self._grouped is not None:
+                self._part_invariants.append((index, each))
+            elif isinstance(each, EachServer | EachPair | Always):
+                self._state_invariants.append((index, each))
             elif isinstance(each, EachServerStep) and self._grouped is not None:
-                self._of_server_steps.append((index, each))
+                self._server_step_invariants.append((index, each))
             elif isinstance(each, EachStep | EachServerStep):
-                self._of_steps.append((index, each))
-        self._to_take = [(index, each) for index, each in enumerate(properties) if isinstance(each, SometimesStep)]
-        self._to_reach = [(index, each) for index, each in enumerate(properties) if isinstance(each, Sometimes)]
+                self._step_invariants.append((index, each))
+        self._step_goals = [(index, each) for index, each in enumerate(properties) if isinstance(each, SometimesStep)]
+        self._state_goals = [(index, each) for index, each in enumerate(properties) if isinstance(each, Sometimes)]
 
     @property
     def checks_steps(self) -> bool:
-        return bool(self._of_steps or self._of_server_steps or self._to_take)
+        return bool(self._step_invariants or self._server_step_invariants or self._step_goals)
 
     def states(self, keys: Collection[Key]) -> Iterator[Violation]:
         """Check newly found states and yield their violations."""
         yield from self._parts(keys)
-        to_reach = [(index, each) for index, each in self._to_reach if index not in self.reached]
-        if not self._of_states and not to_reach:
+        state_goals = [(index, each) for index, each in self._state_goals if index not in self.reached]
+        if not self._state_invariants and not state_goals:
             return
         decode, constants = self._system.decode, self._system.constants
         held: dict[int, list[Key]] = {}
         for key in keys:
             state = decode(key)
-            for index, each in self._of_states:
+            for index, each in self._state_invariants:
                 if not holds(each, constants, state):
                     yield Violation(index, key)
-            for index, wanted in to_reach:
-                if wanted.holds(constants, state):
+            for index, goal in state_goals:
+                if goal.holds(constants, state):
                     held.setdefault(index, []).append(key)
         for index, candidates in held.items():
-            self.reached[index] = self.first(Occurrence(key) for key in candidates)
+            self.reached[index] = self.first_witness(Occurrence(key) for key in candidates)
 
     def _parts(self, keys: Collection[int]) -> Iterator[Violation]:
         system = self._grouped
         if system is None:
             return
         constants = system.constants
-        for arity in (1, 2):
-            selected = [(index, each) for index, each in self._of_parts if arity_of(each) == arity]
+        for arity, kind in ((1, EachServer), (2, EachPair)):
+            selected = [(index, each) for index, each in self._part_invariants if isinstance(each, kind)]
             for chosen in combinations(range(system.servers), arity) if selected else ():
-                mask = sum(ID << position * WIDTH for position in chosen)
+                mask = sum(ID_MASK << position * WIDTH for position in chosen)
                 checked = self._checked.setdefault(mask, set())
                 fresh = set(map(mask.__and__, keys)) - checked
                 checked |= fresh
@@ -114,11 +111,11 @@ class PropertyChecker:
         yield from self._server_steps(frontier, taken)
         yield from self._full_steps(frontier, taken)
         for index, candidates in taken.items():
-            self.reached[index] = self.first(candidates)
+            self.reached[index] = self.first_witness(candidates)
 
     def _full_steps(self, frontier: Collection[Key], taken: dict[int, list[Occurrence]]) -> Iterator[Violation]:
-        to_take = self._to_take if self._grouped is None else []
-        if not self._of_steps and not to_take:
+        step_goals = self._step_goals if self._grouped is None else []
+        if not self._step_invariants and not step_goals:
             return
         decode, constants = self._system.decode, self._system.constants
         for key in frontier:
@@ -127,50 +124,50 @@ class PropertyChecker:
                 if after_key is None:
                     continue
                 after = decode(after_key)
-                for index, each in self._of_steps:
+                for index, each in self._step_invariants:
                     if not step_holds(each, constants, before, action, after):
                         yield Violation(index, key, action)
-                for index, wanted in to_take:
-                    if index not in self.reached and is_taken(wanted, constants, before, action, after):
+                for index, goal in step_goals:
+                    if index not in self.reached and is_taken(goal, constants, before, action, after):
                         taken.setdefault(index, []).append(Occurrence(key, action))
 
     def _server_steps(self, frontier: Collection[int], taken: dict[int, list[Occurrence]]) -> Iterator[Violation]:
         system = self._grouped
-        if system is None or not (self._of_server_steps or self._to_take):
+        if system is None or not (self._server_step_invariants or self._step_goals):
             return
-        for table, bits, move in system.group_moves(frontier, self._checked_steps.setdefault(0, {})):
+        for table, bits, move in system.group_moves(frontier, self._checked_steps):
             if move.bound is not None:
                 continue
             for position, _ in table.shifts:
                 if position >= system.servers:
                     continue
                 before, after = system.part(position, bits), system.part(position, bits + move.difference)
-                for index, each in self._of_server_steps:
+                for index, each in self._server_step_invariants:
                     if not each.holds(system.constants, position + 1, before, move.action, after):
                         for key in frontier:
                             if key & table.mask == bits:
                                 yield Violation(index, key, move.action)
-                for index, wanted in self._to_take:
+                for index, goal in self._step_goals:
                     if index in self.reached:
                         continue
-                    if wanted.holds(system.constants, position + 1, before, move.action, after):
+                    if goal.holds(system.constants, position + 1, before, move.action, after):
                         found = [Occurrence(key, move.action) for key in frontier if key & table.mask == bits]
-                        taken.setdefault(index, []).append(self.first(found))
+                        taken.setdefault(index, []).append(self.first_witness(found))
 
-    def shows(self, index: int) -> StepPredicate:
+    def step_predicate(self, index: int) -> StepPredicate:
         """Return a predicate for steps that violate this property, or that reach it if it is a ``SometimesStep``."""
         each, constants = self.properties[index], self._system.constants
         if isinstance(each, SometimesStep):
             return lambda before, action, after: is_taken(each, constants, before, action, after)
         return lambda before, action, after: not step_holds(each, constants, before, action, after)
 
-    def first(self, seen: Iterable[Occurrence]) -> Occurrence:
+    def first_witness(self, seen: Iterable[Occurrence]) -> Occurrence:
         """Return the witness to report: the one with the smallest encoding."""
         return min(
             seen, key=lambda each: (canonical_bytes(self._system.decode(each.key)), canonical_bytes(each.action))
         )
 
-    def least(self, violations: Iterable[Violation]) -> Violation | None:
+    def first_violation(self, violations: Iterable[Violation]) -> Violation | None:
         """Return the violation to report: that of the first property, with the smallest encoding."""
         decode = self._system.decode
         return min(
@@ -178,11 +175,6 @@ class PropertyChecker:
             key=lambda v: (v.property_index, canonical_bytes(decode(v.key)), canonical_bytes(v.action)),
             default=None,
         )
-
-
-def arity_of(each: EachServer | EachPair) -> int:
-    """Return the number of servers that the property takes."""
-    return 1 if isinstance(each, EachServer) else 2
 
 
 def holds(each: Property, constants: Any, state: Any) -> bool:
@@ -196,10 +188,10 @@ def holds(each: Property, constants: Any, state: Any) -> bool:
     return each.holds(constants, state)
 
 
-def is_taken(wanted: SometimesStep, constants: Any, before: Any, action: Any, after: Any) -> bool:
+def is_taken(goal: SometimesStep, constants: Any, before: Any, action: Any, after: Any) -> bool:
     """Return whether a step satisfies a ``SometimesStep``."""
     pairs = zip(before.servers, after.servers, strict=True)
-    return any(wanted.holds(constants, i, one, action, other) for i, (one, other) in enumerate(pairs, 1))
+    return any(goal.holds(constants, i, one, action, other) for i, (one, other) in enumerate(pairs, 1))
 
 
 def step_holds(each: Property, constants: Any, before: Any, action: Any, after: Any) -> bool:

@@ -8,12 +8,12 @@ bounds of ``within`` are part of the model, so a run that cuts steps at them can
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from linearizability.verdict import Verdict
 from model_checks.explorer.specification import Action, State
 
-__all__ = ["ActionCount", "Cut", "Path", "Result", "Verdict", "Witness"]
+__all__ = ["ActionCount", "Behavior", "Cut", "Path", "Result", "Verdict", "Witness", "to_behavior"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +34,32 @@ class Path:
             raise ValueError(f"a path of {len(self.states)} states cannot have {len(self.actions)} actions")
         if self.loop is not None and not 0 <= self.loop < len(self.states):
             raise ValueError(f"a path of {len(self.states)} states cannot return to state {self.loop}")
+
+
+class Behavior(NamedTuple):
+    """A path with its loop unrolled once, so that ``actions[k]`` always leads from ``states[k]`` to ``states[k + 1]``.
+
+    In a lasso, the last state repeats ``states[loop]``. If ``stutters``, the behavior stutters in its last state
+    forever.
+    """
+
+    states: tuple[Any, ...]
+    actions: tuple[Any, ...]
+    loop: int | None
+    stutters: bool
+
+    def step_to(self, number: int) -> tuple[Any, Any, Any]:
+        """Return (previous state, action, state) for a step number. Step 0 has the action None."""
+        return self.states[max(number - 1, 0)], self.actions[number - 1] if number else None, self.states[number]
+
+
+def to_behavior(path: Path) -> Behavior:
+    """Unroll a path, repeating the state that a lasso returns to and dropping a stuttering step."""
+    if path.loop is None:
+        return Behavior(path.states, path.actions, None, False)
+    if path.actions[-1] is None:
+        return Behavior(path.states, path.actions[:-1], path.loop, True)
+    return Behavior((*path.states, path.states[path.loop]), path.actions, path.loop, False)
 
 
 class ActionCount(NamedTuple):

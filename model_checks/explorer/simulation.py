@@ -11,11 +11,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from random import Random
 
-from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback, ignore_progress
-from model_checks.explorer.property_checker import PropertyChecker
 from model_checks.explorer.search import PathSearch
-from model_checks.explorer.specification import Named
-from model_checks.explorer.transition_system import ExplorerError, Key, Successor, System, name_of
+from model_checks.explorer.specification import NamesActions
+from model_checks.explorer.transition_system import ExplorerError, Key, Successor, name_of
 
 STATES_PER_RUN = 100
 """Default length of a run: twice the depth of the models that can be searched exhaustively."""
@@ -27,72 +25,45 @@ RUNS_PER_REPORT = 64
 
 
 class Simulation(PathSearch):
-    """A series of random runs from the initial states."""
+    """A series of random runs from the initial states. ``starts`` counts the runs."""
 
-    def __init__(
-        self,
-        system: System,
-        checker: PropertyChecker,
-        limits: Limits,
-        clock: Clock,
-        *,
-        runs: int,
-        seed: int,
-        weights: Mapping[str, float] | None = None,
-        on_progress: ProgressCallback = ignore_progress,
-    ) -> None:
+    def run(self, runs: int, seed: int, weights: Mapping[str, float]) -> None:
         if runs < 1:
             raise ExplorerError(f"invalid number of runs {runs}; expected at least 1")
-        super().__init__(system, checker, limits, clock, on_progress)
-        self.max_runs = runs
-        self.runs = 0
-        self._weights = dict(weights or {})
-        self._check_weights()
-        self._random = Random(seed)
-        self._seen: set[Key] = set()
+        self._check_weights(weights)
+        self._weights, self._random = weights, Random(seed)
+        initial = self.system.initial()
+        while initial and self.starts < runs and self.violated is None and self.stopped is None:
+            self._run_once(self._random.choice(initial))
+            self.starts += 1
+            if self.starts % RUNS_PER_REPORT == 0:
+                self._report_progress(runs - self.starts)
+            self.stopped = self._state_limit() or (self.clock.stop_reason if self.clock.is_over else None)
+        self.stopped = self.stopped or f"{self.starts:,} random runs"
 
-    def _check_weights(self) -> None:
+    def _check_weights(self, weights: Mapping[str, float]) -> None:
         specification, constants = self.system.specification, self.system.constants
-        known = list(specification.action_names(constants)) if isinstance(specification, Named) else None
-        for name, weight in self._weights.items():
+        known = list(specification.action_names(constants)) if isinstance(specification, NamesActions) else None
+        for name, weight in weights.items():
             if known is not None and name not in known:
                 raise ExplorerError(f"weight for unknown action {name}; expected one of {', '.join(known)}")
             if not 0 <= weight <= WEIGHT_MAX:  # also rejects NaN
                 raise ExplorerError(f"invalid weight {weight:g} for {name}; expected 0 to {WEIGHT_MAX:,}")
 
-    def run(self) -> None:
-        starts = self.system.initial()
-        while starts and self.runs < self.max_runs and self.violation is None and self.stopped is None:
-            self._run_once(self._random.choice(starts))
-            self.runs += 1
-            if self.runs % RUNS_PER_REPORT == 0:
-                self.on_progress(Progress(self.distinct, self.max_runs - self.runs, self.depth, self.clock.seconds))
-            if self.clock.is_over:
-                self.stopped = self.clock.stop_reason
-            if self.limits.max_states is not None and self.distinct >= self.limits.max_states:
-                self.stopped = f"{self.limits.max_states:,} states"
-
     def _run_once(self, key: Key) -> None:
         keys: list[Key] = [key]
         actions: list[object] = []
-        self._count(key, None)
+        self._is_new(key)
+        self.depth = max(self.depth, 1)
         while not self._check(keys, actions) and len(keys) < (self.limits.max_depth or STATES_PER_RUN):
             step = self._draw(self.system.steps(keys[-1]))
             if step is None:
                 return
             keys.append(step.key)
             actions.append(step.action)
-            self._count(step.key, step)
-            self.depth = max(self.depth, len(keys))
-
-    def _count(self, key: Key, step: Successor | None) -> None:
-        self.depth = max(self.depth, 1)
-        (canonical,) = self.system.canonical({key})
-        if canonical not in self._seen:
-            self._seen.add(canonical)
-            self.distinct += 1
-            if step is not None:
+            if self._is_new(step.key):
                 self.by_action[name_of(step.action)] += 1
+            self.depth = max(self.depth, len(keys))
 
     def _draw(self, steps: list[Successor]) -> Successor | None:
         """Draw a step by weight, or return None if none can be taken."""
@@ -100,8 +71,7 @@ class Simulation(PathSearch):
         for step in steps:
             name = name_of(step.action)
             if step.bound is not None:
-                self.tally.generated[name] += 1
-                self.tally.cut[step.bound] += 1
+                self.tally.count(name, step.bound)
             elif self._weights.get(name, 1.0) > 0:
                 by_name.setdefault(name, []).append(step)
         if not by_name:

@@ -70,7 +70,6 @@ class Symmetric(Protocol):
     def permute(self, constants: Any, permutation: Any, state: Any) -> Any: ...
 
 
-@runtime_checkable
 class SymmetricParts(Protocol):
     """The counterpart of ``Symmetric`` for ``Grouped``."""
 
@@ -82,7 +81,7 @@ class SymmetricParts(Protocol):
 
 
 @runtime_checkable
-class Named(Protocol):
+class NamesActions(Protocol):
     """A specification that lists its action names, so that actions never taken are reported with a zero count."""
 
     def action_names(self, constants: Any) -> Sequence[str]: ...

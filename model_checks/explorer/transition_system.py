@@ -13,7 +13,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
-from dataclasses import fields, is_dataclass
+from dataclasses import dataclass, field, fields, is_dataclass
 from hashlib import blake2b
 from itertools import islice
 from typing import Any, NamedTuple, Protocol
@@ -48,7 +48,7 @@ def canonical_bytes(value: Any) -> bytes:
     if isinstance(value, bytes):
         return b"b%d:%b" % (len(value), value)
     if is_dataclass(value):
-        inner = b"".join(canonical_bytes(getattr(value, field.name)) for field in fields(value))
+        inner = b"".join(canonical_bytes(getattr(value, each.name)) for each in fields(value))
         return b"d%b:%b)" % (kind.__qualname__.encode(), inner)
     raise TypeError(
         f"a state contains a {kind.__qualname__}; allowed are integers, strings, None, tuples, named tuples, "
@@ -83,8 +83,8 @@ class WorkerLost(ExplorerError):
 
     def __init__(self) -> None:
         super().__init__(
-            "a worker of the search was killed, or ran out of memory: try again with --workers 1, end earlier with "
-            "--max-states, or keep fingerprints only with --memory"
+            "a worker of the search was killed, or ran out of memory: retry with --workers 1, stop earlier with "
+            "--max-states, or store only fingerprints with --memory"
         )
 
 
@@ -94,14 +94,17 @@ class Successor(NamedTuple):
     bound: str | None  # the bound that it exceeds
 
 
+@dataclass(slots=True)
 class Tally:
     """Step counts by action name and by exceeded bound."""
 
-    __slots__ = ("cut", "generated")
+    generated: Counter[str] = field(default_factory=Counter)
+    cut: Counter[str] = field(default_factory=Counter)
 
-    def __init__(self) -> None:
-        self.generated: Counter[str] = Counter()
-        self.cut: Counter[str] = Counter()
+    def count(self, name: str, bound: str | None) -> None:
+        self.generated[name] += 1
+        if bound is not None:
+            self.cut[bound] += 1
 
 
 def agree_locally(parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
@@ -143,8 +146,6 @@ class System(Protocol):
     def canonical(self, keys: set[Key]) -> set[Key]: ...
 
     def decode(self, key: Key) -> State: ...
-
-    def encode(self, state: State) -> Key: ...
 
     def fingerprint(self, key: Key) -> int: ...
 
@@ -225,10 +226,7 @@ class DirectSystem:
         return reached
 
     def tally(self) -> Tally:
-        so_far = Tally()
-        so_far.generated.update(self._tally.generated)
-        so_far.cut.update(self._tally.cut)
-        return so_far
+        return Tally(self._tally.generated.copy(), self._tally.cut.copy())
 
     def canonical(self, keys: set[State]) -> set[State]:
         if not self._permutations:
@@ -241,9 +239,6 @@ class DirectSystem:
 
     def decode(self, key: State) -> State:
         return key
-
-    def encode(self, state: State) -> State:
-        return state
 
     def fingerprint(self, key: State) -> int:
         return fingerprint(key)

@@ -21,13 +21,12 @@ import os
 import pickle
 import sys
 import threading
-from collections import Counter
 from collections.abc import Sequence
 from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
 from impl.runtime.shutdown import end_with_parent
-from model_checks.explorer.breadth_first import BreadthFirst, Level
+from model_checks.explorer.breadth_first import BreadthFirst, Communicator, Level
 from model_checks.explorer.limits import ignore_progress
 from model_checks.explorer.property_checker import Occurrence
 from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerLost, canonical_bytes
@@ -38,8 +37,6 @@ FORK_THRESHOLD = 50_000
 MAX_WORKERS = 64
 """Each pair of workers has a pipe."""
 
-KIBIBYTE = 1024
-
 
 def peak_bytes() -> int:
     """Return the peak RSS of this process, or 0 on Windows, where it is unavailable."""
@@ -47,7 +44,7 @@ def peak_bytes() -> int:
         return 0
     import resource
 
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else KIBIBYTE)
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
 
 
 def can_fork() -> bool:
@@ -59,7 +56,7 @@ def can_fork() -> bool:
     return hasattr(os, "fork") and threads == 1
 
 
-class PipeCommunicator:
+class PipeCommunicator(Communicator):
     """One worker's pipes to all other workers."""
 
     def __init__(self, worker: int, pipes: Sequence[Connection | None], system: System) -> None:
@@ -67,7 +64,6 @@ class PipeCommunicator:
         self.size = len(pipes)
         self._pipes = pipes
         self._system = system
-        self.peaks_bytes: list[int] = []  # peak RSS of the other workers; set by ``gather``
 
     def _exchange(self, messages: Sequence[bytes]) -> list[bytes]:
         """Send each other worker its message, and return one message per worker, including this one."""
@@ -91,10 +87,7 @@ class PipeCommunicator:
         return [pickle.loads(each) for each in self._exchange([pickle.dumps(value)] * self.size)]
 
     def agree(self, parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
-        new_parts: dict[tuple[int, Any], None] = {}
-        for theirs in self._all_gather(parts):
-            new_parts.update(dict.fromkeys(theirs))
-        return list(new_parts)
+        return list(dict.fromkeys(part for theirs in self._all_gather(parts) for part in theirs))
 
     def share(self, reached: dict[str, set[Key]]) -> dict[str, set[Key]]:
         for_others: list[dict[str, list[Key]]] = [{} for _ in range(self.size)]
@@ -103,12 +96,11 @@ class PipeCommunicator:
                 if other != self.worker:
                     theirs = for_others[other][name] = self._system.owned(keys, other, self.size)
                     keys.difference_update(theirs)
-        mine = reached
         for other, message in enumerate(self._exchange([pack(theirs) for theirs in for_others])):
             if other != self.worker:
                 for name, given in unpack(message).items():
-                    mine.setdefault(name, set()).update(given)
-        return mine
+                    reached.setdefault(name, set()).update(given)
+        return reached
 
     def add_up(self, level: Level) -> Level:
         total = Level()
@@ -126,9 +118,8 @@ class PipeCommunicator:
     def _encoding(self, seen: Occurrence) -> tuple[bytes, bytes]:
         return canonical_bytes(self._system.decode(seen.key)), canonical_bytes(seen.action)
 
-    def gather(self, search: BreadthFirst, with_levels: bool) -> Tally:
-        """In worker 0, return the step counts of all workers and optionally add their levels to ``search``."""
-        tally = search.system.tally()
+    def gather(self, search: BreadthFirst, with_levels: bool) -> None:
+        """In worker 0, add the other workers' step counts, peak memory and optionally levels to ``search``."""
         for pipe in self._pipes:
             if pipe is None:
                 continue
@@ -137,12 +128,11 @@ class PipeCommunicator:
                 generated, cut, levels, peak = pickle.loads(pipe.recv_bytes())
             except (EOFError, OSError):
                 raise WorkerLost from None
-            tally.generated += generated
-            tally.cut += cut
-            self.peaks_bytes.append(peak)
+            search.tally.generated += generated
+            search.tally.cut += cut
+            search.worker_peaks_bytes.append(peak)
             for mine, theirs in zip(search.levels, levels, strict=False):
                 mine += theirs
-        return tally
 
 
 def pack(by_name: dict[str, list[Key]]) -> bytes:
@@ -230,10 +220,8 @@ def _send_results(communicator: PipeCommunicator, search: BreadthFirst, before: 
     try:
         with_levels = pickle.loads(pipe.recv_bytes())
         tally = search.system.tally()
-        generated, cut = Counter(tally.generated), Counter(tally.cut)
-        generated.subtract(before.generated)
-        cut.subtract(before.cut)
+        generated, cut = tally.generated - before.generated, tally.cut - before.cut
         levels = search.levels if with_levels else []
-        pipe.send_bytes(pickle.dumps((+generated, +cut, levels, peak_bytes())))
+        pipe.send_bytes(pickle.dumps((generated, cut, levels, peak_bytes())))
     except (EOFError, OSError):
-        raise ExplorerError("the search was ended") from None
+        raise ExplorerError("the search was aborted") from None

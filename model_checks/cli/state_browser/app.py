@@ -24,7 +24,7 @@ from impl.http.server import AddressInUse, serve
 from impl.runtime.ports import holder
 from linearizability.report import html_document
 from model_checks.cli.state_browser import page
-from model_checks.cli.state_browser.walk import InvalidPath, StateBrowser, read_choices, state_digest
+from model_checks.cli.state_browser.navigation import InvalidPath, StateBrowser, parse_choices, state_digest
 from model_checks.counterexamples import page as trace_page
 from model_checks.counterexamples.disabled_actions import Explanation
 from model_checks.counterexamples.narrative import build_trace
@@ -33,18 +33,14 @@ from model_checks.explorer.result import Path
 
 log = structlog.get_logger("telegraft.explore")
 
+HOST = "127.0.0.1"
+
 LOOPBACK_NAMES = frozenset({"127.0.0.1", "localhost", "[::1]"})
 
-SOURCES = {
-    "default-src": "'none'",
-    "style-src": "'self'",
-    "script-src": "'self'",
-    "form-action": "'self'",
-    "base-uri": "'none'",
-    "frame-ancestors": "'none'",
-}
-
-POLICY = "; ".join(f"{directive} {source}" for directive, source in SOURCES.items())
+POLICY = (
+    "default-src 'none'; style-src 'self'; script-src 'self'; form-action 'self'; base-uri 'none'; "
+    "frame-ancestors 'none'"
+)
 
 HEADERS = {
     "content-security-policy": POLICY,
@@ -55,21 +51,19 @@ HEADERS = {
     "cache-control": "no-store",
 }
 
-HTML = "text/html; charset=utf-8"
-
 
 def create_app(browser: StateBrowser) -> Starlette:
     """Return the application for one model."""
 
     async def explore(request: Request) -> Response:
         if "path" not in request.query_params and len(browser.initial) > 1:
-            return html(page.render_starts(browser))
+            return html(page.render_initial_states(browser))
         choices, path = requested_path(request)
         text = request.query_params.get("why", "").strip()
         return html(page.render(browser, choices, answer(path, text) if text else None))
 
     def requested_path(request: Request) -> tuple[list[int], Path]:
-        choices = read_choices(request.query_params.get("path", "") or "0")
+        choices = parse_choices(request.query_params.get("path", "") or "0")
         path = browser.path(choices)
         expected = request.query_params.get("at")
         if expected is not None and expected != state_digest(path.states[-1]):
@@ -81,8 +75,8 @@ def create_app(browser: StateBrowser) -> Starlette:
     def answer(path: Path, text: str) -> Explanation | str:
         try:
             return browser.query(path, text)
-        except InvalidPath as wrong:
-            return str(wrong)
+        except InvalidPath as error:
+            return str(error)
 
     async def as_trace(request: Request) -> Response:
         _, path = requested_path(request)
@@ -117,7 +111,7 @@ def create_app(browser: StateBrowser) -> Starlette:
 
 def html(text: str, status: int = 200) -> Response:
     # Characters that UTF-8 cannot encode are escaped earlier; "replace" avoids an exception if one was missed.
-    return Response(text.encode("utf-8", "replace"), status, media_type=HTML)
+    return Response(text.encode("utf-8", "replace"), status, media_type="text/html")
 
 
 def asset(text: Callable[[], str], media_type: str) -> Callable[[Request], Awaitable[Response]]:
@@ -133,7 +127,7 @@ async def invalid_path(request: Request, error: Exception) -> Response:
 
 async def http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
-    message = "This page is read-only." if error.status_code == 405 else "There is no such page here."
+    message = "This page is read-only." if error.status_code == 405 else "There is no such page."
     response = html(page.render_error("Not found", message), error.status_code)
     response.headers.update(error.headers or {})
     return response
@@ -170,7 +164,7 @@ class SecurityMiddleware:
             if started:
                 raise
             log.exception("the specification failed", path=scope["path"])
-            message = f"The specification raised {type(error).__name__}: {error}. The terminal shows where."
+            message = f"The specification raised {type(error).__name__}: {error}. See the terminal for the traceback."
             failed = html(page.render_error("The specification failed", message), 500)
             await failed(scope, receive, send_with_headers)
 
@@ -185,9 +179,6 @@ def is_loopback(scope: Scope) -> bool:
     if not colon or "]" in port:
         name, port = host, "0"
     return name in LOOPBACK_NAMES and port.isascii() and port.isdecimal()
-
-
-HOST = "127.0.0.1"
 
 
 class PortInUse(Exception):

@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import document
-from model_checks.cli.state_browser.walk import NextStep, StateBrowser, state_digest, write_choices
+from model_checks.cli.state_browser.navigation import NextStep, StateBrowser, format_choices, state_digest
 from model_checks.counterexamples.disabled_actions import Enablement, Explanation
 from model_checks.counterexamples.narrative import build_trace
 from model_checks.counterexamples.notation import action_name, action_text
@@ -23,10 +23,10 @@ from model_checks.counterexamples.sequence_diagram import draw
 from model_checks.counterexamples.spec_introspection import Narration
 from model_checks.explorer.result import Path
 
-NEXT_MAX = 400
+MAX_NEXT_STEPS = 400
 """Maximum enabled actions shown; more than any model with a few servers has."""
 
-DISABLED_MAX = 400
+MAX_DISABLED = 400
 """Maximum disabled actions shown; any other can be queried."""
 
 
@@ -40,9 +40,9 @@ def asset(name: str) -> str:
     return html_document.asset(name, __package__)
 
 
-def address(choices: Sequence[int], path: Path | None = None, *, page: str = "/") -> str:
+def url_for(choices: Sequence[int], path: Path | None = None, *, page: str = "/") -> str:
     """Return the URL for these choices, with the digest of the last state if ``path`` is given."""
-    query = {"path": write_choices(choices)}
+    query = {"path": format_choices(choices)}
     if path is not None:
         query["at"] = state_digest(path.states[-1])
     return f"{page}?{urlencode(query)}"
@@ -53,45 +53,45 @@ def render(browser: StateBrowser, choices: Sequence[int], query: Explanation | s
     model = browser.model
     path = browser.path(choices)
     trace = build_trace(model.specification, model.constants, path, model.profile)
-    known = {status.checked.name for status in trace.statuses if status.standing in (Outcome.VIOLATED, Outcome.REACHED)}
-    nexts = list(browser.nexts(path, known))
+    known = {status.checked.name for status in trace.statuses if status.outcome in (Outcome.VIOLATED, Outcome.REACHED)}
+    next_steps = list(browser.next_steps(path, known))
     disabled = browser.disabled(path)
     steps = len(path.actions)
     last = trace.steps[-1] if trace.steps else None
     main = Template(asset("explore.html")).substitute(
         constants=constants(trace),
-        bar=_bar(choices, path),
+        bar=_navigation(choices, path),
         banner=banner(trace) if trace.violated else "",
-        diagram=draw(trace, lambda number: address(choices[: number + 1])),
+        diagram=draw(trace, lambda number: url_for(choices[: number + 1])),
         count=steps,
         heading=escaped(last.headline()) if last else "initial state",
         bound=_bound(model.specification.within(model.constants, path.states[-1])),
         done="" if last is None else step_body(last),
         state=state_tables(trace.narration, path.states[-1], last.changes if last else ()),
-        nexts=_nexts(nexts, choices),
-        next_count=len(nexts),
+        next_steps=_next_step_list(next_steps, choices),
+        next_count=len(next_steps),
         statuses=status_table(trace.statuses),
-        asked=_answer(query, nexts, choices),
-        path=escaped(write_choices(choices)),
+        asked=_answer(query, next_steps, choices),
+        path=escaped(format_choices(choices)),
         disabled=_disabled(disabled),
-        example=escaped(_example(disabled, nexts)),
+        example=escaped(_example(disabled, next_steps)),
     )
     title = f"{model.profile}, step {steps} – Telegraft"
     return document(title, f"Telegraft, explore {model.profile}", main, links=LINKS)
 
 
-def _bar(choices: Sequence[int], path: Path) -> str:
+def _navigation(choices: Sequence[int], path: Path) -> str:
     """Return the navigation links: back, restart, and this path as a link, a trace and a file."""
     back = (
-        f'<a id="back" rel="prev" href="{escaped(address(choices[:-1]))}">← back</a>'
+        f'<a id="back" rel="prev" href="{escaped(url_for(choices[:-1]))}">← back</a>'
         if len(choices) > 1
         else "<span>← back</span>"
     )
     return (
-        f'{back}<a href="{escaped(address(choices[:1]))}">⇤ start over</a>'
-        f'<a id="share" href="{escaped(address(choices, path))}">link to this path</a>'
-        f'<a href="{escaped(address(choices, path, page="/trace.html"))}">as a trace</a>'
-        f'<a download="path.json" href="{escaped(address(choices, path, page="/path.json"))}">as a file</a>'
+        f'{back}<a href="{escaped(url_for(choices[:1]))}">⇤ start over</a>'
+        f'<a id="share" href="{escaped(url_for(choices, path))}">link to this path</a>'
+        f'<a href="{escaped(url_for(choices, path, page="/story.html"))}">as a trace</a>'
+        f'<a download="path.json" href="{escaped(url_for(choices, path, page="/path.json"))}">as a file</a>'
     )
 
 
@@ -102,11 +102,11 @@ def _bound(name: str | None) -> str:
     return f'<p class="bound">{escaped(message)}</p>'
 
 
-def _nexts(nexts: Sequence[NextStep], choices: Sequence[int]) -> str:
-    if not nexts:
+def _next_step_list(next_steps: Sequence[NextStep], choices: Sequence[int]) -> str:
+    if not next_steps:
         return '<p class="nothing">No action is enabled: every behavior ends in this state.</p>'
-    items = "".join(_choice(one, choices) for one in nexts[:NEXT_MAX])
-    more = f"<p>{len(nexts) - NEXT_MAX} more are not shown.</p>" if len(nexts) > NEXT_MAX else ""
+    items = "".join(_choice(one, choices) for one in next_steps[:MAX_NEXT_STEPS])
+    more = f"<p>{len(next_steps) - MAX_NEXT_STEPS} more are not shown.</p>" if len(next_steps) > MAX_NEXT_STEPS else ""
     return f'<ol class="choices">{items}</ol>{more}'
 
 
@@ -119,33 +119,35 @@ def _choice(one: NextStep, choices: Sequence[int]) -> str:
         notes += f'<p class="nothing">leads back to the state of step {one.back_to}</p>'
     kind = ' class="broken"' if step.violated else ""
     return (
-        f'<li{kind}><a class="choice" href="{escaped(address([*choices, one.number]))}" title="{escaped(step.text)}">'
+        f'<li{kind}><a class="choice" href="{escaped(url_for([*choices, one.number]))}" title="{escaped(step.text)}">'
         f"{headline(step)}</a>{step_body(step)}{notes}</li>"
     )
 
 
-def _answer(query: Explanation | str | None, nexts: Sequence[NextStep], choices: Sequence[int]) -> str:
+def _answer(query: Explanation | str | None, next_steps: Sequence[NextStep], choices: Sequence[int]) -> str:
     if query is None:
         return ""
     if isinstance(query, str):
         return f'<p class="answer wrong" role="status">{escaped(query)}</p>'
-    if query.answer is Enablement.ENABLED:
-        texts = [one.step.text for one in nexts]
-        number = nexts[texts.index(action_text(query.action))].number
-        take = f' <a href="{escaped(address([*choices, number]))}">Take it</a>'
+    if query.enablement is Enablement.ENABLED:
+        texts = [one.step.text for one in next_steps]
+        number = next_steps[texts.index(action_text(query.action))].number
+        take = f' <a href="{escaped(url_for([*choices, number]))}">Take it</a>'
         return f'<p class="answer" role="status">{escaped(query.text())}.{take}</p>'
     return f'<p class="answer" role="status">{escaped(query.text())}.</p>'
 
 
-def _example(disabled: Sequence[Explanation], nexts: Sequence[NextStep]) -> str:
+def _example(disabled: Sequence[Explanation], next_steps: Sequence[NextStep]) -> str:
     """Return the action with the shortest text, as an example query."""
-    return min([action_text(answer.action) for answer in disabled] or [one.step.text for one in nexts] or [""], key=len)
+    return min(
+        [action_text(answer.action) for answer in disabled] or [one.step.text for one in next_steps] or [""], key=len
+    )
 
 
 def _disabled(answers: Sequence[Explanation]) -> str:
     """Return a table of the disabled actions, with one row per name and guard."""
     grouped: dict[tuple[str, str], list[str]] = {}
-    for answer in answers[:DISABLED_MAX]:
+    for answer in answers[:MAX_DISABLED]:
         grouped.setdefault((action_name(answer.action), answer.reason), []).append(action_text(answer.action))
     rows = "".join(
         f"<tr><td>{', '.join(f'<code>{escaped(text)}</code>' for text in texts)}</td><td>{escaped(reason)}</td></tr>"
@@ -157,13 +159,13 @@ def _disabled(answers: Sequence[Explanation]) -> str:
     return f'<div class="scroll"><table class="disabled">{head}<tbody>{rows}</tbody></table></div>'
 
 
-def render_starts(browser: StateBrowser) -> str:
+def render_initial_states(browser: StateBrowser) -> str:
     """Return the page for choosing one of several initial states."""
     narration = Narration(browser.model.specification, browser.model.constants, browser.initial[0])
     starts = "".join(
-        f'<li><a class="choice" href="{escaped(address([number]))}">initial state {number}</a>'
+        f'<li><a class="choice" href="{escaped(url_for([number]))}">initial state {number}</a>'
         f"{state_tables(narration, state)}</li>"
-        for number, state in enumerate(browser.initial[:NEXT_MAX])
+        for number, state in enumerate(browser.initial[:MAX_NEXT_STEPS])
     )
     main = f'<h1>{len(browser.initial):,} initial states: where to begin?</h1><ol class="choices">{starts}</ol>'
     name = browser.model.profile

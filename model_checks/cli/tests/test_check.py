@@ -14,7 +14,7 @@ from typer.testing import CliRunner, Result
 
 from model_checks import profiles
 from model_checks.cli import model_app
-from model_checks.cli.check import ProgressPrinter, free_cores
+from model_checks.cli.check import free_cores, progress_printer
 from model_checks.explorer import bounded_memory
 from model_checks.explorer.limits import Progress
 from model_checks.explorer.tests.toys import NO_LEADER
@@ -240,7 +240,7 @@ def test_progress(is_terminal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     screen = Screen(is_terminal)
     monkeypatch.setattr("sys.stderr", screen)
     monkeypatch.setenv("COLUMNS", "100")
-    with ProgressPrinter() as tell:
+    with progress_printer() as tell:
         for tenth in range(120):
             tell(Progress(distinct=1000 * tenth, queue=7, depth=3, seconds=tenth / 10))
     shown = screen.getvalue()

@@ -18,8 +18,8 @@ from model_checks import profiles
 from model_checks.cli import model_app, saved_paths
 from model_checks.cli.saved_paths import find_model
 from model_checks.counterexamples import disabled_actions
-from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.path_file import write
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.counterexamples.tests.documents import Document
 from model_checks.explorer.result import Path

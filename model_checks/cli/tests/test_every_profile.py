@@ -15,9 +15,9 @@ from model_checks import profiles
 from model_checks.cli import model_app
 from model_checks.cli.saved_paths import find_model
 from model_checks.counterexamples import disabled_actions, path_file
-from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.notation import Vocabulary, action_text, digest_of, text_of
 from model_checks.counterexamples.path_file import read, write
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.explorer.result import Path
 from spec import raft
 

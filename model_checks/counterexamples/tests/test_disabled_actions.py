@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.disabled_actions import Enablement, actions_near_start, explain_action, vocabulary_of
 from model_checks.counterexamples.notation import NotationError, action_text
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.counterexamples.tests.lock import Ask, Constants, Give, Leave, Request, Use
 from spec.language import Disabled
@@ -37,9 +37,9 @@ def test_it_is_what_step_says_in_every_state_of_a_path() -> None:
         enabled = {action_text(action) for action in lock.actions(paths.LOSSY, state)}
         for action in known:
             said = explain_action(subject, state, action)
-            kinds.add(said.answer)
-            assert (said.answer is Enablement.ENABLED) == (action_text(action) in enabled)
-            if said.answer is Enablement.DISABLED:
+            kinds.add(said.enablement)
+            assert (said.enablement is Enablement.ENABLED) == (action_text(action) in enabled)
+            if said.enablement is Enablement.DISABLED:
                 with pytest.raises(Disabled, match=said.reason):
                     lock.step(paths.LOSSY, state, action)
     assert kinds == {Enablement.ENABLED, Enablement.DISABLED}
@@ -71,7 +71,7 @@ def test_an_action_that_step_takes_and_actions_do_not_list() -> None:
 
     start = next(lock.initial(paths.BUGGY))
     said = explain_action(ModelInstance("x", Contradicting(), paths.BUGGY), start, Use(1))
-    assert said.answer is Enablement.NO_ACTION
+    assert said.enablement is Enablement.NO_ACTION
     assert "not among the enabled actions" in said.text()
 
 

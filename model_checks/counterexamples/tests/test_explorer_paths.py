@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.narrative import Trace, build_trace
 from model_checks.counterexamples.path_file import dumps, loads
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.explorer.explore import explore
 from model_checks.explorer.result import Path
@@ -55,5 +55,5 @@ def test_witnesses_are_real_behaviours_also_under_symmetry(specification: Any, c
         assert witness.path is not None
         story = told(ModelInstance("witness", specification, constants), witness.path)
         reached = [status for status in story.statuses if status.checked.name == witness.name]
-        assert [(status.standing, status.since) for status in reached] == [("reached", len(witness.path.actions))]
+        assert [(status.outcome, status.since) for status in reached] == [("reached", len(witness.path.actions))]
         assert not story.violated

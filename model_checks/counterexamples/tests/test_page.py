@@ -13,11 +13,11 @@ from functools import partial
 import pytest
 
 from linearizability.report import formatting as markup
-from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.narrative import Trace, build_trace
 from model_checks.counterexamples.page import asset, render
 from model_checks.counterexamples.path_file import dumps
 from model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, LABEL_COLUMNS, Diagram
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import hostile, lock
 from model_checks.counterexamples.tests.documents import Document, check_harmless
 from model_checks.counterexamples.tests.test_text import STORIES, told

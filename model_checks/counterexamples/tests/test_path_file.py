@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.path_file import PathFileError, dumps, loads, read, write
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.counterexamples.tests.lock import Constants
 from model_checks.counterexamples.tests.test_text import staying

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from model_checks.counterexamples.behavior import to_behavior
 from model_checks.counterexamples.property_results import Outcome, evaluate_properties
 from model_checks.counterexamples.tests import lock
 from model_checks.counterexamples.tests.lock import Ask, Constants, Drop, Duplicate
@@ -19,12 +18,12 @@ from model_checks.counterexamples.tests.paths import (
     two_holders,
     walk,
 )
-from model_checks.explorer.result import Path
+from model_checks.explorer.result import Path, to_behavior
 
 
 def standings(constants: Constants, path: Path) -> dict[str, tuple[Outcome, int | None]]:
     statuses = evaluate_properties(lock, constants, to_behavior(path))
-    return {status.checked.name: (status.standing, status.since) for status in statuses}
+    return {status.checked.name: (status.outcome, status.since) for status in statuses}
 
 
 def test_invariants_of_states_and_pairs() -> None:

@@ -13,10 +13,10 @@ import trio
 from model_checks.cli.state_browser import app as app_module
 from model_checks.cli.state_browser import page as page_module
 from model_checks.cli.state_browser.app import PortInUse, create_app, serve_browser
-from model_checks.cli.state_browser.page import address
-from model_checks.cli.state_browser.walk import StateBrowser, write_choices
-from model_checks.counterexamples.behavior import ModelInstance
+from model_checks.cli.state_browser.navigation import StateBrowser, format_choices
+from model_checks.cli.state_browser.page import url_for
 from model_checks.counterexamples.path_file import loads
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import hostile, lock, paths
 from model_checks.counterexamples.tests.documents import Document, check_harmless
 from model_checks.counterexamples.tests.lock import Constants
@@ -42,7 +42,7 @@ async def get(model: ModelInstance, url: str, status: int = 200) -> Document:
 
 
 def at(model: ModelInstance, path: Any) -> str:
-    return address(StateBrowser(model).choices_of(path))
+    return url_for(StateBrowser(model).choices_of(path))
 
 
 def links(document: Document, kind: str) -> list[str]:
@@ -80,9 +80,9 @@ async def test_each_choice_says_what_it_would_do() -> None:
 async def test_back_goes_to_every_earlier_step() -> None:
     document = await get(BUGGY, at(BUGGY, paths.two_holders()))
     choices = StateBrowser(BUGGY).choices_of(paths.two_holders())
-    assert links(document, "row") == [address(choices[: number + 1]) for number in range(6)]
+    assert links(document, "row") == [url_for(choices[: number + 1]) for number in range(6)]
     (back,) = [attrs for attrs in document.of("a") if attrs.get("id") == "back"]
-    assert back["href"] == address(choices[:-1])
+    assert back["href"] == url_for(choices[:-1])
     assert not [attrs for attrs in (await get(BUGGY, "/")).of("a") if attrs.get("id") == "back"]
 
 
@@ -122,7 +122,7 @@ async def test_the_shared_link_leads_to_the_same_page_and_notices_a_change(monke
 
 
 async def test_the_file_of_a_path_can_be_replayed() -> None:
-    choices = write_choices(StateBrowser(BUGGY).choices_of(paths.two_holders()))
+    choices = format_choices(StateBrowser(BUGGY).choices_of(paths.two_holders()))
     async with client(BUGGY) as http:
         response = await http.get(f"/path.json?path={choices}")
     assert response.headers["content-type"] == "application/json"
@@ -130,8 +130,16 @@ async def test_the_file_of_a_path_can_be_replayed() -> None:
     assert loads(response.content, lambda name: BUGGY) == (BUGGY, paths.two_holders())
 
 
+async def test_every_link_of_the_toolbar_is_served() -> None:
+    document = await get(BUGGY, at(BUGGY, paths.two_holders()))
+    targets = [str(attrs["href"]) for attrs in document.of("a") if "at=" in str(attrs["href"])]
+    assert len(targets) == 3, "the link, the trace and the file"
+    async with client(BUGGY) as http:
+        assert [(await http.get(target)).status_code for target in targets] == [200] * 3
+
+
 async def test_the_story_of_a_path_is_the_whole_page_with_its_own_policy() -> None:
-    choices = write_choices(StateBrowser(BUGGY).choices_of(paths.two_holders()))
+    choices = format_choices(StateBrowser(BUGGY).choices_of(paths.two_holders()))
     async with client(BUGGY) as http:
         response = await http.get(f"/story.html?path={choices}")
     assert "script-src 'sha256-" in response.headers["content-security-policy"]
@@ -289,7 +297,7 @@ class Several:
 
 
 async def test_where_to_begin_is_asked_if_there_is_a_choice(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(page_module, "NEXT_MAX", 4)
+    monkeypatch.setattr(page_module, "MAX_NEXT_STEPS", 4)
     model = BUGGY._replace(specification=Several())
     document = await get(model, "/")
     assert "2 initial states: where to begin?" in document.words()

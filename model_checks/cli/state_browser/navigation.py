@@ -12,7 +12,6 @@ from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
-from model_checks.counterexamples.behavior import ModelInstance
 from model_checks.counterexamples.disabled_actions import (
     Enablement,
     Explanation,
@@ -22,9 +21,10 @@ from model_checks.counterexamples.disabled_actions import (
 )
 from model_checks.counterexamples.narrative import Step, build_trace
 from model_checks.counterexamples.notation import NotationError, action_text, digest_of, text_of
+from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.explorer.result import Path
 
-STEPS_MAX = 1000
+MAX_STEPS = 1000
 """Maximum path length. Its URL is then a quarter of what the server accepts."""
 
 _CHOICES = re.compile(r"[0-9]{1,6}(\.[0-9]{1,6})*")
@@ -57,8 +57,8 @@ class StateBrowser:
     def path(self, choices: Sequence[int]) -> Path:
         """Return the path for these choices. Raises ``InvalidPath``."""
         specification, constants = self.model.specification, self.model.constants
-        if len(choices) > STEPS_MAX:
-            raise InvalidPath(f"the path has more than {STEPS_MAX:,} steps: save it as a file and replay it")
+        if len(choices) > MAX_STEPS:
+            raise InvalidPath(f"the path has more than {MAX_STEPS:,} steps: save it as a file and replay it")
         if choices[0] >= len(self.initial):
             raise InvalidPath(f"there is no initial state {choices[0]}: there are {len(self.initial)}")
         states, actions = [self.initial[choices[0]]], []
@@ -83,7 +83,7 @@ class StateBrowser:
 
     # --- next steps -----------------------------------------------------------------------------------------------
 
-    def nexts(self, path: Path, known: Set[str] = frozenset()) -> Iterator[NextStep]:
+    def next_steps(self, path: Path, known: Set[str] = frozenset()) -> Iterator[NextStep]:
         """Yield every enabled action, omitting properties already ``known`` to be violated or reached."""
         specification, constants = self.model.specification, self.model.constants
         before = path.states[-1]
@@ -105,7 +105,7 @@ class StateBrowser:
     def disabled(self, path: Path) -> list[Explanation]:
         """Return the actions that are enabled near the initial states but not here, with their failed guards."""
         explanations = (explain_action(self.model, path.states[-1], action) for action in self._known)
-        return [answer for answer in explanations if answer.answer is Enablement.DISABLED]
+        return [answer for answer in explanations if answer.enablement is Enablement.DISABLED]
 
     def query(self, path: Path, text: str) -> Explanation:
         """Return whether the action with this text is enabled, and why not. Raises ``InvalidPath`` if it is invalid."""
@@ -116,14 +116,14 @@ class StateBrowser:
         return explain_action(self.model, path.states[-1], action)
 
 
-def read_choices(text: str) -> list[int]:
+def parse_choices(text: str) -> list[int]:
     """Parse choices such as ``0.3.1``. Raises ``InvalidPath``."""
     if not _CHOICES.fullmatch(text):
         raise InvalidPath("the path in the address is not numbers with dots between them, like 0.3.1: start over")
     return [int(number) for number in text.split(".")]
 
 
-def write_choices(choices: Sequence[int]) -> str:
+def format_choices(choices: Sequence[int]) -> str:
     return ".".join(map(str, choices))
 
 

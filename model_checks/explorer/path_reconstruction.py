@@ -4,7 +4,8 @@ The predecessors of a state are found by expanding the previous level again and 
 everything twice more, and only when there is a path to report. The predecessor and action with the smallest encoding
 are chosen, so the path does not depend on search order or on the number of workers.
 
-Under symmetry the levels hold orbit representatives, and ``walk`` turns the sequence of orbits into real states.
+Under symmetry the levels hold orbit representatives, and ``path_through_orbits`` turns the sequence of orbits into real
+states.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from typing import Any
 
 from model_checks.explorer.result import Path
 from model_checks.explorer.specification import Action
-from model_checks.explorer.transition_system import Key, System, canonical_bytes
+from model_checks.explorer.transition_system import Key, Successor, System, canonical_bytes
 
 StepPredicate = Callable[[Any, Any, Any], bool]
 """Tests whether a step (state, action, next state) demonstrates the violation or witness."""
@@ -31,7 +32,7 @@ def path_to(
     chain = [target]
     for level in reversed(levels[:-1]):
         chain.append(_smallest(system, _predecessors(system, list(level), chain[-1])))
-    return walk(system, chain[::-1], action, shows)
+    return path_through_orbits(system, chain[::-1], action, shows)
 
 
 def _predecessors(system: System, level: list[Key], target: Key) -> list[Key]:
@@ -52,7 +53,13 @@ def _smallest(system: System, keys: Sequence[Key]) -> Key:
     return min(keys, key=lambda key: canonical_bytes(system.decode(key)))
 
 
-def walk(
+def _steps_into(system: System, key: Key, orbit: Key) -> list[Successor]:
+    """Return the steps from a state into an orbit, ordered by the encoding of their actions."""
+    steps = (step for step in system.steps(key) if step.key is not None and orbit in system.canonical({step.key}))
+    return sorted(steps, key=lambda step: canonical_bytes(step.action))
+
+
+def path_through_orbits(
     system: System, chain: Sequence[Key], action: Action | None = None, shows: StepPredicate | None = None
 ) -> Path:
     """Return a behavior that starts in an initial state and passes through the orbits of ``chain``.
@@ -64,12 +71,7 @@ def walk(
     key = _smallest(system, start)
     states, actions = [system.decode(key)], []
     for orbit in chain[1:]:
-        options = [
-            (canonical_bytes(step.action), step)
-            for step in system.steps(key)
-            if step.key is not None and orbit in system.canonical({step.key})
-        ]
-        step = min(options, key=lambda option: option[0])[1]
+        step = _steps_into(system, key, orbit)[0]
         key = step.key
         states.append(system.decode(key))
         actions.append(step.action)
@@ -78,17 +80,12 @@ def walk(
         (goal,) = system.canonical({step.key for step in system.steps(last) if step.action == action})
         wanted = type(action), getattr(action, "name", action)
         options = [
-            (canonical_bytes(step.action), step)
-            for step in system.steps(key)
-            if step.key is not None
-            and (type(step.action), getattr(step.action, "name", step.action)) == wanted
-            and goal in system.canonical({step.key})
+            step
+            for step in _steps_into(system, key, goal)
+            if (type(step.action), getattr(step.action, "name", step.action)) == wanted
         ]
-        if shows is not None:
-            options = [
-                each for each in options if shows(states[-1], each[1].action, system.decode(each[1].key))
-            ] or options
-        step = min(options, key=lambda option: option[0])[1]
+        preferred = (step for step in options if shows and shows(states[-1], step.action, system.decode(step.key)))
+        step = next(preferred, options[0])
         states.append(system.decode(step.key))
         actions.append(step.action)
     return Path(tuple(states), tuple(actions))
