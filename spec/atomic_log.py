@@ -3,11 +3,12 @@
 Theory of operation
 -------------------
 Servers, terms, messages and crashes are hidden from clients. A state is the log and the state machine that has applied
-it: the commands of each client in their order, each once (``spec.raft.rules.applied``). A read sees the whole log.
+it: the commands of each client in their order, each once (``spec.raft.rules.apply_entries``). A read sees the whole
+log.
 
 ``spec.raft`` refines this specification: every step of a cluster is a sequence of appends here, mostly an empty one.
-``of`` gives the state that corresponds to a state of the cluster, and ``steps_between`` the appends that correspond to
-a step. The chat service (``spec.chat``) is such a log with other commands.
+``from_cluster`` gives the state that corresponds to a state of the cluster, and ``steps_between`` the appends that
+correspond to a step. The chat service (``spec.chat``) is such a log with other commands.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from spec.language import Disabled, EachStep, Property
-from spec.raft.rules import applied
+from spec.raft.rules import apply_entries
 from spec.raft.state import Entry, Log, Machine
 from spec.raft.state import State as Cluster
 
@@ -47,10 +48,10 @@ def actions(constants: Constants, state: State) -> list[Action]:
 
 
 def step(constants: Constants, state: State, action: Action) -> State:
-    """The log with one entry more. Raises ``Disabled``."""
+    """Return the log with one entry more. Raises ``Disabled``."""
     if action.name != "Append":
         raise Disabled(f"there is no action {action.name}")
-    return State((*state.log, action.entry), applied(state.machine, (action.entry,)))
+    return State((*state.log, action.entry), apply_entries(state.machine, (action.entry,)))
 
 
 def only_grows(constants: Constants, before: State, action: Action, after: State) -> bool:
@@ -68,15 +69,15 @@ def within(constants: Constants, state: State) -> str | None:
 # --- a cluster as such a log -----------------------------------------------------------------------------------------
 
 
-def of(cluster: Cluster) -> State:
-    """The state that corresponds to a state of the cluster."""
+def from_cluster(cluster: Cluster) -> State:
+    """Return the state that corresponds to a state of the cluster."""
     log = tuple(one.entry for one in cluster.history.committed)
-    return State(log, applied(Machine(), log))
+    return State(log, apply_entries(Machine(), log))
 
 
 def steps_between(before: Cluster, after: Cluster) -> list[Action] | None:
-    """The appends that correspond to a step of the cluster; None if the step removes committed entries, or if two
-    servers have committed different entries."""
+    """Return the appends that correspond to a step of the cluster; None if the step removes committed entries, or if
+    two servers have committed different entries."""
     old, new = before.history.committed, after.history.committed
     if new[: len(old)] != old or after.history.conflicts:
         return None
@@ -84,15 +85,16 @@ def steps_between(before: Cluster, after: Cluster) -> list[Action] | None:
 
 
 def refined_by(before: Cluster, after: Cluster) -> bool:
-    """Whether a step of the cluster is a sequence of appends here, and every server has applied a prefix of the log."""
+    """Return whether a step of the cluster is a sequence of appends here, and every server has applied a prefix of the
+    log."""
     appends = steps_between(before, after)
     if appends is None:
         return False
-    state = of(before)
+    state = from_cluster(before)
     for action in appends:
         state = step(Constants(), state, action)
-    return state == of(after) and all(
+    return state == from_cluster(after) and all(
         server.log[: server.commit_index] == state.log[: server.commit_index]
-        and server.machine in (None, applied(Machine(), state.log[: server.commit_index]))
+        and server.machine in (None, apply_entries(Machine(), state.log[: server.commit_index]))
         for server in after.servers
     )

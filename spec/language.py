@@ -87,7 +87,7 @@ class SometimesStep(NamedTuple):
 
 class Eventually(NamedTuple):
     """A liveness property: whenever ``after(constants, state)`` holds, ``holds(constants, state)`` holds then or later,
-    in every behaviour that is weakly fair to each class of ``fair``.
+    in every behavior that is weakly fair to each class of ``fair``.
 
     ``fair(constants, action)`` is the fairness class of an action, or None if the action need never happen (a crash,
     the loss of a message). Weak fairness (Lamport): if an action of a class stays enabled, an action of that class is

@@ -51,19 +51,19 @@ class Pending(NamedTuple):
     """The requests that one node has not answered yet."""
 
     readers: tuple[Reader, ...] = ()  # on a leader, in arrival order
-    question: ReadIndexId | None = None  # on a follower: the last read-index request sent
-    asked: tuple[Token, ...] = ()  # reads that wait for its response
-    unasked: tuple[Token, ...] = ()  # reads that the next request will cover
+    request: ReadIndexId | None = None  # on a follower: the last read-index request sent
+    requested: tuple[Token, ...] = ()  # reads that wait for its response
+    queued: tuple[Token, ...] = ()  # reads that the next request will cover
     change: Token | None = None
     transfer: Token | None = None
 
     @property
     def tokens(self) -> set[Token]:
         ended = (token for token in (self.change, self.transfer) if token is not None)
-        return {*_tokens(self.readers), *self.asked, *self.unasked, *ended}
+        return {*_tokens(self.readers), *self.requested, *self.queued, *ended}
 
     @property
-    def unused(self) -> Token:
+    def next_token(self) -> Token:
         """Return a token greater than all pending ones."""
         return 1 + max(self.tokens, default=0)
 
@@ -171,29 +171,29 @@ def check_follower_reads(pending: Pending, step: CoreStep) -> tuple[Pending, lis
     if isinstance(event, events.Receive) and isinstance(event.message, ReadIndexResponse):
         response = event.message
         answered = ReadIndexId(response.target, response.run_id, response.context)
-        if response.source in step.heard and response.target == step.node_id and answered == pending.question:
+        if response.source in step.heard and response.target == step.node_id and answered == pending.request:
             if response.granted:
-                due = [(token, response.index) for token in pending.asked]
-            elif not refused.issuperset(pending.asked):
+                due = [(token, response.index) for token in pending.requested]
+            elif not refused.issuperset(pending.requested):
                 raise WrongResponse(
-                    f"the leader denied the read index, but reads {list(pending.asked)} are not refused"
+                    f"the leader denied the read index, but reads {list(pending.requested)} are not refused"
                 )
-            pending = pending._replace(asked=())
-    unasked = (
-        (*pending.unasked, *event.tokens) if isinstance(event, events.Read) and not step.was_leader else pending.unasked
+            pending = pending._replace(requested=())
+    queued = (
+        (*pending.queued, *event.tokens) if isinstance(event, events.Read) and not step.was_leader else pending.queued
     )
-    pending = pending._replace(asked=_without(pending.asked, refused), unasked=_without(unasked, refused))
+    pending = pending._replace(requested=_without(pending.requested, refused), queued=_without(queued, refused))
     for sent in step.effects.send:
         if isinstance(sent, ReadIndex):
-            question = ReadIndexId(step.node_id, sent.run_id, sent.context)
-            if pending.asked or not pending.unasked or not _is_new(question, pending.question):
+            request_id = ReadIndexId(step.node_id, sent.run_id, sent.context)
+            if pending.requested or not pending.queued or not _is_new(request_id, pending.request):
                 raise WrongResponse(
-                    f"unexpected {sent} after {pending.question}; in flight {pending.asked}, queued {pending.unasked}"
+                    f"unexpected {sent} after {pending.request}; in flight {pending.requested}, queued {pending.queued}"
                 )
-            pending = pending._replace(question=question, asked=pending.unasked, unasked=())
+            pending = pending._replace(request=request_id, requested=pending.queued, queued=())
     leader_changed = step.after.leader in (state.NOBODY, step.node_id) or step.after.leader != step.before.leader
-    if leader_changed and (pending.asked or pending.unasked):
-        raise WrongResponse(f"reads {[*pending.asked, *pending.unasked]} still wait for a former leader")
+    if leader_changed and (pending.requested or pending.queued):
+        raise WrongResponse(f"reads {[*pending.requested, *pending.queued]} still wait for a former leader")
     return pending, due
 
 
@@ -251,10 +251,10 @@ def check_denied(step: CoreStep, left: Iterable[Reader]) -> None:
     expected = Counter(reader for reader in left if isinstance(reader, ReadIndexId))
     event = step.event
     if isinstance(event, events.Receive) and isinstance(event.message, ReadIndex):
-        asks = event.message
-        question = ReadIndexId(asks.source, asks.run_id, asks.context)
-        if asks.target == step.node_id != asks.source and question not in step.arrived:
-            expected[question] += 1
+        request = event.message
+        request_id = ReadIndexId(request.source, request.run_id, request.context)
+        if request.target == step.node_id != request.source and request_id not in step.arrived:
+            expected[request_id] += 1
     denied = Counter(
         ReadIndexId(response.target, response.run_id, response.context)
         for response in step.effects.send
@@ -303,8 +303,8 @@ def _terms(step: CoreStep) -> str:
     return f"{step.after.current_term} after {step.before.current_term}"
 
 
-def _is_new(question: ReadIndexId, last: ReadIndexId | None) -> bool:
-    return last is None or question.run_id != last.run_id or question.context > last.context
+def _is_new(request_id: ReadIndexId, last: ReadIndexId | None) -> bool:
+    return last is None or request_id.run_id != last.run_id or request_id.context > last.context
 
 
 def _tokens(readers: Iterable[Reader]) -> Iterable[Token]:

@@ -84,7 +84,7 @@ class Lockstep(ShadowState):
         self.path = []
         try:
             if not is_contiguous(entries, after.base_index):
-                raise NotRefined(node_id, "restart", f"what is on its disk does not follow entry {after.base_index}")
+                raise NotRefined(node_id, "restart", f"the entries on its disk do not follow entry {after.base_index}")
             self._restart(node_id, hard_state, refinement.log(entries), after)
             self.compare(node_id, "restart", after)
             self.check_properties(node_id, "restart", before.state)

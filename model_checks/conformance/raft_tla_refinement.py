@@ -8,8 +8,8 @@ One step of ``spec.raft`` corresponds to several steps of raft.tla:
     AppendEntries   AppendEntries
 
 This is a forward simulation. After each step the states must agree, except for variables that no action reads any more
-(``spec.raft_tla.normal``) and ``votesResponded``, which ``spec.raft`` lacks. Pairs of states are explored, so nothing
-is assumed about that variable.
+(``spec.raft_tla.decomposition.normal``) and ``votesResponded``, which ``spec.raft`` lacks. Pairs of states are
+explored, so nothing is assumed about that variable.
 
 One deviation is deliberate: in raft.tla a stale message may lower commitIndex or matchIndex.
 ``raft_tla.Constants.monotonic_commit`` takes the maximum instead; a test shows that refinement fails without it.
@@ -25,6 +25,8 @@ from spec.language import Disabled
 from spec.raft import state as values
 from spec.raft.constants import Constants, Features
 from spec.raft.state import LEADER, Action, State
+from spec.raft_tla import definitions as tla
+from spec.raft_tla.decomposition import normal
 
 MAX_SMALL_STEPS = 20
 """Maximum raft.tla steps per message: one per truncated entry, plus a few."""
@@ -58,7 +60,7 @@ class Refinement:
             raise ValueError(f"raft.tla has none of these features: {constants.features}")
         tla_constants = self.tla_constants
         pairs = [
-            (state, raft_tla.normal(tla_state))
+            (state, normal(tla_state))
             for state in raft.initial(constants)
             for tla_state in raft_tla.initial(tla_constants)
         ]
@@ -69,7 +71,7 @@ class Refinement:
                 if raft.within(constants, after) is not None:
                     continue
                 self.edges[action.name] += 1
-                reached = raft_tla.normal(self.replay(tla_state, state, action, after))
+                reached = normal(self.replay(tla_state, state, action, after))
                 self._compare(action, after, reached)
                 pair = (after, reached)
                 if pair not in seen:
@@ -79,52 +81,52 @@ class Refinement:
 
     # --- small steps -----------------------------------------------------------------------------------------------
 
-    def replay(self, tla_state: raft_tla.State, before: State, action: Action, after: State) -> raft_tla.State:
+    def replay(self, tla_state: tla.State, before: State, action: Action, after: State) -> tla.State:
         """Take the raft.tla steps for one step of ``spec.raft`` and return the new state. Raises ``NotRefined``."""
         i = action.server
         match action.name:
             case "Timeout":
-                tla_state = self._take(tla_state, raft_tla.Action("Timeout", i))
-                tla_state = self._take(tla_state, raft_tla.Action("RequestVote", i, i))
+                tla_state = self._take(tla_state, tla.Action("Timeout", i))
+                tla_state = self._take(tla_state, tla.Action("RequestVote", i, i))
                 for _ in range(2):  # the request, and the answer to it
                     (own,) = [one for one, _ in tla_state.messages if one.msource == one.mdest == i]
                     tla_state = self._receive(tla_state, own)
                 for j in range(1, self.constants.servers + 1):
                     if j != i:
-                        tla_state = self._take(tla_state, raft_tla.Action("RequestVote", i, j))
+                        tla_state = self._take(tla_state, tla.Action("RequestVote", i, j))
             case "Receive":
                 (message,) = action.arguments
                 tla_state = self._receive(tla_state, tla_message(message))  # type: ignore[arg-type]
             case "ClientRequest":
                 for value in action.arguments:
-                    tla_state = self._take(tla_state, raft_tla.Action("ClientRequest", i, value=value))  # type: ignore[arg-type]
+                    tla_state = self._take(tla_state, tla.Action("ClientRequest", i, value=value))  # type: ignore[arg-type]
             case "AppendEntries":
-                tla_state = self._take(tla_state, raft_tla.Action("AppendEntries", i, action.arguments[0]))  # type: ignore[arg-type]
+                tla_state = self._take(tla_state, tla.Action("AppendEntries", i, action.arguments[0]))  # type: ignore[arg-type]
             case _:
                 raise NotRefined(f"raft.tla has no {action}")
         server, was = after.servers[i - 1], before.servers[i - 1]
         if server.role == LEADER and was.role != LEADER:
-            tla_state = self._take(tla_state, raft_tla.Action("BecomeLeader", i))
+            tla_state = self._take(tla_state, tla.Action("BecomeLeader", i))
         if server.role == LEADER and server.commit_index > was.commit_index:
-            tla_state = self._take(tla_state, raft_tla.Action("AdvanceCommitIndex", i))
+            tla_state = self._take(tla_state, tla.Action("AdvanceCommitIndex", i))
         return tla_state
 
-    def _take(self, tla_state: raft_tla.State, action: raft_tla.Action) -> raft_tla.State:
+    def _take(self, tla_state: tla.State, action: tla.Action) -> tla.State:
         self.steps[action.name] += 1
         try:
             return raft_tla.step(self.tla_constants, tla_state, action)
         except Disabled as guard:
             raise NotRefined(f"{action} is not enabled in raft.tla: {guard}") from guard
 
-    def _receive(self, tla_state: raft_tla.State, message: raft_tla.Message) -> raft_tla.State:
+    def _receive(self, tla_state: tla.State, message: tla.Message) -> tla.State:
         """Receive a message until it is taken out of the bag. Each time exactly one step must be possible."""
-        had = dict(tla_state.messages).get(message, 0)
+        copies = dict(tla_state.messages).get(message, 0)
         for _ in range(MAX_SMALL_STEPS):
-            if dict(tla_state.messages).get(message, 0) < had:
+            if dict(tla_state.messages).get(message, 0) < copies:
                 return tla_state
             possible = []
-            for name in raft_tla.RECEIVE[message.mtype]:
-                action = raft_tla.Action(name, message.mdest, message=message)
+            for name in tla.RECEIVE[message.mtype]:
+                action = tla.Action(name, message.mdest, message=message)
                 try:
                     possible.append((action, raft_tla.step(self.tla_constants, tla_state, action)))
                 except Disabled:
@@ -135,13 +137,13 @@ class Refinement:
             self.steps[action.name] += 1
         raise NotRefined(f"{message} is never consumed")
 
-    def _compare(self, action: Action, after: State, tla_state: raft_tla.State) -> None:
-        for i, (server, lower) in enumerate(zip(after.servers, tla_state.servers, strict=True), 1):
-            expected = tla_server(self.constants, server, lower)
-            if expected != lower:
+    def _compare(self, action: Action, after: State, tla_state: tla.State) -> None:
+        for i, (server, actual) in enumerate(zip(after.servers, tla_state.servers, strict=True), 1):
+            expected = tla_server(self.constants, server, actual)
+            if expected != actual:
                 differing = [
                     f"{name} is {theirs!r} in raft.tla, {ours!r} here"
-                    for name, theirs, ours in zip(lower._fields, lower, expected, strict=True)
+                    for name, theirs, ours in zip(actual._fields, actual, expected, strict=True)
                     if theirs != ours
                 ]
                 raise NotRefined(f"after {action}, server {i}: {'; '.join(differing)}")
@@ -155,28 +157,28 @@ class Refinement:
 # --- the refinement mapping ---
 
 
-def tla_server(constants: Constants, server: values.Server, lower: raft_tla.Server) -> raft_tla.Server:
-    """Convert a server to raft.tla. ``votesResponded``, which only raft.tla has, is copied from ``lower``."""
-    leads = server.role == LEADER
-    return raft_tla.Server(
+def tla_server(constants: Constants, server: values.Server, actual: tla.Server) -> tla.Server:
+    """Convert a server to raft.tla. ``votesResponded``, which only raft.tla has, is copied from ``actual``."""
+    is_leader = server.role == LEADER
+    return tla.Server(
         server.current_term,
         server.role,
         server.voted_for or None,
-        tuple(raft_tla.Entry(entry.term, entry.value) for entry in server.log),  # type: ignore[arg-type]
+        tuple(tla.Entry(entry.term, entry.value) for entry in server.log),  # type: ignore[arg-type]
         server.commit_index,
-        lower.votes_responded,
+        actual.votes_responded,
         frozenset(server.votes),
         # Only a leader reads these indexes.
-        tuple(server.next_index) if leads else (1,) * constants.servers,
-        tuple(server.match_index) if leads else (0,) * constants.servers,
+        tuple(server.next_index) if is_leader else (1,) * constants.servers,
+        tuple(server.match_index) if is_leader else (0,) * constants.servers,
     )
 
 
-def tla_message(message: values.Message) -> raft_tla.Message:
+def tla_message(message: values.Message) -> tla.Message:
     """Convert a message to raft.tla."""
     match message:
         case values.RequestVoteRequest():
-            return raft_tla.RequestVoteRequest(
+            return tla.RequestVoteRequest(
                 message.mtype,
                 message.term,
                 message.last_log_term,
@@ -185,22 +187,22 @@ def tla_message(message: values.Message) -> raft_tla.Message:
                 message.dest,
             )
         case values.RequestVoteResponse():
-            return raft_tla.RequestVoteResponse(
+            return tla.RequestVoteResponse(
                 message.mtype, message.term, message.vote_granted, message.source, message.dest
             )
         case values.AppendEntriesRequest():
-            return raft_tla.AppendEntriesRequest(
+            return tla.AppendEntriesRequest(
                 message.mtype,
                 message.term,
                 message.prev_log_index,
                 message.prev_log_term,
-                tuple(raft_tla.Entry(entry.term, entry.value) for entry in message.entries),  # type: ignore[arg-type]
+                tuple(tla.Entry(entry.term, entry.value) for entry in message.entries),  # type: ignore[arg-type]
                 message.commit_index,
                 message.source,
                 message.dest,
             )
         case values.AppendEntriesResponse():
-            return raft_tla.AppendEntriesResponse(
+            return tla.AppendEntriesResponse(
                 message.mtype, message.term, message.success, message.match_index, message.source, message.dest
             )
     raise NotRefined(f"raft.tla has no {message}")

@@ -20,10 +20,10 @@ from model_checks.conformance import client_replies, refinement
 from spec import raft
 from spec.language import Always, EachPair, EachServer, EachServerStep, Property
 from spec.raft import state as values
-from spec.raft.cluster import recorded
+from spec.raft.cluster import update_history
 from spec.raft.constants import Constants, Features
 from spec.raft.rules import stable_index
-from spec.raft.server import act
+from spec.raft.server import apply_action
 from spec.raft.state import Action, Configuration, Entry, Server, State
 from spec.raft.step_builder import StepResult
 
@@ -113,7 +113,7 @@ class LongLog:
         if isinstance(other, LongLog):
             return self._branch is other._branch and self._length == other._length
         if isinstance(other, tuple):
-            return self._length == len(other) and all(map(_same, self._branch.entries, other))
+            return self._length == len(other) and tuple(self._branch.entries[: self._length]) == other
         return NotImplemented
 
     def __hash__(self) -> int:
@@ -122,10 +122,6 @@ class LongLog:
     def __repr__(self) -> str:
         shown = self._branch.entries[max(self._length - REPR_ENTRIES, 0) : self._length]
         return f"<{self._length} entries{', the last: ' if shown else ''}{', '.join(map(repr, shown))}>"
-
-
-def _same(one: Entry, other: Entry) -> bool:
-    return one is other or one == other
 
 
 def empty_log() -> LongLog:
@@ -177,7 +173,7 @@ class ShadowState:
 
     servers: int
     voters: tuple[NodeId, ...]
-    thinning: float = 0.0
+    global_check_spacing: float = 0.0
     """Steps between evaluations of global properties, per committed entry, because their cost grows with the log.
 
     These properties are about history, so a violation is still visible later.
@@ -213,7 +209,7 @@ class ShadowState:
 
     def sends(self, message: Message) -> None:
         """Record a snapshot chunk that a driver sent. Raises ``NotRefined`` if the specification does not allow it."""
-        sent = self.translated(message)
+        sent = self.to_spec_message(message)
         assert isinstance(sent, values.InstallSnapshot)
         held = self.server(sent.source).snapshot_index
         if len(sent.log) < sent.last_included_index or sent.last_included_index > held:
@@ -226,15 +222,15 @@ class ShadowState:
     def server(self, node_id: NodeId) -> Server:
         return self.state.servers[node_id - 1]
 
-    def translated(self, message: Message) -> values.Message | None:
+    def to_spec_message(self, message: Message) -> values.Message | None:
         sent = refinement.message(message, self.committed)  # type: ignore[arg-type]
         return sent if self.features.reads else refinement.without_round(sent)
 
     def take(self, node_id: NodeId, action: Action) -> StepResult:
         """Take an action, and return its result. Raises ``Disabled``."""
         server = self.server(node_id)
-        outcome = act(self.constants, node_id, server, action, len(self.state.history.committed))
-        history = recorded(self.constants, node_id, server, self.state.history, action, outcome)
+        outcome = apply_action(self.constants, node_id, server, action, len(self.state.history.committed))
+        history = update_history(self.constants, node_id, server, self.state.history, action, outcome)
         if len(history.committed) > len(self.committed):
             self.committed += tuple(one.entry for one in history.committed[len(self.committed) :])
         self.replace(node_id, outcome.server)
@@ -283,7 +279,7 @@ class ShadowState:
         step = Action("Restart" if event == "restart" else "Step", node_id)
         was, now = before.servers[node_id - 1], self.server(node_id)
         self._steps_unchecked += 1
-        check_global = self._steps_unchecked > len(self.committed) * self.thinning
+        check_global = self._steps_unchecked > len(self.committed) * self.global_check_spacing
         for property_ in self.properties:
             holds = True
             match property_:

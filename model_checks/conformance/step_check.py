@@ -49,7 +49,7 @@ class StepCheck:
     sent: Counter[state.Message] = field(default_factory=Counter)  # messages sent by the specification in this step
     served: list[Read] = field(default_factory=list)  # reads served by the specification in this step
     taken: Counter[str] = field(default_factory=Counter)  # actions, by name
-    begun: int = 0  # the latest round before ``spontaneous_actions``
+    first_round: int = 0  # the latest round before ``spontaneous_actions``
 
     @property
     def server(self) -> Server:
@@ -116,7 +116,7 @@ class StepCheck:
                 if (snapshot_index, base_index) != (self.server.snapshot_index, self.server.base_index):
                     self.take("Compact", snapshot_index, base_index)
             case events.ChunkStored(base, _, complete):
-                self.stored(base.index, complete=complete)
+                self.chunk_stored(base.index, complete=complete)
             case events.Tick():
                 self.tick()
 
@@ -138,7 +138,7 @@ class StepCheck:
             if server.role == state.LEADER and message.term <= server.current_term and not self._refuses(message):
                 self.take("ReadRequest")
             return
-        sent = shadow.translated(message)
+        sent = shadow.to_spec_message(message)
         if sent is None:
             return
         if sent not in shadow.sent:
@@ -169,10 +169,10 @@ class StepCheck:
                 return [client_replies.ReadIndexId(asked.source, asked.run_id, asked.context)]
         return []
 
-    def _refuses(self, question: ReadIndex) -> bool:
+    def _refuses(self, request: ReadIndex) -> bool:
         return any(
             isinstance(sent, ReadIndexResponse)
-            and (sent.target, sent.run_id, sent.context) == (question.source, question.run_id, question.context)
+            and (sent.target, sent.run_id, sent.context) == (request.source, request.run_id, request.context)
             and not sent.granted
             for sent in self.effects.send
         )
@@ -183,31 +183,31 @@ class StepCheck:
         newer = message.term > current_term if message.pre_vote else message.term >= current_term
         return newer and not message.transfer and self.hidden_before.promised
 
-    def stored(self, index: int, *, complete: bool) -> None:
+    def chunk_stored(self, index: int, *, complete: bool) -> None:
         """Take the action for a stored snapshot chunk.
 
         The core responds to the sender of the last chunk if that belongs to the same snapshot. It installs a complete
         snapshot regardless of the sender.
         """
         server, sent = self.server, self.hidden_before.receiving
-        answers = (
+        responds = (
             sent is not None and sent[2] == index and sent[1] == server.current_term and server.role != state.LEADER
         )
         installs = complete and index > server.commit_index and server.role != state.LEADER
-        self.shadow.select_snapshot(self.node_id, index, sent if answers else None)
-        if installs or (answers and index <= server.commit_index):
+        self.shadow.select_snapshot(self.node_id, index, sent if responds else None)
+        if installs or (responds and index <= server.commit_index):
             self.take("Install")
-        elif answers:
+        elif responds:
             self.take("Acknowledge")
 
     # --- actions without an event ----------------------------------------------------------------------------------
 
     def spontaneous_actions(self) -> None:
         """Take the actions that the effects reveal: appends, rounds, leadership transfer and stepping down."""
-        self.begun = self.server.round
+        self.first_round = self.server.round
         for sent in self.effects.send:
             if isinstance(sent, AppendEntries):
-                self.rounds(sent.round)
+                self.begin_rounds(sent.round)
                 commit_index = min(sent.leader_commit, self.server.commit_index)
                 self.take("AppendEntries", sent.target, sent.prev_log_index, len(sent.entries), commit_index)
             elif isinstance(sent, TimeoutNow):
@@ -216,12 +216,12 @@ class StepCheck:
             self.shadow.sends(chunk_message(self.node_id, asked))
         if self.server.role == state.LEADER and self.after.role != state.LEADER:
             self.take("StepDown")
-        self.rounds(self.after.round)
+        self.begin_rounds(self.after.round)
 
-    def rounds(self, number: int) -> None:
-        most = self.begun + 1 + sum(isinstance(sent, AppendEntries) for sent in self.effects.send)
-        if number > most and self.server.role == state.LEADER and self.shadow.features.reads:
-            raise self.problem(f"round {number} is beyond {most}, although each round must send appends")
+    def begin_rounds(self, number: int) -> None:
+        max_round = self.first_round + 1 + sum(isinstance(sent, AppendEntries) for sent in self.effects.send)
+        if number > max_round and self.server.role == state.LEADER and self.shadow.features.reads:
+            raise self.problem(f"round {number} is beyond {max_round}, although each round must send appends")
         while self.shadow.features.reads and self.server.role == state.LEADER and self.server.round < number:
             self.take("BeginRound")
 
@@ -253,7 +253,7 @@ class StepCheck:
 
     def check_sent(self) -> None:
         """Check that the core sends the same messages as the specification."""
-        translated = [self.shadow.translated(sent) for sent in self.effects.send]
+        translated = [self.shadow.to_spec_message(sent) for sent in self.effects.send]
         difference = Counter(self.sent)
         difference.subtract(sent for sent in translated if sent is not None)
         for sent, count in difference.items():

@@ -32,5 +32,7 @@ def leader_commit(t1: int, t2: int, t3: int, term: int, commit: int, stable: int
     core, leading = leader(term, (t1, t2, t3), (match2, match3), commit_index=commit)
     core.log.stable = stable
     leading.maybe_commit()
-    agreed = rules.greatest_agreed(Configuration(VOTERS), (stable, match2, match3))
-    return core.commit_index == rules.commits(commit, agreed, rules.term_at(spec_log((t1, t2, t3)), agreed), term)
+    agreed = rules.quorum_index(Configuration(VOTERS), (stable, match2, match3))
+    return core.commit_index == rules.next_commit_index(
+        commit, agreed, rules.term_at(spec_log((t1, t2, t3)), agreed), term
+    )

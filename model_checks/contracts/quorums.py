@@ -80,7 +80,7 @@ def quorum_index_of_three(a: int, b: int, c: int) -> bool:
     post: _
     """
     index = quorum.quorum_index(Configuration((), THREE), {1: a, 2: b, 3: c})
-    return index == rules.greatest_agreed(SpecConfiguration(THREE), (a, b, c))
+    return index == rules.quorum_index(SpecConfiguration(THREE), (a, b, c))
 
 
 @contract("paper 5.3", ONE_TOO_FEW)
@@ -91,7 +91,7 @@ def quorum_index_of_four(a: int, b: int, c: int, d: int) -> bool:
     post: _
     """
     index = quorum.quorum_index(Configuration((), FOUR), {1: a, 2: b, 3: c, 4: d})
-    return index == rules.greatest_agreed(SpecConfiguration(FOUR), (a, b, c, d))
+    return index == rules.quorum_index(SpecConfiguration(FOUR), (a, b, c, d))
 
 
 @contract("paper 5.3", ONE_TOO_FEW)
@@ -117,4 +117,4 @@ def joint_quorum_index(a: int, b: int, c: int, d: int) -> bool:
     post: _
     """
     index = quorum.quorum_index(JOINT_OF_FOUR, {1: a, 2: b, 3: c, 4: d})
-    return index == rules.greatest_agreed(to_spec(JOINT_OF_FOUR), (a, b, c, d))
+    return index == rules.quorum_index(to_spec(JOINT_OF_FOUR), (a, b, c, d))

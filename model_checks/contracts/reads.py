@@ -58,7 +58,7 @@ def read_index(commit: int, answers: bool, round: int) -> bool:
     served = list(core.step(Read((TOKEN,), lease=False, now_ms=0)).reads)
     if answers:
         served += core.step(Receive(AppendEntriesResponse(GROUP, 2, 1, 2, True, 0, 0, 0, round))).reads
-    confirmed = rules.greatest_agreed(state.Configuration(VOTERS), (3, round if answers else 0, 0))
+    confirmed = rules.quorum_index(state.Configuration(VOTERS), (3, round if answers else 0, 0))
     expected = [(TOKEN, commit)] if commit == 2 and confirmed >= 3 else []
     return [(read.token, read.index) for read in served] == expected
 

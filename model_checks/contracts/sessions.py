@@ -16,7 +16,7 @@ from spec.raft.state import Command, Entry, Machine
     bug(
         "applies-a-repetition",
         rules,
-        "is_news",
+        "is_new_command",
         lambda original: lambda last_number, number: original(last_number, number + 1),
     ),
 )
@@ -28,7 +28,7 @@ def session(last: int, a: int, b: int, c: int, mine_a: bool, mine_b: bool, mine_
     """
     commands = [Command(1 if mine else 2, number) for number, mine in ((a, mine_a), (b, mine_b), (c, mine_c))]
     before = Machine(sessions=((1, last),))
-    after = rules.applied(before, [Entry(1, command) for command in commands])
+    after = rules.apply_entries(before, [Entry(1, command) for command in commands])
     expected = []
     for position, command in enumerate(commands):
         earlier = [other.number for other in commands[:position] if other.client == command.client]

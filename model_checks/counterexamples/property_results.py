@@ -143,8 +143,8 @@ def holds(constants: Any, checked: Property, before: Any, action: Any, state: An
 def describe_failure(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> str:
     """Describe how a state or step violates a property.
 
-    Uses ``holds.problems`` if the predicate has it (see ``spec.raft.correctness_properties.unless``), and otherwise the
-    first sentence of its docstring with the offending servers.
+    Uses ``holds.problems`` if the predicate has it (see ``spec.raft.correctness_properties.no_violations``), and
+    otherwise the first sentence of its docstring with the offending servers.
     """
     failures = [
         (ids, arguments)

@@ -25,7 +25,7 @@ from spec.raft.state import (
     RequestVoteRequest,
     RequestVoteResponse,
 )
-from spec.raft.step_builder import Step, replaced, require
+from spec.raft.step_builder import Step, require, with_item
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,12 +112,12 @@ def on_response(handle: Callable[[Step, AppendEntriesResponse], dict[str, object
 
 
 def acknowledges_unsynced_entries(original: Callable[..., None]) -> Callable[..., None]:
-    def answer_append(step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int) -> None:
+    def respond_to_append(step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int) -> None:
         count = len(step.sent)
         original(step, message, success=success, match_index=match_index)
         step.sent[count:] = [one._replace(match_index=match_index) for one in step.sent[count:]]  # type: ignore[call-arg]
 
-    return answer_append
+    return respond_to_append
 
 
 def sends_before_fsync(original: Callable[[Step], Any]) -> Callable[[Step], Any]:
@@ -227,7 +227,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "leader completeness",
         Replacement(
             commitment,
-            "commits",
+            "next_commit_index",
             lambda original: lambda commit_index, agreed, term, now: original(commit_index, agreed, now, now),
         ),
         max_term=5,
@@ -239,7 +239,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "follower commits before it compares the logs",
         "replication",
         "state machine safety",
-        Replacement(replication, "heeds", change_after(commits_too_early)),
+        Replacement(replication, "accept_leader", change_after(commits_too_early)),
         max_term=4,
     ),
     mutant(
@@ -281,14 +281,14 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "a heartbeat's answer tells what is in memory",
         "crash-fsync",
         "committed is durable",
-        Replacement(replication, "answer_append", acknowledges_unsynced_entries),
+        Replacement(replication, "respond_to_append", acknowledges_unsynced_entries),
         servers=2,
     ),
     mutant(
         "a candidate does not vote for itself",
         "election",
         "candidates voted for themselves",
-        Replacement(elections, "stand", change_after(lambda step: {"voted_for": step.before.voted_for})),
+        Replacement(elections, "start_election", change_after(lambda step: {"voted_for": step.before.voted_for})),
     ),
     mutant(
         "forgets without a snapshot",
@@ -310,7 +310,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             change_after(
                 on_response(
                     lambda step, message: {
-                        "next_index": replaced(
+                        "next_index": with_item(
                             step.server.next_index, message.source, max(step.server.match_index[message.source - 1], 1)
                         )
                     },
@@ -358,7 +358,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
             change_after(
                 on_response(
                     lambda step, message: {
-                        "match_index": replaced(step.server.match_index, message.source, message.match_index)
+                        "match_index": with_item(step.server.match_index, message.source, message.match_index)
                     },
                     success=True,
                 )
@@ -375,7 +375,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "reads without asking a quorum",
         "reads",
         "linearizable reads",
-        Replacement(reads, "greatest_agreed", lambda original: lambda configuration, reached: max(reached)),
+        Replacement(reads, "quorum_index", lambda original: lambda configuration, reached: max(reached)),
     ),
     mutant(
         "a lease as long as the election timeout",
@@ -410,13 +410,13 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "applies a command again",
         "sessions",
         "exactly once",
-        Replacement(rules, "is_news", lambda original: lambda last_number, number: True),
+        Replacement(rules, "is_new_command", lambda original: lambda last_number, number: True),
     ),
     mutant(
         "takes every command for a repeated one",
         "sessions",
         "exactly once",
-        Replacement(rules, "is_news", lambda original: lambda last_number, number: False),
+        Replacement(rules, "is_new_command", lambda original: lambda last_number, number: False),
     ),
     mutant(
         "a snapshot without sessions",
@@ -511,7 +511,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "a leader emerges",
         Replacement(
             elections,
-            "answer_vote",
+            "respond_to_vote",
             lambda original: (
                 lambda step, message, *, granted: original(step, message, granted=granted and not message.pre_vote)
             ),
@@ -521,7 +521,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "the commit index stays",
         "liveness",
         "what is accepted commits",
-        Replacement(commitment, "commits", lambda original: lambda commit_index, *agreed: commit_index),
+        Replacement(commitment, "next_commit_index", lambda original: lambda commit_index, *agreed: commit_index),
         values=0,
     ),
     mutant(

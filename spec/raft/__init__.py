@@ -24,7 +24,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from spec.language import Property
-from spec.raft.cluster import counted, server_step
+from spec.raft.cluster import count_action, server_step
 from spec.raft.constants import Constants
 from spec.raft.correctness_properties import PROPERTIES
 from spec.raft.decomposition import (
@@ -84,7 +84,7 @@ def step(constants: Constants, state: State, action: Action) -> State:
     """Return the state after an action. Raise ``Disabled``, naming the guard, if the action is not enabled."""
     if not action.server:
         messages = network_step(constants, state.messages, action)
-        return state._replace(messages=messages, history=counted(state.history, action))
+        return state._replace(messages=messages, history=count_action(state.history, action))
     i = action.server
     require(1 <= i <= constants.servers, f"there is no server {i}")
     server, messages, history = server_step(constants, i, state.servers[i - 1], state.messages, state.history, action)

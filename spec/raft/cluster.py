@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from spec.raft.constants import Constants
-from spec.raft.network import deliverable, in_order, without
+from spec.raft.network import canonical_order, deliverable, remove_message
 from spec.raft.rules import configuration_of
-from spec.raft.server import act
+from spec.raft.server import apply_action
 from spec.raft.state import (
     LEADER,
     Action,
@@ -37,17 +37,17 @@ def server_step(
         require(message in messages, "there is no such message")
         require(message.dest == i, "the message is for another server")  # type: ignore[attr-defined]
         require(message in deliverable(constants, messages), "an earlier message of that sender comes first")
-        messages = without(messages, message)  # type: ignore[arg-type]
-    outcome = act(constants, i, server, action, len(history.committed))
+        messages = remove_message(messages, message)  # type: ignore[arg-type]
+    outcome = apply_action(constants, i, server, action, len(history.committed))
     if outcome.sent:
-        messages = in_order(constants, (*messages, *outcome.sent))
-    return outcome.server, messages, recorded(constants, i, server, history, action, outcome)
+        messages = canonical_order(constants, (*messages, *outcome.sent))
+    return outcome.server, messages, update_history(constants, i, server, history, action, outcome)
 
 
 # --- the history -----------------------------------------------------------------------------------------------------
 
 
-def recorded(
+def update_history(
     constants: Constants, i: Id, before: Server, history: History, action: Action, outcome: StepResult
 ) -> History:
     """Return the history after an action of server ``i``."""
@@ -70,10 +70,10 @@ def recorded(
         served = Served(read.read_index, read.floor)
         if history.served is None or history.served.read_index >= history.served.floor:  # a stale one is kept
             history = history._replace(served=served)
-    return counted(_ticked(constants, i, history, action), action)
+    return count_action(_advance_clock(constants, i, history, action), action)
 
 
-def counted(history: History, action: Action) -> History:
+def count_action(history: History, action: Action) -> History:
     """Count rare actions, so that a model can bound their number per behavior."""
     match action.name:
         case "Restart":
@@ -85,7 +85,7 @@ def counted(history: History, action: Action) -> History:
     return history
 
 
-def _ticked(constants: Constants, i: Id, history: History, action: Action) -> History:
+def _advance_clock(constants: Constants, i: Id, history: History, action: Action) -> History:
     """Apply a ``Tick`` to the clocks, which are stored relative to the slowest one."""
     if action.name != "Tick":
         return history

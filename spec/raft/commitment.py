@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from spec.raft.rules import (
     all_members,
-    applied,
-    before_change,
-    commits,
+    apply_entries,
+    configuration_before_change,
     configuration_index,
     final,
-    greatest_agreed,
     joint,
+    next_commit_index,
+    quorum_index,
     term_at,
 )
 from spec.raft.state import LEADER, Entry, Id, Value
-from spec.raft.step_builder import Step, replaced, require
+from spec.raft.step_builder import Step, require, with_item
 
 
 def append(step: Step, value: Value) -> None:
@@ -30,8 +30,8 @@ def append(step: Step, value: Value) -> None:
 def advance_commit_index(step: Step) -> None:
     """Commit the entries that are durable on a quorum, if the last of them is of the leader's own term (5.3, 5.4.2)."""
     server = step.server
-    agreed = greatest_agreed(step.configuration, replaced(server.match_index, step.id, step.stable))
-    commit_index = commits(server.commit_index, agreed, term_at(server.log, agreed), server.current_term)
+    agreed = quorum_index(step.configuration, with_item(server.match_index, step.id, step.stable))
+    commit_index = next_commit_index(server.commit_index, agreed, term_at(server.log, agreed), server.current_term)
     if commit_index == server.commit_index:
         return
     set_commit_index(step, commit_index)
@@ -43,7 +43,7 @@ def set_commit_index(step: Step, commit_index: int) -> None:
     server = step.server
     machine = server.machine
     if machine is not None:
-        machine = applied(machine, server.log[server.commit_index : commit_index])
+        machine = apply_entries(machine, server.log[server.commit_index : commit_index])
     step.become(commit_index=commit_index, machine=machine)
 
 
@@ -56,12 +56,12 @@ def reconfigure(step: Step, voters: tuple[Id, ...], learners: tuple[Id, ...]) ->
     """Begin a membership change. Only one may be in progress, and none before the leader has committed an entry of its
     own term (the correction of 2015)."""
     server, current = step.server, step.configuration
-    require(step.features.membership, "the group is fixed in this model")
-    require(server.role == LEADER, "only a leader changes the group")
-    require(not current.outgoing, "a change is under way")
-    require(configuration_index(server.log) <= server.commit_index, "the configuration before is not committed")
+    require(step.features.membership, "membership is fixed in this model")
+    require(server.role == LEADER, "only a leader changes the membership")
+    require(not current.outgoing, "a membership change is in progress")
+    require(configuration_index(server.log) <= server.commit_index, "the previous configuration is not committed")
     require(has_committed(step), "no entry of this term is committed")
-    require(bool(voters), "a group needs a voter")
+    require(bool(voters), "a cluster needs a voter")
     append(step, joint(current, voters, learners))
     advance_commit_index(step)
 
@@ -83,11 +83,11 @@ def configuration_committed(step: Step) -> None:
 
 def recipients(step: Step) -> tuple[Id, ...]:
     """Return the replication targets: all members, and those before the last change, which must learn of it."""
-    before = before_change(step.server.log, step.constants.configuration)
+    before = configuration_before_change(step.server.log, step.constants.configuration)
     return tuple(sorted({*all_members(step.configuration), *all_members(before)} - {step.id}))
 
 
-def counts(step: Step, j: Id) -> bool:
+def is_counted_member(step: Step, j: Id) -> bool:
     """Return whether responses from ``j`` count. Those of members do, and at a leader so do those of removed members
     until their removal is committed."""
     server = step.server

@@ -34,14 +34,23 @@ from spec.language import (
     SometimesStep,
 )
 from spec.raft.constants import Constants
-from spec.raft.formatting import entry_at, entry_text, first_difference, group_text, server_text, value_text
-from spec.raft.rules import all_members, applied, common_length, configuration_of, is_quorum, stable_index, term_at
+from spec.raft.rules import (
+    all_members,
+    apply_entries,
+    common_length,
+    configuration_of,
+    is_quorum,
+    stable_index,
+    term_at,
+)
 from spec.raft.state import (
     CANDIDATE,
     LEADER,
     NOBODY,
     Action,
     Command,
+    Configuration,
+    Entry,
     Id,
     Image,
     Log,
@@ -49,13 +58,14 @@ from spec.raft.state import (
     Server,
     State,
     TimeoutNow,
+    Value,
 )
 
 Problems: TypeAlias = Iterator[str]
 """Descriptions of violations, clearest first. The first one is shown with a counterexample."""
 
 
-def unless(problems: Callable[..., Problems]) -> Callable[..., bool]:
+def no_violations(problems: Callable[..., Problems]) -> Callable[..., bool]:
     """Turn a generator of violations into a predicate that holds if it yields none."""
 
     @wraps(problems)
@@ -66,10 +76,46 @@ def unless(problems: Callable[..., Problems]) -> Callable[..., bool]:
     return holds
 
 
+# --- formatting for descriptions of violations
+# --------------------------------------------------------------------------
+
+
+def value_text(value: Value) -> str:
+    if isinstance(value, Command):
+        return f"command {value.number} of client {value.client}"
+    if isinstance(value, Configuration):
+        return f"the configuration {configuration_text(value)}"
+    return f"value {value}" if isinstance(value, int) else str(value)
+
+
+def configuration_text(configuration: Configuration) -> str:
+    """Format a configuration as ``{1 2 3}``, or a joint one as ``{1 2 & 1 2 3}`` with the new voters first."""
+    names = [" ".join(map(str, voters)) for voters in (configuration.voters, configuration.outgoing) if voters]
+    return "{" + " & ".join(names) + "}"
+
+
+def entry_text(index: int, entry: Entry) -> str:
+    return f"entry {index} ({value_text(entry.value)}, term {entry.term})"
+
+
+def entry_at(log: Log, index: int) -> str:
+    return entry_text(index, log[index - 1]) if index <= len(log) else f"no entry {index}"
+
+
+def server_text(server: Id) -> str:
+    return f"server {server}" if server != NOBODY else "nobody"
+
+
+def first_difference(one: Log, other: Log) -> int:
+    """Return the first index at which two logs differ."""
+    pairs = enumerate(zip(one, other, strict=False), 1)
+    return next((index for index, (a, b) in pairs if a != b), min(len(one), len(other)) + 1)
+
+
 # --- safety: figure 3 ------------------------------------------------------------------------------------------------
 
 
-@unless
+@no_violations
 def election_safety(constants: Constants, state: State) -> Problems:
     """At most one leader can be elected in a given term."""
     for (term, one), (other_term, other) in itertools.combinations(state.history.elections, 2):
@@ -77,7 +123,7 @@ def election_safety(constants: Constants, state: State) -> Problems:
             yield f"servers {one} and {other} were both elected leader of term {term}"
 
 
-@unless
+@no_violations
 def leader_append_only(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """A leader never overwrites or deletes entries in its log; it only appends new entries."""
     stays = before.role == after.role == LEADER and before.current_term == after.current_term
@@ -87,20 +133,20 @@ def leader_append_only(constants: Constants, i: Id, before: Server, action: Acti
         yield f"server {i} leads term {after.current_term}; {changed}"
 
 
-@unless
+@no_violations
 def log_matching(constants: Constants, i: Id, one: Server, j: Id, other: Server) -> Problems:
     """If two logs contain an entry with the same index and term, then the logs are identical up to that index."""
     common = range(min(len(one.log), len(other.log)), 0, -1)
     last = next((index for index in common if term_at(one.log, index) == term_at(other.log, index)), 0)
     if one.log[:last] != other.log[:last]:
-        apart = first_difference(one.log, other.log)
+        differs_at = first_difference(one.log, other.log)
         yield (
             f"servers {i} and {j} both have an entry {last} of term {term_at(one.log, last)}, yet server {i} "
-            f"has {entry_at(one.log, apart)} and server {j} has {entry_at(other.log, apart)}"
+            f"has {entry_at(one.log, differs_at)} and server {j} has {entry_at(other.log, differs_at)}"
         )
 
 
-@unless
+@no_violations
 def leader_completeness(constants: Constants, state: State) -> Problems:
     """An entry that is committed in a given term is in the logs of the leaders of all higher terms."""
     for i, server in enumerate(state.servers, 1):
@@ -113,7 +159,7 @@ def leader_completeness(constants: Constants, state: State) -> Problems:
             yield f"server {i} leads term {server.current_term} without {entry_at(committed, index)}, {when}"
 
 
-@unless
+@no_violations
 def state_machine_safety(constants: Constants, state: State) -> Problems:
     """If a server has applied an entry at an index, no other server will ever apply a different one there."""
     committed = atomic_log(state)
@@ -137,7 +183,7 @@ def durable_log(constants: Constants, server: Server) -> Log:
     return server.log[: stable_index(server.disk)] if constants.features.fsync else server.log
 
 
-@unless
+@no_violations
 def committed_is_durable(constants: Constants, state: State) -> Problems:
     """Every committed entry is on the disks of a quorum, and stays there (5.4.3 assumes it).
 
@@ -158,10 +204,10 @@ def committed_is_durable(constants: Constants, state: State) -> Problems:
     index = next(index for index in range(1, len(committed) + 1) if not is_quorum(deciding, holders(index)))
     names = " and ".join(map(str, holders(index)))
     where = f"only on the disk of server {names}" if names else "on no server's disk"
-    yield f"{entry_at(committed, index)} is committed and {where}, in the group {group_text(deciding)}"
+    yield f"{entry_at(committed, index)} is committed and {where}, in the configuration {configuration_text(deciding)}"
 
 
-@unless
+@no_violations
 def terms_ascend(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """Along a log terms never fall, and none is above the server's own (dissertation, appendix B).
 
@@ -173,30 +219,30 @@ def terms_ascend(constants: Constants, i: Id, before: Server, action: Action, af
     recent = after.log[first - 1 : len(after.log)]
     for index, (one, following) in enumerate(itertools.pairwise(recent), first + 1):
         if one.term > following.term:
-            yield f"server {i} has {entry_text(index, following)} behind an entry of term {one.term}"
+            yield f"server {i} has {entry_text(index, following)} after an entry of term {one.term}"
     if len(recent) and recent[-1].term > after.current_term:
         yield f"server {i} is in term {after.current_term} and has {entry_at(after.log, len(after.log))}"
 
 
-@unless
-def voted_before_said(constants: Constants, i: Id, server: Server) -> Problems:
+@no_violations
+def voted_for_itself(constants: Constants, i: Id, server: Server) -> Problems:
     """A candidate or leader has given its vote in that term to itself (5.2)."""
     if server.role in (CANDIDATE, LEADER) and server.voted_for != i:
         voted = f"voted for {server_text(server.voted_for)}"
         yield f"server {i} is {server.role} in term {server.current_term} and {voted}"
 
 
-@unless
+@no_violations
 def committed_within_log(constants: Constants, i: Id, server: Server) -> Problems:
     """The commit index is within the log (figure 2: "min(leaderCommit, index of last new entry)")."""
     if server.commit_index > len(server.log):
-        yield f"server {i} takes entry {server.commit_index} for committed, and its log ends with {len(server.log)}"
+        yield f"server {i} considers entry {server.commit_index} committed, but its log ends with {len(server.log)}"
     if server.commit_index < server.base_index:
-        committed = f"and takes those up to {server.commit_index} for committed"
+        committed = f"but its commit index is {server.commit_index}"
         yield f"server {i} has dropped the entries up to {server.base_index}, {committed}"
 
 
-@unless
+@no_violations
 def base_within_snapshot(constants: Constants, i: Id, server: Server) -> Problems:
     """The entries that the log has dropped are in a snapshot (section 7)."""
     if server.base_index > server.snapshot_index:
@@ -204,7 +250,7 @@ def base_within_snapshot(constants: Constants, i: Id, server: Server) -> Problem
         yield f"server {i} has dropped the entries up to {server.base_index}, and {ends}"
 
 
-@unless
+@no_violations
 def next_above_match(constants: Constants, i: Id, server: Server) -> Problems:
     """A leader never sends an entry again that it knows the follower to have."""
     for j, (next_, match) in enumerate(zip(server.next_index, server.match_index, strict=False), 1):
@@ -215,14 +261,14 @@ def next_above_match(constants: Constants, i: Id, server: Server) -> Problems:
 # --- safety: numbers that never go back ------------------------------------------------------------------------------
 
 
-@unless
+@no_violations
 def term_monotonic(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """currentTerm "increases monotonically" (figure 2); a crash may take a term that was not durable."""
     if action.name != "Restart" and after.current_term < before.current_term:
         yield f"server {i} was in term {before.current_term} and is in term {after.current_term}"
 
 
-@unless
+@no_violations
 def one_vote_per_term(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """Within a term a vote, once given, stands (5.2)."""
     same_term = action.name != "Restart" and after.current_term == before.current_term
@@ -231,7 +277,7 @@ def one_vote_per_term(constants: Constants, i: Id, before: Server, action: Actio
         yield f"server {i} voted for {server_text(before.voted_for)} in term {after.current_term}, {now}"
 
 
-@unless
+@no_violations
 def durable_promises(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """The term on the disk never goes back, crash or not, and neither does a vote in it (figure 2)."""
     old: Image | Server = before.disk[0] if constants.features.fsync else before
@@ -243,16 +289,16 @@ def durable_promises(constants: Constants, i: Id, before: Server, action: Action
         yield f"the disk of server {i} had its vote in term {new.current_term} {votes}"
 
 
-@unless
+@no_violations
 def commit_monotonic(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
     """commitIndex "increases monotonically" (figure 2), until the server restarts."""
     if action.name != "Restart" and after.commit_index < before.commit_index:
         yield f"server {i} had committed up to entry {before.commit_index}, and now up to {after.commit_index}"
 
 
-@unless
+@no_violations
 def match_monotonic(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
-    """The matchIndex of a member never shrinks within a leader's term, while the member is in the group."""
+    """The matchIndex of a member never shrinks within a leader's term, while the member is in the cluster."""
     if not (before.role == after.role == LEADER and before.current_term == after.current_term):
         return
     members = all_members(configuration_of(before.log, constants.configuration))
@@ -265,26 +311,26 @@ def match_monotonic(constants: Constants, i: Id, before: Server, action: Action,
 # --- safety: clients -------------------------------------------------------------------------------------------------
 
 
-@unless
+@no_violations
 def linearizable_reads(constants: Constants, state: State) -> Problems:
-    """A read is answered at an index that is not below what was committed when it was asked for (dissertation 6.4)."""
+    """A read is answered at an index that is not below what was committed when it was requested (dissertation 6.4)."""
     served = state.history.served
     if served is not None and served.read_index < served.floor:
-        asked = f"and {served.floor} were committed when it was asked for"
+        asked = f"and {served.floor} were committed when it was requested"
         yield f"a read was answered as of entry {served.read_index}, {asked}"
 
 
-@unless
+@no_violations
 def leases_exclude_leaders(constants: Constants, i: Id, one: Server, j: Id, other: Server) -> Problems:
     """While a leader holds a lease nobody else leads a later term (dissertation 6.4.1), so no newer entry can be
     committed than those that its reads see."""
-    for (holding, holder), (leading, rival) in (((i, one), (j, other)), ((j, other), (i, one))):
+    for (holder_id, holder), (rival_id, rival) in (((i, one), (j, other)), ((j, other), (i, one))):
         if holder.role == rival.role == LEADER and holder.lease > 0 and rival.current_term > holder.current_term:
             lease = f"a lease of term {holder.current_term} for {holder.lease} more ticks"
-            yield f"server {holding} holds {lease}, while server {leading} leads term {rival.current_term}"
+            yield f"server {holder_id} holds {lease}, while server {rival_id} leads term {rival.current_term}"
 
 
-@unless
+@no_violations
 def exactly_once(constants: Constants, i: Id, server: Server) -> Problems:
     """At a server no command takes effect twice, the commands of each client take effect in their order, and the newest
     committed command of each client has taken effect (dissertation 6.3)."""
@@ -298,11 +344,11 @@ def exactly_once(constants: Constants, i: Id, server: Server) -> Problems:
             continue
         for command in dict.fromkeys(done):
             if done.count(command) > 1:
-                yield f"server {i} has carried out {done.count(command)} times: {value_text(command)}"
+                yield f"server {i} has applied {done.count(command)} times: {value_text(command)}"
         for command in asked:
             if command not in done:
-                yield f"server {i} has not carried out {value_text(command)}, which is committed"
-        yield f"server {i} has carried out, in this order: {', '.join(map(value_text, done))}"
+                yield f"server {i} has not applied {value_text(command)}, which is committed"
+        yield f"server {i} has applied, in this order: {', '.join(map(value_text, done))}"
 
 
 # --- refinement: one log that only grows -----------------------------------------------------------------------------
@@ -313,34 +359,34 @@ def atomic_log(state: State) -> Log:
     return tuple(one.entry for one in state.history.committed)
 
 
-@unless
+@no_violations
 def machine_follows_atomic_log(constants: Constants, state: State) -> Problems:
-    """The state machine of every server is that of the one log, up to the server's commit index."""
+    """The state machine of every server is that of the atomic log, up to the server's commit index."""
     committed = atomic_log(state)
     for i, server in enumerate(state.servers, 1):
-        expected = applied(Machine(), committed[: server.commit_index])
+        expected = apply_entries(Machine(), committed[: server.commit_index])
         if server.machine is None or server.machine == expected:
             continue
-        done, should = (", ".join(map(value_text, one.effects)) or "nothing" for one in (server.machine, expected))
-        what = f"done {done}, and should have done {should}" if done != should else "lost what it knew of its clients"
+        done, wanted = (", ".join(map(value_text, one.effects)) or "nothing" for one in (server.machine, expected))
+        what = f"done {done}, and should have done {wanted}" if done != wanted else "lost its client sessions"
         yield f"server {i} has applied the entries up to {server.commit_index}; its state machine has {what}"
 
 
-@unless
+@no_violations
 def refines_atomic_log(constants: Constants, before: State, action: Action, after: State) -> Problems:
-    """Every step appends to the one log or leaves it as it is, and every server's state machine is a prefix of it."""
+    """Every step appends to the atomic log or leaves it unchanged, and every server's state machine is a prefix of it."""
     if refined_by(before, after):
         return
     old, new = atomic_log(before), atomic_log(after)
     if new[: len(old)] != old:
         index = first_difference(old, new)
-        yield f"the one log had {entry_at(old, index)} and has {entry_at(new, index)}"
+        yield f"the atomic log had {entry_at(old, index)} and has {entry_at(new, index)}"
     yield from state_machine_safety.problems(constants, after)  # type: ignore[attr-defined]
     yield from machine_follows_atomic_log.problems(constants, after)  # type: ignore[attr-defined]
-    yield "the step neither appends to the one log nor leaves it as it is"
+    yield "the step neither appends to the atomic log nor leaves it unchanged"
 
 
-# --- what has to be reached ------------------------------------------------------------------------------------------
+# --- reachability ----------------------------------------------------------------------------------------------------
 
 
 def leader_elected(constants: Constants, state: State) -> bool:
@@ -360,7 +406,7 @@ def snapshot_installed(constants: Constants, i: Id, before: Server, action: Acti
 
 
 def configuration_changed(constants: Constants, state: State) -> bool:
-    """To a final one, committed."""
+    """A final configuration with different voters is committed."""
     configuration = configuration_of(atomic_log(state), constants.configuration)
     return not configuration.outgoing and configuration.voters != constants.configuration.voters
 
@@ -370,7 +416,7 @@ def read_served(constants: Constants, state: State) -> bool:
 
 
 def fresh_read_served(constants: Constants, state: State) -> bool:
-    """One that had something to miss."""
+    """A read was served that had to see at least one committed entry."""
     return state.history.served is not None and state.history.served.floor > 0
 
 
@@ -395,17 +441,17 @@ def read_by_lease(constants: Constants, i: Id, before: Server, action: Action, a
     return action.name == "LeaseRead"
 
 
-def handed_over(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+def leadership_transferred(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
     """The server that the leader asked to stand for election does so."""
     return action.name == "Receive" and isinstance(action.arguments[0], TimeoutNow) and after.role == CANDIDATE
 
 
-def piece_acknowledged(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
+def chunk_acknowledged(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
     return action.name == "Acknowledge"
 
 
 def command_repeated(constants: Constants, state: State) -> bool:
-    """A command is committed twice: only now sessions have something to do."""
+    """A command is committed twice: the case that sessions exist for."""
     values = [entry.value for entry in atomic_log(state) if entry.value != "no-op"]
     return len(set(values)) < len(values)
 
@@ -429,16 +475,16 @@ def fair(constants: Constants, action: Action) -> Hashable | None:
     return None
 
 
-def always(constants: Constants, state: State) -> bool:
+def always(*arguments: object) -> bool:
     return True
 
 
-@unless
-def a_leader(constants: Constants, state: State) -> Problems:
+@no_violations
+def has_leader(constants: Constants, state: State) -> Problems:
     if not any(server.role == LEADER for server in state.servers):
         servers = enumerate(state.servers, 1)
         roles = ", ".join(f"server {i} is {server.role} in term {server.current_term}" for i, server in servers)
-        yield f"nobody leads: {roles}"
+        yield f"there is no leader: {roles}"
 
 
 def newest_leaders(state: State) -> Iterator[tuple[Id, Server]]:
@@ -449,7 +495,7 @@ def newest_leaders(state: State) -> Iterator[tuple[Id, Server]]:
             yield i, server
 
 
-@unless
+@no_violations
 def committed_everything(constants: Constants, state: State) -> Problems:
     """The newest leader has committed its whole log, or there is another one by now."""
     for i, server in newest_leaders(state):
@@ -458,44 +504,40 @@ def committed_everything(constants: Constants, state: State) -> Problems:
             yield f"server {i} leads term {server.current_term}, and {pending} is not committed"
 
 
-def accepted(constants: Constants, state: State) -> bool:
+def has_uncommitted_entry(constants: Constants, state: State) -> bool:
     """The newest leader has an entry that is not committed."""
     return not committed_everything(constants, state)
 
 
-@unless
-def changed(constants: Constants, state: State) -> Problems:
-    """No change of the group is under way at the newest leader."""
+@no_violations
+def change_completed(constants: Constants, state: State) -> Problems:
+    """No membership change is in progress at the newest leader."""
     for i, server in newest_leaders(state):
         configuration = configuration_of(server.log, constants.configuration)
         if configuration.outgoing:
-            groups = group_text(configuration)
-            yield f"server {i} leads term {server.current_term} and still goes by both groups, {groups}"
+            groups = configuration_text(configuration)
+            yield f"server {i} leads term {server.current_term} and is still in the joint configuration {groups}"
 
 
-def changing(constants: Constants, state: State) -> bool:
-    return not changed(constants, state)
+def change_in_progress(constants: Constants, state: State) -> bool:
+    return not change_completed(constants, state)
 
 
 # --- the table -------------------------------------------------------------------------------------------------------
 
-Wanted = Callable[[Constants], bool]
+ModelFilter = Callable[[Constants], bool]
 
 
-def _every(constants: Constants) -> bool:
-    return True
-
-
-def _with(*features: str) -> Wanted:
+def _with(*features: str) -> ModelFilter:
     """Select the models that have any of these features."""
     return lambda constants: any(getattr(constants.features, feature) for feature in features)
 
 
-def _live(constants: Constants) -> bool:
+def _checks_liveness(constants: Constants) -> bool:
     return constants.liveness
 
 
-def _refining(constants: Constants) -> bool:
+def _checks_refinement(constants: Constants) -> bool:
     return constants.refinement
 
 
@@ -504,29 +546,29 @@ def _may_replace(constants: Constants) -> bool:
     return constants.max_term > constants.initial_term + 1 and len(constants.standing) != 1
 
 
-PROPERTIES: tuple[tuple[Wanted, Property], ...] = (
-    (_every, Always("election safety", "paper figure 3", election_safety)),
-    (_every, EachServerStep("leader append-only", "paper figure 3", leader_append_only)),
-    (_every, EachPair("log matching", "paper figure 3", log_matching)),
-    (_every, Always("leader completeness", "paper figure 3", leader_completeness)),
-    (_every, Always("state machine safety", "paper figure 3", state_machine_safety)),
-    (_every, Always("committed is durable", "paper 5.4.3", committed_is_durable)),
-    (_every, EachServerStep("terms ascend along a log", "dissertation appendix B", terms_ascend)),
-    (_every, EachServer("candidates voted for themselves", "paper 5.2", voted_before_said)),
-    (_every, EachServer("committed within the log", "paper figure 2", committed_within_log)),
+PROPERTIES: tuple[tuple[ModelFilter, Property], ...] = (
+    (always, Always("election safety", "paper figure 3", election_safety)),
+    (always, EachServerStep("leader append-only", "paper figure 3", leader_append_only)),
+    (always, EachPair("log matching", "paper figure 3", log_matching)),
+    (always, Always("leader completeness", "paper figure 3", leader_completeness)),
+    (always, Always("state machine safety", "paper figure 3", state_machine_safety)),
+    (always, Always("committed is durable", "paper 5.4.3", committed_is_durable)),
+    (always, EachServerStep("terms ascend along a log", "dissertation appendix B", terms_ascend)),
+    (always, EachServer("candidates voted for themselves", "paper 5.2", voted_for_itself)),
+    (always, EachServer("committed within the log", "paper figure 2", committed_within_log)),
     (_with("snapshots"), EachServer("base within the snapshot", "paper section 7", base_within_snapshot)),
-    (_every, EachServer("next above match", "paper figure 2", next_above_match)),
-    (_every, EachServerStep("term never goes back", "paper figure 2", term_monotonic)),
-    (_every, EachServerStep("one vote per term", "paper 5.2", one_vote_per_term)),
-    (_every, EachServerStep("commit index never goes back", "paper figure 2", commit_monotonic)),
-    (_every, EachServerStep("match index never goes back", "paper figure 2", match_monotonic)),
-    (_every, EachServerStep("durable promises stand", "paper figure 2", durable_promises)),
-    (_refining, EachStep("refines one log that only grows", "spec.atomic_log", refines_atomic_log)),
+    (always, EachServer("next above match", "paper figure 2", next_above_match)),
+    (always, EachServerStep("term never goes back", "paper figure 2", term_monotonic)),
+    (always, EachServerStep("one vote per term", "paper 5.2", one_vote_per_term)),
+    (always, EachServerStep("commit index never goes back", "paper figure 2", commit_monotonic)),
+    (always, EachServerStep("match index never goes back", "paper figure 2", match_monotonic)),
+    (always, EachServerStep("durable promises stand", "paper figure 2", durable_promises)),
+    (_checks_refinement, EachStep("refines one log that only grows", "spec.atomic_log", refines_atomic_log)),
     (_with("reads", "leases"), Always("linearizable reads", "dissertation 6.4", linearizable_reads)),
     (_with("leases"), EachPair("leases exclude other leaders", "dissertation 6.4.1", leases_exclude_leaders)),
     (_with("sessions"), Always("machines follow the one log", "the atomic log", machine_follows_atomic_log)),
     (_with("sessions"), EachServer("exactly once", "dissertation 6.3", exactly_once)),
-    (_every, Sometimes("leader elected", "paper 5.2", leader_elected)),
+    (always, Sometimes("leader elected", "paper 5.2", leader_elected)),
     (lambda constants: constants.max_log > 0, Sometimes("entry committed", "paper 5.3", entry_committed)),
     (
         lambda constants: constants.max_log > 0 and _may_replace(constants) and not constants.liveness,
@@ -545,8 +587,8 @@ PROPERTIES: tuple[tuple[Wanted, Property], ...] = (
         lambda constants: constants.features.leases and constants.max_log > 0,
         SometimesStep("read by a lease", "dissertation 6.4.1", read_by_lease),
     ),
-    (_with("transfer"), SometimesStep("leadership handed over", "dissertation 3.10", handed_over)),
-    (_with("chunks"), SometimesStep("piece of a snapshot acknowledged", "paper section 7", piece_acknowledged)),
+    (_with("transfer"), SometimesStep("leadership handed over", "dissertation 3.10", leadership_transferred)),
+    (_with("chunks"), SometimesStep("piece of a snapshot acknowledged", "paper section 7", chunk_acknowledged)),
     (_with("losses", "duplicates"), Sometimes("message lost or repeated", "the network", network_failed)),
     (
         lambda constants: constants.features.fsync and constants.features.restarts,
@@ -557,11 +599,14 @@ PROPERTIES: tuple[tuple[Wanted, Property], ...] = (
         lambda constants: constants.features.pre_vote and not constants.liveness,
         SometimesStep("pre-vote refused", "dissertation 9.6", pre_vote_refused),
     ),
-    (_live, Eventually("a leader emerges", "paper 5.2", always, a_leader, fair)),
-    (_live, Eventually("what is accepted commits", "paper 5.3", accepted, committed_everything, fair)),
+    (_checks_liveness, Eventually("a leader emerges", "paper 5.2", always, has_leader, fair)),
     (
-        lambda constants: _live(constants) and constants.features.membership,
-        Eventually("a change of the group ends", "paper section 6", changing, changed, fair),
+        _checks_liveness,
+        Eventually("what is accepted commits", "paper 5.3", has_uncommitted_entry, committed_everything, fair),
+    ),
+    (
+        lambda constants: _checks_liveness(constants) and constants.features.membership,
+        Eventually("a change of the group ends", "paper section 6", change_in_progress, change_completed, fair),
     ),
 )
 """Each property, with a predicate that selects the models it applies to."""

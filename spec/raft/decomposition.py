@@ -13,9 +13,9 @@ from functools import lru_cache
 from typing import Any
 
 from spec.language import Disabled, Group, orders_of
-from spec.raft.cluster import candidates, counted, server_step
+from spec.raft.cluster import candidates, count_action, server_step
 from spec.raft.constants import Constants
-from spec.raft.network import in_order, network_step
+from spec.raft.network import canonical_order, network_step
 from spec.raft.state import (
     Action,
     AppendEntriesRequest,
@@ -29,20 +29,20 @@ from spec.raft.state import (
     Server,
     State,
 )
-from spec.raft.step_builder import held_in_order
+from spec.raft.step_builder import sort_held
 
 
 def action_names(constants: Constants) -> Sequence[str]:
     """Return the names of this model's actions, whether or not they are ever taken."""
-    return [name for name, there in _named(constants).items() if there]
+    return [name for name, is_present in _actions_present(constants).items() if is_present]
 
 
 def absent_action_names(constants: Constants) -> Sequence[str]:
     """Return the names of the actions that only other models have; ``step`` names the guard that disables them."""
-    return [name for name, there in _named(constants).items() if not there]
+    return [name for name, is_present in _actions_present(constants).items() if not is_present]
 
 
-def _named(constants: Constants) -> dict[str, bool]:
+def _actions_present(constants: Constants) -> dict[str, bool]:
     features = constants.features
     return {
         "Timeout": True,
@@ -97,7 +97,7 @@ def group_steps(constants: Constants, group: Group, parts: tuple[Any, ...]) -> I
             for name in ("DropMessage", "DuplicateMessage"):
                 action = Action(name, 0, (message,))
                 try:
-                    yield action, (network_step(constants, messages, action), counted(history, action))
+                    yield action, (network_step(constants, messages, action), count_action(history, action))
                 except Disabled:
                     continue
         return
@@ -127,7 +127,7 @@ def part_within(constants: Constants, position: int, part: Any) -> str | None:
         (part.losses, constants.max_losses, "max_losses"),
         (part.requests, constants.max_requests, "max_requests"),
     )
-    return next((bound for count, greatest, bound in counted if count > greatest), None)
+    return next((bound for count, limit, bound in counted if count > limit), None)
 
 
 def _server_within(constants: Constants, server: Server) -> str | None:
@@ -213,7 +213,7 @@ class Renaming:
         return message._replace(source=names[message.source], dest=names[message.dest], log=self.log(message.log))
 
     def messages(self, constants: Constants, messages: tuple[Message, ...]) -> tuple[Message, ...]:
-        return in_order(constants, tuple(self.message(message) for message in messages))
+        return canonical_order(constants, tuple(self.message(message) for message in messages))
 
     def server(self, server: Server) -> Server:
         names = self.names
@@ -229,7 +229,7 @@ class Renaming:
                 Image(image.current_term, names[image.voted_for], self.log(image.log), image.base_index)
                 for image in server.disk
             ),
-            held=held_in_order(tuple((writes, self.message(message)) for writes, message in server.held)),
+            held=sort_held(tuple((writes, self.message(message)) for writes, message in server.held)),
             receiving=None if server.receiving is None else self.snapshot(server.receiving),
         )
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from spec.raft.commitment import advance_commit_index
 from spec.raft.elections import count_votes
-from spec.raft.rules import applied
+from spec.raft.rules import apply_entries
 from spec.raft.state import CANDIDATE, LEADER, Image, Machine, Server
 from spec.raft.step_builder import Step, require
 
@@ -43,7 +43,7 @@ def restart(step: Step, image: int, commit_index: int) -> None:
     require(kept.base_index <= server.snapshot_index, "entries that the log no longer holds are in a snapshot")
     require(kept.base_index <= commit_index, "entries that the log no longer holds are committed")
     # After an earlier restart, the snapshot may be ahead of the commit index. It holds only committed entries;
-    # that the log has the same ones is checked against the history (``spec.raft.cluster.recorded``).
+    # that the log has the same ones is checked against the history (``spec.raft.cluster.update_history``).
     known = max(server.commit_index, server.snapshot_index)
     require(
         commit_index <= max(kept.base_index, min(known, len(kept.log))),
@@ -52,9 +52,9 @@ def restart(step: Step, image: int, commit_index: int) -> None:
     snapshot = server.snapshot
     machine = None
     if snapshot is not None and commit_index >= server.snapshot_index:
-        machine = applied(snapshot, kept.log[server.snapshot_index : commit_index])
+        machine = apply_entries(snapshot, kept.log[server.snapshot_index : commit_index])
     elif snapshot is not None:  # the state machine was behind the snapshot, and replays the log from its beginning
-        machine = applied(Machine(), kept.log[:commit_index])
+        machine = apply_entries(Machine(), kept.log[:commit_index])
     step.server = Server(
         kept.current_term,
         kept.voted_for,

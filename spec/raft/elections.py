@@ -6,7 +6,7 @@ determines its election timeout.
 
 from __future__ import annotations
 
-from spec.raft.commitment import advance_commit_index, append, counts
+from spec.raft.commitment import advance_commit_index, append, is_counted_member
 from spec.raft.constants import Constants
 from spec.raft.reads import start_round
 from spec.raft.rules import (
@@ -37,34 +37,35 @@ def timeout(step: Step) -> None:
     """The election timeout has passed, and no message of a leader has arrived."""
     server = step.server
     require(server.role != LEADER, "a leader does not wait for another one")
-    require(may_stand(step), "only a voter of a configuration that may still be in force stands for election")
+    require(may_campaign(step), "only a voter of a configuration that may still be in force stands for election")
     require(
         not step.features.leases or server.elapsed >= step.constants.election_timeout,
         "the election timeout has not passed",
     )
     require(
-        stands_in_model(step.constants, step.id, server.current_term + 1),
+        campaigns_in_model(step.constants, step.id, server.current_term + 1),
         "in this model another server stands in this term",
     )
     if not step.features.pre_vote:
-        stand(step)
+        start_election(step)
         return
     step.become(role=PRE_CANDIDATE, votes=(step.id,), leader=NOBODY, elapsed=0)
     request_votes(step, step.server.current_term + 1, pre_vote=True, transfer=False)
     count_votes(step)
 
 
-def stands_in_model(constants: Constants, i: Id, term: int) -> bool:
-    """Whether a model lets this server stand for election, in this term."""
+def campaigns_in_model(constants: Constants, i: Id, term: int) -> bool:
+    """Return whether a model lets this server stand for election, in this term."""
     standing = constants.standing
     if not standing:
         return True
     return i == standing[(term - constants.initial_term - 1) % len(standing)] if constants.in_turn else i in standing
 
 
-def may_stand(step: Step) -> bool:
-    """Whether this server is a voter in some configuration that may still be in force. A removed server may stand until
-    it knows the removing entry to be committed: it may be the only server that has this entry (dissertation 4.2.2)."""
+def may_campaign(step: Step) -> bool:
+    """Return whether this server is a voter in some configuration that may still be in force. A removed server may
+    stand until it knows the removing entry to be committed: it may be the only server that has this entry (dissertation
+    4.2.2)."""
     server = step.server
     return any(
         step.id in all_voters(configuration_of(server.log[:index], step.constants.configuration))
@@ -72,7 +73,7 @@ def may_stand(step: Step) -> bool:
     )
 
 
-def stand(step: Step, *, transfer: bool = False) -> None:
+def start_election(step: Step, *, transfer: bool = False) -> None:
     """Become a candidate in the next term, vote for itself and ask the others for their votes (figure 2,
     Candidates)."""
     step.become(
@@ -98,7 +99,7 @@ def count_votes(step: Step) -> None:
     if not is_quorum(step.configuration, step.server.votes):
         return
     if step.server.role == PRE_CANDIDATE:
-        stand(step)
+        start_election(step)
     elif step.server.role == CANDIDATE:
         become_leader(step)
 
@@ -122,8 +123,8 @@ def become_leader(step: Step) -> None:
 
 
 def hears_from_leader(step: Step) -> bool:
-    """Whether this server may have heard from a leader within the minimum election timeout. A restarted server assumes
-    that it did. Without clocks, that may be any server of a model with restarts, and otherwise one that knows a
+    """Return whether this server may have heard from a leader within the minimum election timeout. A restarted server
+    assumes that it did. Without clocks, that may be any server of a model with restarts, and otherwise one that knows a
     leader."""
     server = step.server
     if server.role == LEADER:
@@ -134,7 +135,7 @@ def hears_from_leader(step: Step) -> bool:
 
 
 def receive_request_vote(step: Step, message: RequestVoteRequest) -> None:
-    """Figure 2, RequestVote receiver."""
+    """Grant or refuse a vote (figure 2, RequestVote receiver)."""
     server = step.server
     if step.features.leases and message.term >= server.current_term and not message.transfer:
         require(not hears_from_leader(step), "it has heard from a leader within the election timeout")
@@ -144,12 +145,12 @@ def receive_request_vote(step: Step, message: RequestVoteRequest) -> None:
     log = server.log
     up_to_date = is_up_to_date(message.last_log_term, message.last_log_index, last_term(log), len(log))
     if message.pre_vote:
-        answer_vote(step, message, granted=message.term > server.current_term and up_to_date)
+        respond_to_vote(step, message, granted=message.term > server.current_term and up_to_date)
         return
     granted = grants_vote(message.term, message.source, server.current_term, server.voted_for, up_to_date)
     if granted:
         step.become(voted_for=message.source, role=FOLLOWER, votes=(), elapsed=0)
-    answer_vote(step, message, granted=granted)
+    respond_to_vote(step, message, granted=granted)
 
 
 def disregard(step: Step, message: RequestVoteRequest) -> None:
@@ -161,10 +162,10 @@ def disregard(step: Step, message: RequestVoteRequest) -> None:
     require(not message.transfer, "the leader itself asked for this election")
     require(hears_from_leader(step), "it has not heard from a leader")
     if message.pre_vote or message.term == step.server.current_term:
-        answer_vote(step, message, granted=False)
+        respond_to_vote(step, message, granted=False)
 
 
-def answer_vote(step: Step, message: RequestVoteRequest, *, granted: bool) -> None:
+def respond_to_vote(step: Step, message: RequestVoteRequest, *, granted: bool) -> None:
     step.gated.append(
         RequestVoteResponse(step.id, message.source, step.server.current_term, granted, message.term, message.pre_vote)
     )
@@ -172,7 +173,7 @@ def answer_vote(step: Step, message: RequestVoteRequest, *, granted: bool) -> No
 
 def receive_request_vote_response(step: Step, message: RequestVoteResponse) -> None:
     server = step.server
-    if not counts(step, message.source):
+    if not is_counted_member(step, message.source):
         return
     if message.term > server.current_term:
         follow(step, message.term, NOBODY)
@@ -190,7 +191,7 @@ def transfer(step: Step, j: Id) -> None:
     """The leader asks another voter to stand for election, and gives up its own lease: the other may win at any
     time."""
     server = step.server
-    require(step.features.transfer, "leadership is not handed over in this model")
+    require(step.features.transfer, "leadership is not transferred in this model")
     require(server.role == LEADER, "only a leader transfers its leadership")
     require(j != step.id and j in all_voters(step.configuration), "leadership is transferred to another voter")
     step.become(lease=0, round_age=-1)
@@ -200,8 +201,8 @@ def transfer(step: Step, j: Id) -> None:
 def receive_timeout_now(step: Step, message: TimeoutNow) -> None:
     """The leader transfers its leadership: stand for election at once, without a pre-vote (dissertation 3.10)."""
     server = step.server
-    if message.term == server.current_term and server.leader == message.source and may_stand(step):
-        stand(step, transfer=True)
+    if message.term == server.current_term and server.leader == message.source and may_campaign(step):
+        start_election(step, transfer=True)
 
 
 def step_down(step: Step) -> None:
@@ -210,7 +211,7 @@ def step_down(step: Step) -> None:
     server = step.server
     require(server.role == LEADER, "only a leader steps down")
     gone = configuration_index(server.log) <= server.commit_index and step.id not in all_voters(step.configuration)
-    require(step.features.check_quorum or gone, "leaders do not give up in this model")
+    require(step.features.check_quorum or gone, "leaders do not step down in this model")
     follow(step, server.current_term, NOBODY)
 
 

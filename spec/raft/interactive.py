@@ -58,7 +58,7 @@ class Cluster(NamedTuple):
         for message in self.state.messages:
             if (message.source, message.dest) == (source, i):
                 return self.take("Receive", i, message)
-        raise Disabled(f"nothing is under way from {source} to {i}")
+        raise Disabled(f"no message is in flight from {source} to {i}")
 
     def exchange(self, i: Id, j: Id) -> Cluster:
         """All messages from ``i`` to ``j`` arrive, and then all messages from ``j`` to ``i``."""

@@ -25,12 +25,12 @@ def by_link(message: Message) -> tuple[Id, Id]:
     return message.source, message.dest
 
 
-def in_order(constants: Constants, messages: tuple[Message, ...]) -> tuple[Message, ...]:
+def canonical_order(constants: Constants, messages: tuple[Message, ...]) -> tuple[Message, ...]:
     """Return the messages in canonical order."""
     return tuple(sorted(messages, key=by_content if constants.features.reordering else by_link))
 
 
-def without(messages: tuple[Message, ...], message: Message) -> tuple[Message, ...]:
+def remove_message(messages: tuple[Message, ...], message: Message) -> tuple[Message, ...]:
     """Remove one copy of a message."""
     position = messages.index(message)
     return (*messages[:position], *messages[position + 1 :])
@@ -54,6 +54,6 @@ def network_step(constants: Constants, messages: tuple[Message, ...], action: Ac
     require(message in messages, "there is no such message")
     if action.name == "DropMessage":
         require(features.losses, "no message is lost in this model")
-        return without(messages, message)  # type: ignore[arg-type]
-    require(features.duplicates, "no message comes twice in this model")
-    return in_order(constants, (*messages, message))  # type: ignore[arg-type]
+        return remove_message(messages, message)  # type: ignore[arg-type]
+    require(features.duplicates, "no message is duplicated in this model")
+    return canonical_order(constants, (*messages, message))  # type: ignore[arg-type]

@@ -8,9 +8,9 @@ all earlier rounds. With leases servers have clocks, which a ``Tick`` advances.
 from __future__ import annotations
 
 from spec.raft.commitment import has_committed
-from spec.raft.rules import greatest_agreed
+from spec.raft.rules import quorum_index
 from spec.raft.state import LEADER, Read
-from spec.raft.step_builder import Step, replaced, require
+from spec.raft.step_builder import Step, require, with_item
 
 
 def read_request(step: Step) -> None:
@@ -40,7 +40,7 @@ def start_round(step: Step) -> None:
 def confirm_reads(step: Step) -> None:
     """Answer the reads whose round a quorum has confirmed. The lease lasts from the beginning of that round."""
     server, constants = step.server, step.constants
-    confirmed = greatest_agreed(step.configuration, replaced(server.acked, step.id, server.round))
+    confirmed = quorum_index(step.configuration, with_item(server.acked, step.id, server.round))
     step.served.extend(read for read in server.reads if read.round <= confirmed)
     step.become(reads=tuple(read for read in server.reads if read.round > confirmed))
     if step.features.leases and confirmed == server.round and server.round_age >= 0:

@@ -8,7 +8,7 @@ with the index that is durable at that time.
 
 from __future__ import annotations
 
-from spec.raft.commitment import advance_commit_index, append, counts, recipients, set_commit_index
+from spec.raft.commitment import advance_commit_index, append, is_counted_member, recipients, set_commit_index
 from spec.raft.reads import confirm_reads
 from spec.raft.rules import log_is_ok, term_at, with_entries
 from spec.raft.state import (
@@ -22,7 +22,7 @@ from spec.raft.state import (
     Server,
     Value,
 )
-from spec.raft.step_builder import Step, follow, replaced, require
+from spec.raft.step_builder import Step, follow, require, with_item
 
 
 def client_request(step: Step, *values: Value) -> None:
@@ -64,7 +64,7 @@ def append_entries(step: Step, j: Id, prev_log_index: int, count: int, commit_in
     )
 
 
-def heeds(step: Step, message: AppendEntriesRequest | InstallSnapshot) -> bool:
+def accept_leader(step: Step, message: AppendEntriesRequest | InstallSnapshot) -> bool:
     """Follow the leader that sent this message, and return True; or refuse a message of an older term, and return False
     (figure 2, AppendEntries rule 1; figure 13, rule 1)."""
     if message.term < step.server.current_term:
@@ -78,8 +78,8 @@ def heeds(step: Step, message: AppendEntriesRequest | InstallSnapshot) -> bool:
 
 
 def receive_append_entries(step: Step, message: AppendEntriesRequest) -> None:
-    """Figure 2, AppendEntries receiver."""
-    if not heeds(step, message):
+    """Check and append a leader's entries (figure 2, AppendEntries receiver)."""
+    if not accept_leader(step, message):
         return
     server = step.server
     prev_log_index, entries = message.prev_log_index, message.entries
@@ -88,20 +88,20 @@ def receive_append_entries(step: Step, message: AppendEntriesRequest) -> None:
         entries = entries[server.base_index - prev_log_index :]
         prev_log_index = min(server.base_index, last_new)
     elif not log_is_ok(server.log, prev_log_index, message.prev_log_term):
-        answer_append(step, message, success=False, match_index=0)
+        respond_to_append(step, message, success=False, match_index=0)
         return
     step.become(log=with_entries(server.log, prev_log_index, entries))
     set_commit_index(step, max(server.commit_index, min(message.commit_index, last_new)))
-    answer_append(step, message, success=True, match_index=last_new)
+    respond_to_append(step, message, success=True, match_index=last_new)
 
 
-def answer_append(step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int) -> None:
+def respond_to_append(step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int) -> None:
     """Answer once the acknowledged entries are durable. A heartbeat is answered at once, with the index that is durable
     by then, so that a slow disk does not keep a server from confirming its leader."""
     server = step.server
     term = server.current_term
-    at_once = step.features.fsync and success and not message.entries
-    if at_once and term_is_durable(server) and server.base_index <= step.stable:
+    is_heartbeat = step.features.fsync and success and not message.entries
+    if is_heartbeat and term_is_durable(server) and server.base_index <= step.stable:
         durable = min(match_index, step.stable)
         step.sent.append(AppendEntriesResponse(step.id, message.source, term, True, durable, message.round))
         return
@@ -109,14 +109,14 @@ def answer_append(step: Step, message: AppendEntriesRequest, *, success: bool, m
 
 
 def term_is_durable(server: Server) -> bool:
-    """Whether the current term and vote are durable."""
+    """Return whether the current term and vote are durable."""
     return {(image.current_term, image.voted_for) for image in server.disk} == {(server.current_term, server.voted_for)}
 
 
 def receive_append_entries_response(step: Step, message: AppendEntriesResponse | InstallSnapshotResponse) -> None:
-    """Figure 2, Leaders; dissertation 6.4 for the round."""
+    """Update a follower's progress (figure 2, Leaders) and its acknowledged round (dissertation 6.4)."""
     server, j = step.server, message.source
-    if not counts(step, j):
+    if not is_counted_member(step, j):
         return
     if message.term > server.current_term:
         follow(step, message.term, NOBODY)
@@ -125,15 +125,15 @@ def receive_append_entries_response(step: Step, message: AppendEntriesResponse |
         return
     if isinstance(message, InstallSnapshotResponse) or message.success:
         match = max(server.match_index[j - 1], message.match_index)
-        step.become(match_index=replaced(server.match_index, j, match))
+        step.become(match_index=with_item(server.match_index, j, match))
         if not step.features.pipelining:
-            step.become(next_index=replaced(server.next_index, j, match + 1))
+            step.become(next_index=with_item(server.next_index, j, match + 1))
         advance_commit_index(step)
     elif not step.features.pipelining:
         step.become(
-            next_index=replaced(server.next_index, j, max(server.next_index[j - 1], server.match_index[j - 1] + 2) - 1)
+            next_index=with_item(server.next_index, j, max(server.next_index[j - 1], server.match_index[j - 1] + 2) - 1)
         )
     server = step.server
     if server.role == LEADER and step.constants.has_rounds and message.round > server.acked[j - 1]:
-        step.become(acked=replaced(server.acked, j, message.round))
+        step.become(acked=with_item(server.acked, j, message.round))
         confirm_reads(step)

@@ -15,18 +15,19 @@ from spec.raft.state import Command, Configuration, Entry, Id, Image, Log, Machi
 
 
 def is_majority(voters: Collection[Id], agreeing: Iterable[Id]) -> bool:
-    """Whether more than half of the voters agree; an empty set of voters has no majority (raft.tla, Quorum)."""
+    """Return whether more than half of the voters agree; an empty set of voters has no majority (raft.tla, Quorum)."""
     return 2 * sum(1 for voter in voters if voter in set(agreeing)) > len(voters)
 
 
 def is_quorum(configuration: Configuration, agreeing: Collection[Id]) -> bool:
-    """A majority of the voters and, in a joint configuration, separately of the outgoing ones (section 6)."""
+    """Return whether a majority of the voters agree and, if the configuration is joint, also of the outgoing ones
+    (section 6)."""
     return is_majority(configuration.voters, agreeing) and (
         not configuration.outgoing or is_majority(configuration.outgoing, agreeing)
     )
 
 
-def greatest_agreed(configuration: Configuration, reached: Sequence[int]) -> int:
+def quorum_index(configuration: Configuration, reached: Sequence[int]) -> int:
     """Return the greatest index that a quorum has reached; server ``id`` has reached ``reached[id - 1]``."""
     return max(
         index
@@ -39,7 +40,7 @@ def greatest_agreed(configuration: Configuration, reached: Sequence[int]) -> int
 
 
 def term_at(log: Log, index: int) -> int:
-    """The term of the entry at ``index``; 0 before the first (raft.tla, LastTerm and prevLogTerm)."""
+    """Return the term of the entry at ``index``; 0 before the first (raft.tla, LastTerm and prevLogTerm)."""
     return log[index - 1].term if index else 0
 
 
@@ -48,25 +49,25 @@ def last_term(log: Log) -> int:
 
 
 def is_up_to_date(last_log_term: int, last_log_index: int, own_last_term: int, own_last_index: int) -> bool:
-    """Whether a candidate's log is at least as up-to-date as the voter's own (5.4.1): the later last term wins; of the
-    same term, the longer log."""
+    """Return whether a candidate's log is at least as up-to-date as the voter's own (5.4.1): the later last term wins;
+    of the same term, the longer log."""
     if last_log_term != own_last_term:
         return last_log_term > own_last_term
     return last_log_index >= own_last_index
 
 
 def grants_vote(term: int, candidate: Id, current_term: int, voted_for: Id, up_to_date: bool) -> bool:
-    """Figure 2, RequestVote receiver's rules 1 and 2."""
+    """Return whether the vote is granted (figure 2, RequestVote rules 1 and 2)."""
     return term == current_term and voted_for in (0, candidate) and up_to_date
 
 
 def log_is_ok(log: Log, prev_log_index: int, prev_log_term: int) -> bool:
-    """Whether the log has the entry that the new ones follow (figure 2, AppendEntries rule 2; raft.tla, logOk)."""
+    """Return whether the log has the entry before the new ones (figure 2, AppendEntries rule 2; raft.tla, logOk)."""
     return prev_log_index <= len(log) and term_at(log, prev_log_index) == prev_log_term
 
 
 def with_entries(log: Log, prev_log_index: int, entries: Log) -> Log:
-    """The log after AppendEntries rules 3 and 4: a conflicting entry is deleted with all that follow it, and new
+    """Return the log after AppendEntries rules 3 and 4: a conflicting entry is deleted with all that follow it, and new
     entries are appended. Entries that match stay, with everything after them. One entry at a time, as in raft.tla."""
     index = prev_log_index
     for entry in entries:
@@ -79,7 +80,7 @@ def with_entries(log: Log, prev_log_index: int, entries: Log) -> Log:
 
 
 def common_length(logs: Sequence[Log]) -> int:
-    """The length of the longest common prefix of the logs."""
+    """Return the length of the longest common prefix of the logs."""
     length = min(map(len, logs))
     while any(log[:length] != logs[0][:length] for log in logs):
         length -= 1
@@ -87,15 +88,16 @@ def common_length(logs: Sequence[Log]) -> int:
 
 
 def stable_index(disk: Sequence[Image]) -> int:
-    """The index up to which the log is durable: all images on the disk agree up to there, so every crash leaves it."""
+    """Return the index up to which the log is durable: all images on the disk agree up to there, so every crash leaves
+    it."""
     return common_length([image.log for image in disk])
 
 
 # --- commitment (paper 5.4.2) ----------------------------------------------------------------------------------------
 
 
-def commits(commit_index: int, agreed_index: int, agreed_term: int, current_term: int) -> int:
-    """A leader's next commit index: the index that a quorum has, if that entry is of the leader's term. It never
+def next_commit_index(commit_index: int, agreed_index: int, agreed_term: int, current_term: int) -> int:
+    """Return a leader's next commit index: the index that a quorum has, if that entry is of the leader's term. It never
     falls."""
     return agreed_index if agreed_index > commit_index and agreed_term == current_term else commit_index
 
@@ -110,23 +112,23 @@ def configuration_index(log: Log) -> int:
     return next((index for index in range(len(log), 0, -1) if isinstance(log[index - 1].value, Configuration)), 0)
 
 
-def configuration_of(log: Log, founding: Configuration) -> Configuration:
+def configuration_of(log: Log, initial: Configuration) -> Configuration:
     index = configuration_index(log)
-    value = log[index - 1].value if index else founding
+    value = log[index - 1].value if index else initial
     assert isinstance(value, Configuration)
     return value
 
 
-def before_change(log: Log, founding: Configuration) -> Configuration:
-    """The configuration before the last change began. (The joint configuration is part of the change.)"""
+def configuration_before_change(log: Log, initial: Configuration) -> Configuration:
+    """Return the configuration before the last change began. (The joint configuration is part of the change.)"""
     log = log[: max(configuration_index(log) - 1, 0)]
-    while configuration_of(log, founding).outgoing:
+    while configuration_of(log, initial).outgoing:
         log = log[: configuration_index(log) - 1]
-    return configuration_of(log, founding)
+    return configuration_of(log, initial)
 
 
 def all_voters(configuration: Configuration) -> tuple[Id, ...]:
-    """All servers with a vote, in the new or in the outgoing set, ascending."""
+    """Return all servers with a vote, in the new or in the outgoing set, ascending."""
     return tuple(sorted({*configuration.voters, *configuration.outgoing}))
 
 
@@ -135,32 +137,32 @@ def all_members(configuration: Configuration) -> tuple[Id, ...]:
 
 
 def joint(current: Configuration, voters: tuple[Id, ...], learners: tuple[Id, ...]) -> Configuration:
-    """The first configuration of a change: joint, unless only learners change."""
+    """Return the first configuration of a change: joint, unless only learners change."""
     if voters == current.voters:
         return Configuration(voters, (), learners)
     return Configuration(voters, current.voters, learners)
 
 
 def final(configuration: Configuration) -> Configuration:
-    """The configuration that follows a joint one."""
+    """Return the configuration that follows a joint one."""
     return Configuration(configuration.voters, (), configuration.learners)
 
 
 # --- the state machine (dissertation 6.3) ----------------------------------------------------------------------------
 
 
-def is_news(last_number: int, number: int) -> bool:
-    """Whether a client's command has not been applied yet: a client numbers its commands in order, and repeats the
-    number when it retries."""
+def is_new_command(last_number: int, number: int) -> bool:
+    """Return whether a client's command has not been applied yet: a client numbers its commands in order, and repeats
+    the number when it retries."""
     return number > last_number
 
 
-def applied(machine: Machine, entries: Iterable[Entry]) -> Machine:
-    """The state machine after these entries. Only a ``Command`` changes it."""
+def apply_entries(machine: Machine, entries: Iterable[Entry]) -> Machine:
+    """Return the state machine after these entries. Only a ``Command`` changes it."""
     effects, sessions = list(machine.effects), dict(machine.sessions)
     for entry in entries:
         command = entry.value
-        if isinstance(command, Command) and is_news(sessions.get(command.client, 0), command.number):
+        if isinstance(command, Command) and is_new_command(sessions.get(command.client, 0), command.number):
             effects.append(command)
             sessions[command.client] = command.number
     return Machine(tuple(effects), tuple(sorted(sessions.items())))

@@ -9,8 +9,8 @@ is complete on disk (``Store``) before it replaces the start of the log.
 from __future__ import annotations
 
 from spec.raft.commitment import recipients
-from spec.raft.replication import heeds
-from spec.raft.rules import applied, log_is_ok, term_at
+from spec.raft.replication import accept_leader
+from spec.raft.rules import apply_entries, log_is_ok, term_at
 from spec.raft.state import LEADER, Id, InstallSnapshot, InstallSnapshotResponse
 from spec.raft.step_builder import Step, require
 
@@ -25,7 +25,7 @@ def compact(step: Step, index: int, base_index: int) -> None:
     require(server.base_index <= base_index <= index, "only entries in the snapshot are dropped")
     machine = server.snapshot
     if machine is not None:
-        machine = applied(machine, server.log[server.snapshot_index : index])
+        machine = apply_entries(machine, server.log[server.snapshot_index : index])
     step.become(snapshot_index=index, snapshot=machine, base_index=base_index)
 
 
@@ -43,10 +43,10 @@ def send_snapshot(step: Step, j: Id) -> None:
 
 def receive_install_snapshot(step: Step, message: InstallSnapshot) -> None:
     """Figure 13. The snapshot is kept aside; ``Install`` is a step of its own, and a crash may happen in between."""
-    if not heeds(step, message):
+    if not accept_leader(step, message):
         return
     if message.last_included_index <= step.server.commit_index:
-        answer_snapshot(step, message)
+        respond_to_snapshot(step, message)
     else:
         step.become(receiving=message)
 
@@ -70,13 +70,13 @@ def install(step: Step) -> None:
             machine=message.machine,
         )
     if message.term == step.server.current_term and step.server.role != LEADER:
-        answer_snapshot(step, message)
+        respond_to_snapshot(step, message)
 
 
 def store(step: Step) -> None:
     """The snapshot is complete on the disk and survives a crash, but the log does not begin with it yet."""
     server = step.server
-    require(step.features.chunks, "snapshots come in one piece in this model")
+    require(step.features.chunks, "snapshots are not chunked in this model")
     message = server.receiving
     require(
         message is not None and message.last_included_index > server.snapshot_index, "no newer snapshot was received"
@@ -86,9 +86,9 @@ def store(step: Step) -> None:
 
 
 def acknowledge(step: Step) -> None:
-    """Acknowledge a piece of the snapshot, so that the leader knows that this server is up."""
+    """Acknowledge a chunk of the snapshot, so that the leader knows that this server is up."""
     server = step.server
-    require(step.features.chunks, "snapshots come in one piece in this model")
+    require(step.features.chunks, "snapshots are not chunked in this model")
     message = server.receiving
     require(message is not None and message.term == server.current_term, "no snapshot of this term was received")
     assert message is not None
@@ -96,7 +96,7 @@ def acknowledge(step: Step) -> None:
     step.gated.append(InstallSnapshotResponse(step.id, message.source, server.current_term, 0, message.round))
 
 
-def answer_snapshot(step: Step, message: InstallSnapshot) -> None:
+def respond_to_snapshot(step: Step, message: InstallSnapshot) -> None:
     step.gated.append(
         InstallSnapshotResponse(
             step.id, message.source, step.server.current_term, step.server.commit_index, message.round

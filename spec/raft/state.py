@@ -118,7 +118,7 @@ class Server(NamedTuple):
 # would equal an append response with the same numbers.
 
 
-def _fields(message: Any) -> str:
+def _message_repr(message: Any) -> str:
     """The message without ``mtype``, which is the name of its class."""
     fields = ", ".join(f"{name}={getattr(message, name)!r}" for name in message._fields if name != "mtype")
     return f"{type(message).__name__}({fields})"
@@ -135,7 +135,7 @@ class RequestVoteRequest(NamedTuple):
     mtype: str = "RequestVoteRequest"
 
     def __repr__(self) -> str:
-        return _fields(self)
+        return _message_repr(self)
 
 
 class RequestVoteResponse(NamedTuple):
@@ -148,7 +148,7 @@ class RequestVoteResponse(NamedTuple):
     mtype: str = "RequestVoteResponse"
 
     def __repr__(self) -> str:
-        return _fields(self)
+        return _message_repr(self)
 
 
 class AppendEntriesRequest(NamedTuple):
@@ -163,7 +163,7 @@ class AppendEntriesRequest(NamedTuple):
     mtype: str = "AppendEntriesRequest"
 
     def __repr__(self) -> str:
-        return _fields(self)
+        return _message_repr(self)
 
 
 class AppendEntriesResponse(NamedTuple):
@@ -176,7 +176,7 @@ class AppendEntriesResponse(NamedTuple):
     mtype: str = "AppendEntriesResponse"
 
     def __repr__(self) -> str:
-        return _fields(self)
+        return _message_repr(self)
 
 
 class InstallSnapshot(NamedTuple):
@@ -192,7 +192,7 @@ class InstallSnapshot(NamedTuple):
     mtype: str = "InstallSnapshot"
 
     def __repr__(self) -> str:
-        return _fields(self)
+        return _message_repr(self)
 
 
 class InstallSnapshotResponse(NamedTuple):
@@ -204,7 +204,7 @@ class InstallSnapshotResponse(NamedTuple):
     mtype: str = "InstallSnapshotResponse"
 
     def __repr__(self) -> str:
-        return _fields(self)
+        return _message_repr(self)
 
 
 class TimeoutNow(NamedTuple):
@@ -216,7 +216,7 @@ class TimeoutNow(NamedTuple):
     mtype: str = "TimeoutNow"
 
     def __repr__(self) -> str:
-        return _fields(self)
+        return _message_repr(self)
 
 
 Message: TypeAlias = (
@@ -230,7 +230,7 @@ Message: TypeAlias = (
 )
 
 
-# --- the whole -------------------------------------------------------------------------------------------------------
+# --- the cluster -----------------------------------------------------------------------------------------------------
 
 
 class Committed(NamedTuple):

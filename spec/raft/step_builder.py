@@ -30,8 +30,8 @@ class StepResult(NamedTuple):
 Held: TypeAlias = "tuple[tuple[int, Message], ...]"
 
 
-def held_in_order(held: Held) -> Held:
-    """Sorted by write and receiver. Messages to the same server keep their order; no other order matters."""
+def sort_held(held: Held) -> Held:
+    """Sort by write and receiver. Messages to the same server keep their order; no other order matters."""
     return tuple(sorted(held, key=lambda one: (one[0], one[1].dest)))
 
 
@@ -76,7 +76,7 @@ class Step:
         disk = server.disk if server.disk[-1] == image else (*server.disk, image)
         held = (*server.held, *((len(disk) - 1, message) for message in self.gated))
         released = tuple(message for writes, message in held if writes == 0)
-        held = held_in_order(tuple((writes, message) for writes, message in held if writes > 0))
+        held = sort_held(tuple((writes, message) for writes, message in held if writes > 0))
         return StepResult(server._replace(disk=disk, held=held), (*self.sent, *released), tuple(self.served))
 
 
@@ -94,5 +94,5 @@ def follow(step: Step, term: int, leader: Id) -> None:
         step.become(elapsed=0)
 
 
-def replaced(numbers: tuple[int, ...], j: Id, number: int) -> tuple[int, ...]:
+def with_item(numbers: tuple[int, ...], j: Id, number: int) -> tuple[int, ...]:
     return (*numbers[: j - 1], number, *numbers[j:])

@@ -1,7 +1,7 @@
 """Diego Ongaro's ``raft.tla``, translated to Python action by action.
 
-This module has the five functions of a specification (``spec.language``). The actions are in ``transitions``, the
-variables in ``values``, and support for fast exploration in ``decomposition``.
+This module has the five functions of a specification (``spec.language``). The variables and actions are in
+``definitions``, and support for fast exploration in ``decomposition``.
 
 The network is a bag: messages may arrive in any order, twice (``DuplicateMessage``) or never (``DropMessage``). A
 server requests its own vote like any other, and the first term is 1.
@@ -10,7 +10,7 @@ Names follow raft.tla, with variables in snake_case. The history variables ``ele
 ``mlog`` are omitted: no action reads them, and with them no two paths would reach the same state.
 
 ``Constants`` bound the infinite state space by term, log length and distinct messages; no message may be in the bag
-twice. ``monotonic_commit`` is the only deviation from the original; see ``transitions.already_done``.
+twice. ``monotonic_commit`` is the only deviation from the original; see ``definitions.acknowledge_entries``.
 
 Source: D. Ongaro, raft.tla (2014), https://github.com/ongardie/raft.tla; section numbers refer to his dissertation.
 """
@@ -26,7 +26,6 @@ from spec.raft_tla.decomposition import (
     groups,
     join,
     messages_within,
-    normal,
     part_within,
     permutations,
     permute,
@@ -34,23 +33,18 @@ from spec.raft_tla.decomposition import (
     server_within,
     split,
 )
-from spec.raft_tla.transitions import OF_A_SERVER, OF_THE_NETWORK, RECEIVE, possible, received
-from spec.raft_tla.values import (
-    CANDIDATE,
+from spec.raft_tla.definitions import (
     FOLLOWER,
     LEADER,
+    NETWORK_ACTIONS,
     NIL,
+    SERVER_ACTIONS,
     Action,
-    AppendEntriesRequest,
-    AppendEntriesResponse,
     Constants,
-    Entry,
-    Message,
-    Messages,
-    RequestVoteRequest,
-    RequestVoteResponse,
     Server,
     State,
+    candidate_actions,
+    received,
 )
 
 __all__ = [
@@ -59,29 +53,12 @@ __all__ = [
     "step",
     "properties",
     "within",
-    # The variables, messages and constants.
-    "CANDIDATE",
-    "FOLLOWER",
-    "LEADER",
-    "NIL",
-    "Action",
-    "AppendEntriesRequest",
-    "AppendEntriesResponse",
     "Constants",
-    "Entry",
-    "Message",
-    "Messages",
-    "RECEIVE",
-    "RequestVoteRequest",
-    "RequestVoteResponse",
-    "Server",
-    "State",
     # Support for fast exploration: see ``decomposition``.
     "action_names",
     "group_steps",
     "groups",
     "join",
-    "normal",
     "part_within",
     "permutations",
     "permute",
@@ -106,7 +83,7 @@ def initial(c: Constants) -> Iterator[State]:
 
 
 def actions(c: Constants, state: State) -> Iterator[Action]:
-    for action in possible(c, state):
+    for action in candidate_actions(c, state):
         try:
             step(c, state, action)
         except Disabled:
@@ -117,9 +94,9 @@ def actions(c: Constants, state: State) -> Iterator[Action]:
 def step(c: Constants, state: State, a: Action) -> State:
     if a.message is not None and a.message not in dict(state.messages):
         raise Disabled("there is no such message")
-    if a.name in OF_THE_NETWORK:
-        return state._replace(messages=OF_THE_NETWORK[a.name](received(a), state.messages))
-    server, messages = OF_A_SERVER[a.name](c, a, state.servers[a.server - 1], state.messages)
+    if a.name in NETWORK_ACTIONS:
+        return state._replace(messages=NETWORK_ACTIONS[a.name](received(a), state.messages))
+    server, messages = SERVER_ACTIONS[a.name](c, a, state.servers[a.server - 1], state.messages)
     return State((*state.servers[: a.server - 1], server, *state.servers[a.server :]), messages)
 
 

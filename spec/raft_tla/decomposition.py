@@ -7,18 +7,12 @@ from itertools import permutations as orders
 from typing import Any, NamedTuple
 
 from spec.language import Disabled, Group
-from spec.raft_tla.transitions import (
+from spec.raft_tla.definitions import (
     ACTION_NAMES,
-    OF_A_SERVER,
-    OF_THE_NETWORK,
-    possible_alone,
-    possible_of_network,
-    possible_with_network,
-    received,
-)
-from spec.raft_tla.values import (
     CANDIDATE,
     LEADER,
+    NETWORK_ACTIONS,
+    SERVER_ACTIONS,
     Action,
     AppendEntriesRequest,
     Constants,
@@ -27,6 +21,10 @@ from spec.raft_tla.values import (
     Messages,
     Server,
     State,
+    local_candidates,
+    messaging_candidates,
+    network_candidates,
+    received,
 )
 
 # Bounds
@@ -86,15 +84,15 @@ def groups(c: Constants) -> Sequence[Group]:
 def group_steps(c: Constants, group: Group, parts: tuple[Any, ...]) -> Iterator[tuple[Action, tuple[Any, ...]]]:
     if group.name == "network":
         (messages,) = parts
-        for action in possible_of_network(messages):
-            yield action, (OF_THE_NETWORK[action.name](received(action), messages),)
+        for action in network_candidates(messages):
+            yield action, (NETWORK_ACTIONS[action.name](received(action), messages),)
         return
     i = group.parts[0] + 1
     server, messages = parts if len(parts) == 2 else (*parts, ())
-    candidates = possible_alone(c, i) if len(parts) == 1 else possible_with_network(c, i, messages)
+    candidates = local_candidates(c, i) if len(parts) == 1 else messaging_candidates(c, i, messages)
     for action in candidates:
         try:
-            outcome = OF_A_SERVER[action.name](c, action, server, messages)
+            outcome = SERVER_ACTIONS[action.name](c, action, server, messages)
         except Disabled:
             continue
         yield action, outcome[: len(parts)]

@@ -32,7 +32,7 @@ def test_the_beginning_of_the_module_is_true() -> None:
 def test_every_method_is_an_action_or_says_why_not() -> None:
     cluster = Cluster()
     impossible: tuple[tuple[Callable[[], Cluster], str], ...] = (
-        (lambda: cluster.receive(2, 1), "nothing is under way from 1 to 2"),
+        (lambda: cluster.receive(2, 1), "no message is in flight from 1 to 2"),
         (lambda: cluster.append_entries(1, 2), "only a leader sends entries"),
         (lambda: cluster.client_request(3, "tea"), "only a leader takes requests"),
         (lambda: cluster.timeout(1).exchange(1, 2).timeout(1), "a leader does not wait for another one"),

@@ -25,7 +25,7 @@ from model_checks.counterexamples.tests.documents import Document
 from model_checks.explorer.result import Path
 from spec import raft, raft_tla
 from spec.raft import state
-from spec.raft_tla import Action
+from spec.raft_tla.definitions import Action
 
 LOCK = ModelInstance("lock", lock, paths.BUGGY)
 

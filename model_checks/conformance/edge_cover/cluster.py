@@ -134,7 +134,7 @@ class Trial:
     @property
     def token(self) -> Token:
         """Return a token for the next request."""
-        return self.node.pending.unused
+        return self.node.pending.next_token
 
     def result(self) -> TrialResult:
         return TrialResult(
@@ -151,10 +151,9 @@ class Trial:
         """Feed the core an event. Return whether the step was a specification action rather than a stutter."""
         if isinstance(event, ChunkStored):
             self.node = replace(self.node, incoming=None if event.complete else self.node.incoming)
+            self._remember(event.base)
         if isinstance(event, Compact):
             self._remember(event.snapshot, self.core.base_at(event.up_to))
-        if isinstance(event, ChunkStored):
-            self._remember(event.base)
         self.has_received = self.has_received or isinstance(event, Receive)
         core = self.core
         effects = core.step(event)
@@ -193,7 +192,7 @@ class Trial:
             self.node = replace(self.node, incoming=chunk.base)
 
     def _send(self, message: Message) -> None:
-        sent = self.lockstep.translated(message)
+        sent = self.lockstep.to_spec_message(message)
         if sent is not None:
             self.sent[sent] = message
 

@@ -21,6 +21,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 from impl.raft.core import Core
@@ -48,7 +49,13 @@ from model_checks.conformance.edge_cover.cluster import (
     Trial,
     TrialResult,
 )
-from model_checks.conformance.edge_cover.excluded_edges import NO_WAY, NOTHING, OTHER_ENTRIES, MissedEdge, is_intended
+from model_checks.conformance.edge_cover.excluded_edges import (
+    NO_ATTEMPT,
+    NOTHING,
+    OTHER_ENTRIES,
+    MissedEdge,
+    is_intended,
+)
 from model_checks.conformance.edge_cover.models import Graph, StateId
 from model_checks.conformance.lockstep import NotRefined
 from spec.raft.constants import Features
@@ -120,7 +127,7 @@ def attempts(features: Features, state: State, cluster: Cluster, action: Action)
             for image, kept in enumerate(server.disk):
                 yield (
                     f"the snapshot is there, a restart from image {image}",
-                    restart_with_snapshot(image, kept.base_index),
+                    partial(Trial.restart, image=image, commit_index=kept.base_index, stored=True),
                 )
 
 
@@ -161,11 +168,6 @@ def compact(trial: Trial, index: int, base_index: int) -> None:
         trial.do(Compact(base, base_index))
 
 
-def restart_with_snapshot(image: int, commit_index: int) -> Callable[[Trial], None]:
-    """Return an attempt that restarts a node after a snapshot was stored but before the core was notified."""
-    return lambda trial: trial.restart(image, commit_index, stored=True)
-
-
 def reconfigure(trial: Trial, voters: tuple[int, ...], learners: tuple[int, ...]) -> None:
     members = tuple(Member(i) for i in sorted({*voters, *learners}))
     trial.do(Reconfigure(trial.token, trial.core.configuration_index, members, voters))
@@ -175,6 +177,8 @@ T = TypeVar("T")
 
 SENDS = ("AppendEntries", "SendSnapshot")
 """Actions that only add a message to the network; it may be sent later, or never."""
+
+MAX_VARIANTS = 2
 
 Edge = tuple[StateId, str, StateId]
 
@@ -202,35 +206,33 @@ class Cover:
     failure: Failure | None = None
 
 
-def cover(graph: Graph, core_class: type[Core] = Core, variants: int = 2) -> Cover:
-    """Drive cores over the graph, keeping at most ``variants`` clusters per state."""
-    run = _Run(graph, core_class, variants)
-    run.drive()
-    return run.cover
+def cover(graph: Graph, core_class: type[Core] = Core) -> Cover:
+    """Drive cores over the graph, keeping at most ``MAX_VARIANTS`` clusters per state."""
+    return _Run(graph, core_class).drive()
 
 
 class _Run:
-    def __init__(self, graph: Graph, core_class: type[Core], variants: int) -> None:
+    def __init__(self, graph: Graph, core_class: type[Core]) -> None:
         self.graph = graph
         self.setup = ClusterSetup(graph.constants, core_class)
-        self.variants = variants
         self.cover = Cover(graph)
         self.queue: deque[tuple[StateId, Cluster]] = deque()
         self.unspecified: dict[StateId, set[object]] = {}
         self.nodes: dict[object, Node] = {}  # one representative per class of equivalent nodes
         self.results: dict[object, TrialResult] = {}  # the cache of trials
 
-    def drive(self) -> None:
+    def drive(self) -> Cover:
         self.enqueue(0, self.setup.cluster())
         while self.queue and self.cover.failure is None:
             s, cluster = self.queue.popleft()
             self.try_actions(s, cluster)
+        return self.cover
 
     def enqueue(self, s: StateId, cluster: Cluster) -> None:
         """Queue a cluster that reached a state, unless that state has enough variants."""
         unspecified = tuple(map(_unspecified, cluster.nodes))
         known = self.unspecified.setdefault(s, set())
-        if unspecified not in known and len(known) < self.variants:
+        if unspecified not in known and len(known) < MAX_VARIANTS:
             known.add(unspecified)
             self.cover.clusters.setdefault(s, []).append(cluster)
             self.queue.append((s, cluster))
@@ -258,7 +260,7 @@ class _Run:
                 if edge in self.cover.covered:
                     break
             if edge not in self.cover.covered:
-                self.record_miss(s, state, cluster, action, reason or NO_WAY)
+                self.record_miss(s, state, cluster, action, reason or NO_ATTEMPT)
 
     def record_miss(self, s: StateId, state: State, cluster: Cluster, action: Action, instead: str) -> None:
         """Record that an action was attempted but not taken. One unintended outcome makes the edge unexplained."""

@@ -21,7 +21,7 @@ from spec.raft.state import Action, Configuration, Server
 
 NOTHING = "nothing happens"
 OTHER_ENTRIES = "other entries instead"
-NO_WAY = "no way to try it"
+NO_ATTEMPT = "no way to try it"
 """Outcomes of a failed attempt, other than a different action or a refusal."""
 
 
@@ -48,106 +48,106 @@ class MissedEdge(NamedTuple):
 
 class Reason(NamedTuple):
     text: str
-    holds: Callable[[MissedEdge], bool] = lambda tried: True
+    holds: Callable[[MissedEdge], bool] = lambda edge: True
 
 
 # --- conditions of the reasons, on the specification's state where possible ------------------------------------------
 
 
-def has_left(tried: MissedEdge) -> bool:
-    return tried.arguments[0] not in tried.core.progress
+def peer_was_removed(edge: MissedEdge) -> bool:
+    return edge.arguments[0] not in edge.core.progress
 
 
-def is_not_next(tried: MissedEdge) -> bool:
+def other_append_is_due(edge: MissedEdge) -> bool:
     """Return whether a different append is due.
 
     The core sends from the known or assumed end of the follower's log: as many entries as fit, or none while a probe is
     pending. No append is due during a snapshot transfer.
     """
-    j, prev_log_index, count = tried.arguments
-    progress = tried.core.progress.get(j)
+    j, prev_log_index, count = edge.arguments
+    progress = edge.core.progress.get(j)
     if progress is None or progress.snapshot is not None:
         return True
-    base_index, last_index = tried.server.base_index, len(tried.server.log)
+    base_index, last_index = edge.server.base_index, len(edge.server.log)
     starts = {progress.next - 1, progress.match} if progress.replicating else {progress.next - 1}
     sends = progress.replicating or not progress.probe_pending
     due = {
-        (start, min(last_index - start, tried.constants.max_entries) if sends else 0)
+        (start, min(last_index - start, edge.constants.max_entries) if sends else 0)
         for start in starts
         if start >= base_index
     }
     return (prev_log_index, count) not in (due or {(base_index, 0)})
 
 
-def needs_no_snapshot(tried: MissedEdge) -> bool:
+def needs_no_snapshot(edge: MissedEdge) -> bool:
     """Return whether no chunk is due: the follower needs none, one is in flight, or the last one was lost."""
-    progress = tried.core.progress.get(tried.arguments[0])
+    progress = edge.core.progress.get(edge.arguments[0])
     if progress is None or progress.snapshot is not None or not progress.reachable:
         return True
-    return progress.next > tried.server.base_index
+    return progress.next > edge.server.base_index
 
 
-def counts_rounds(tried: MissedEdge) -> bool:
-    return tried.constants.has_rounds
+def has_rounds(edge: MissedEdge) -> bool:
+    return edge.constants.has_rounds
 
 
-def is_a_quorum(tried: MissedEdge) -> bool:
-    return is_quorum(tried.configuration, (tried.action.server,))
+def is_a_quorum(edge: MissedEdge) -> bool:
+    return is_quorum(edge.configuration, (edge.action.server,))
 
 
-def hears_no_leader(tried: MissedEdge) -> bool:
-    return not tried.core.hears_leader
+def hears_no_leader(edge: MissedEdge) -> bool:
+    return not edge.core.hears_leader
 
 
-def hears_leader(tried: MissedEdge) -> bool:
-    return tried.core.hears_leader
+def hears_leader(edge: MissedEdge) -> bool:
+    return edge.core.hears_leader
 
 
-def is_transferring(tried: MissedEdge) -> bool:
-    leader = tried.core.leader
+def is_transferring(edge: MissedEdge) -> bool:
+    leader = edge.core.leader
     return leader is not None and leader.transferring_to != NOBODY
 
 
-def new_voter_lags(tried: MissedEdge) -> bool:
+def new_voter_lags(edge: MissedEdge) -> bool:
     """Return whether a new voter is not yet a learner, or is not known to have the full log."""
-    voters, _ = tried.arguments
-    current = tried.configuration
+    voters, _ = edge.arguments
+    current = edge.configuration
     return any(
-        j not in current.learners or tried.server.match_index[j - 1] < len(tried.server.log)
+        j not in current.learners or edge.server.match_index[j - 1] < len(edge.server.log)
         for j in set(voters) - set(current.voters)
     )
 
 
-def target_lags(tried: MissedEdge) -> bool:
-    match_index: int = tried.server.match_index[tried.arguments[0] - 1]
-    return match_index < len(tried.server.log)
+def target_lags(edge: MissedEdge) -> bool:
+    match_index: int = edge.server.match_index[edge.arguments[0] - 1]
+    return match_index < len(edge.server.log)
 
 
-def change_in_progress(tried: MissedEdge) -> bool:
-    index = configuration_index(tried.server.log)
-    return bool(tried.configuration.outgoing) or index > tried.server.commit_index
+def change_in_progress(edge: MissedEdge) -> bool:
+    index = configuration_index(edge.server.log)
+    return bool(edge.configuration.outgoing) or index > edge.server.commit_index
 
 
-def target_leaves(tried: MissedEdge) -> bool:
-    return tried.arguments[0] not in tried.configuration.voters
+def target_leaves(edge: MissedEdge) -> bool:
+    return edge.arguments[0] not in edge.configuration.voters
 
 
-def is_committed_here(tried: MissedEdge) -> bool:
-    incoming = tried.node.incoming
-    return incoming is not None and incoming.index <= tried.server.commit_index
+def is_committed_here(edge: MissedEdge) -> bool:
+    incoming = edge.node.incoming
+    return incoming is not None and incoming.index <= edge.server.commit_index
 
 
-def has_no_configuration(tried: MissedEdge) -> bool:
-    index: int = tried.arguments[0]
-    return not tried.core.base_at(index).configuration.voters
+def has_no_configuration(edge: MissedEdge) -> bool:
+    index: int = edge.arguments[0]
+    return not edge.core.base_at(index).configuration.voters
 
 
-def vote_not_durable(tried: MissedEdge) -> bool:
-    return tried.server.role == state.CANDIDATE and len(tried.server.disk) > 1
+def vote_not_durable(edge: MissedEdge) -> bool:
+    return edge.server.role == state.CANDIDATE and len(edge.server.disk) > 1
 
 
-def has_no_restarts(tried: MissedEdge) -> bool:
-    return not tried.constants.features.restarts
+def has_no_restarts(edge: MissedEdge) -> bool:
+    return not edge.constants.features.restarts
 
 
 # --- the table -----------------------------------------------------------------------------------------------------
@@ -162,9 +162,11 @@ TRANSFERRING = Reason(
 )
 
 BY_DESIGN: dict[tuple[str, str], Reason] = {
-    ("AppendEntries", OTHER_ENTRIES): Reason(SENDS_FROM_PROGRESS, is_not_next),
-    ("AppendEntries", NOTHING): Reason("a removed member is sent nothing once its removal is committed", has_left),
-    ("AppendEntries", "BeginRound instead"): Reason("the next heartbeat also starts the next round", counts_rounds),
+    ("AppendEntries", OTHER_ENTRIES): Reason(SENDS_FROM_PROGRESS, other_append_is_due),
+    ("AppendEntries", NOTHING): Reason(
+        "a removed member is sent nothing once its removal is committed", peer_was_removed
+    ),
+    ("AppendEntries", "BeginRound instead"): Reason("the next heartbeat also starts the next round", has_rounds),
     ("AppendEntries", "StepDown instead"): Reason(SENDS_FROM_PROGRESS),
     ("SendSnapshot", OTHER_ENTRIES): Reason(SENDS_FROM_PROGRESS, needs_no_snapshot),
     ("SendSnapshot", NOTHING): Reason(SENDS_FROM_PROGRESS, needs_no_snapshot),
@@ -174,7 +176,7 @@ BY_DESIGN: dict[tuple[str, str], Reason] = {
     ("StepDown", OTHER_ENTRIES): QUORUM,
     ("StepDown", "BeginRound instead"): Reason(
         "a heartbeat, which starts a round, was due first",
-        counts_rounds,
+        has_rounds,
     ),
     ("Disregard", "Receive instead"): Reason(
         "a core ignores requests for votes for a limited time; the specification has no time and allows it forever",
@@ -202,12 +204,12 @@ BY_DESIGN: dict[tuple[str, str], Reason] = {
     ),
     ("Compact", NOTHING): Reason("a log without a configuration is not compacted", has_no_configuration),
     ("Abandon", NOTHING): Reason("a candidate waits until its vote is durable", vote_not_durable),
-    ("Store", NO_WAY): Reason("a stored but unreported snapshot is visible only after a crash", has_no_restarts),
+    ("Store", NO_ATTEMPT): Reason("a stored but unreported snapshot is visible only after a crash", has_no_restarts),
 }
 """Keyed by action name and outcome."""
 
 
-def is_intended(tried: MissedEdge, instead: str) -> bool:
+def is_intended(edge: MissedEdge, instead: str) -> bool:
     """Return whether the outcome has a reason that applies here."""
-    reason = BY_DESIGN.get((tried.action.name, instead))
-    return reason is not None and reason.holds(tried)
+    reason = BY_DESIGN.get((edge.action.name, instead))
+    return reason is not None and reason.holds(edge)

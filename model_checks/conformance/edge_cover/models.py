@@ -122,7 +122,7 @@ CORE = FEATURES._replace(
     reads=False,
 )
 TERMS = CORE._replace(restarts=True)
-CHANGING = CORE._replace(membership=True, transfer=True)
+MEMBERSHIP = CORE._replace(membership=True, transfer=True)
 
 GROWTH: tuple[Change, ...] = (((1,), (2,)), ((1, 2), ()))
 """Node 2 becomes a learner, and then a voter."""
@@ -137,7 +137,7 @@ class Model:
     never: tuple[tuple[str, str], ...] = ()  # actions that no core takes in this model, and why
 
 
-VOTER_AT_ONCE = "needs a voter that was never a learner; the core only promotes learners that have the log"
+NEEDS_DIRECT_VOTER = "needs a voter that was never a learner; the core only promotes learners that have the log"
 
 NO_CRASH = ("Store", "a stored but unreported snapshot is visible only after a crash")
 
@@ -199,7 +199,7 @@ CI: tuple[Model, ...] = (
         "snapshots",
         "a single node with a compacted log gets a learner",
         bounded(
-            CHANGING._replace(snapshots=True, chunks=True),
+            MEMBERSHIP._replace(snapshots=True, chunks=True),
             servers=2,
             values=0,
             voters=(1,),
@@ -214,17 +214,17 @@ CI: tuple[Model, ...] = (
     Model(
         "shrinking",
         "two servers, the leader or the other one leaves",
-        bounded(CHANGING, servers=2, values=0, max_term=1, max_log=3, max_requests=2, standing=(1,)),
+        bounded(MEMBERSHIP, servers=2, values=0, max_term=1, max_log=3, max_requests=2, standing=(1,)),
         (((1,), ()), ((2,), ())),
     ),
     Model(
         "growing",
         "a single node gets a learner, which is promoted",
-        bounded(CHANGING, servers=2, values=0, voters=(1,), max_term=1, max_log=4, max_requests=2, standing=(1,)),
+        bounded(MEMBERSHIP, servers=2, values=0, voters=(1,), max_term=1, max_log=4, max_requests=2, standing=(1,)),
         GROWTH,
         never=(
-            ("Disregard", VOTER_AT_ONCE),
-            ("Transfer", VOTER_AT_ONCE),
+            ("Disregard", NEEDS_DIRECT_VOTER),
+            ("Transfer", NEEDS_DIRECT_VOTER),
         ),
     ),
 )
@@ -244,7 +244,7 @@ DEEP: tuple[Model, ...] = (
         "snapshots-and-crashes",
         "a single node with a compacted log gets a learner; a crash",
         bounded(
-            CHANGING._replace(snapshots=True, chunks=True, restarts=True),
+            MEMBERSHIP._replace(snapshots=True, chunks=True, restarts=True),
             servers=2,
             values=0,
             voters=(1,),
@@ -259,7 +259,7 @@ DEEP: tuple[Model, ...] = (
     Model(
         "leaving",
         "two servers, the leader leaves and transfers its leadership",
-        bounded(CHANGING, servers=2, max_term=1, max_log=3, max_requests=3, standing=(1,)),
+        bounded(MEMBERSHIP, servers=2, max_term=1, max_log=3, max_requests=3, standing=(1,)),
         (((1,), ()), ((2,), ())),
     ),
 )

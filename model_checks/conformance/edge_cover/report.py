@@ -219,7 +219,7 @@ def report_lines(report: Report) -> list[str]:
                 )
             if instead in unexplained:
                 lines.append(
-                    f"      {unexplained[instead]:,}: {instead}: {UNEXPLAINED}{_not_here(row.action, instead)}"
+                    f"      {unexplained[instead]:,}: {instead}: {UNEXPLAINED}{_reason_note(row.action, instead)}"
                 )
     lines += [f"  only {now:,} edges are covered, but {floor:,} are required" for _, now, floor in report.below]
     if report.failure is not None:
@@ -232,7 +232,7 @@ def report_lines(report: Report) -> list[str]:
     return lines
 
 
-def _not_here(action: str, instead: str) -> str:
+def _reason_note(action: str, instead: str) -> str:
     reason = BY_DESIGN.get((action, instead))
     return "" if reason is None else f"; this reason does not apply here: {reason.text}"
 
@@ -245,9 +245,9 @@ def summary_lines(reports: Sequence[Report]) -> list[str]:
         f"{verdict(reports)}: {covered:,} of {edges:,} edges covered ({percent(covered, edges)}; "
         f"{percent(covered, in_reach)} of those in reach)"
     ]
-    lines += [f"never taken: {name}: {_reason_for}" for name, _reason_for in never_taken(reports).items()]
+    lines += [f"never taken: {name}: {reason}" for name, reason in never_taken(reports).items()]
     return lines
 
 
-def percent(part: int, whole: int) -> str:
-    return f"{100 * part / whole:.1f} %" if whole else "none"
+def percent(part: int, total: int) -> str:
+    return f"{100 * part / total:.1f} %" if total else "none"

@@ -25,7 +25,7 @@ CONSTANTS = Constants(servers=3)
 FOLLOWER = new_server(CONSTANTS)._replace(leader=1)
 LEADER = new_server(CONSTANTS)._replace(role=state.LEADER, leader=2)
 
-ASKED = Pending(question=ReadIndexId(2, 77, 5), asked=(8, 9))
+ASKED = Pending(request=ReadIndexId(2, 77, 5), requested=(8, 9))
 
 
 def told(
@@ -55,7 +55,7 @@ def question(context: int) -> ReadIndex:
 
 def test_the_answer_to_the_question_under_way() -> None:
     pending = check_responses(ASKED, told(answer(5), ready((8, 4), (9, 4))))
-    assert pending == ASKED._replace(asked=())
+    assert pending == ASKED._replace(requested=())
 
 
 @pytest.mark.parametrize("late", [answer(4), answer(5, run_id=76), answer(5, source=7)])
@@ -76,9 +76,9 @@ def test_one_question_is_under_way_at_a_time() -> None:
     with pytest.raises(WrongResponse, match=r"in flight \(8, 9\), queued \(10,\)"):
         check_responses(ASKED, told(Read((10,)), asks))
     with pytest.raises(WrongResponse, match=r"unexpected ReadIndex.* after"):
-        check_responses(ASKED._replace(asked=()), told(Read((10,)), Effects(send=[question(5)])))
-    pending = check_responses(ASKED._replace(asked=()), told(Read((10,)), asks))
-    assert pending == Pending(question=ReadIndexId(2, 77, 6), asked=(10,))
+        check_responses(ASKED._replace(requested=()), told(Read((10,)), Effects(send=[question(5)])))
+    pending = check_responses(ASKED._replace(requested=()), told(Read((10,)), asks))
+    assert pending == Pending(request=ReadIndexId(2, 77, 6), requested=(10,))
 
 
 def test_who_asked_a_leader_that_is_none_any_more_is_told() -> None:

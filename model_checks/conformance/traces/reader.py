@@ -13,9 +13,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
+from msgspec import convert
 
 from impl.raft import events
 from impl.raft.configuration import configuration_of, encode_configuration
@@ -29,15 +30,21 @@ from model_checks.conformance.lockstep import NotRefined
 MAX_LINE_BYTES = 256 * 1024 * 1024
 """Far above any real line: the start record of a node with a million entries takes 30 MB."""
 
-PLAIN = (events.Persisted, events.Read, events.Unreachable, events.Transfer, events.DiskSpace)
+MAX_SERVERS = 64
+"""Highest supported node id; specification states have a slot for every id up to the highest."""
 
-EVENTS: dict[str, type[Any]] = {event.__name__: event for event in PLAIN}
+REPLAY_FILE = "replay.txt"
+"""File in a harness run folder whose first line is the command that repeats the run."""
+
+NO_TRACES = "no *.jsonl files here or in traces/; record some with --trace"
+
+PLAIN_EVENTS = (events.Persisted, events.Read, events.Unreachable, events.Transfer, events.DiskSpace)
+
+EVENTS: dict[str, type[Any]] = {event.__name__: event for event in PLAIN_EVENTS}
 """Events that are recorded field by field."""
 
 TAGS = {kind.__name__: kind.__struct_config__.tag for kind in Message.__args__}
 FIELDS = {kind.__name__: kind.__struct_fields__ for kind in Message.__args__}
-
-T = TypeVar("T")
 
 
 class InvalidTraceFile(Exception):
@@ -153,16 +160,12 @@ def _decode(record: Record) -> StartRecord | StepRecord | EndRecord:
 # --- entries and messages ------------------------------------------------------------------------------------------
 
 
-def _convert(kind: type[T], raw: Any) -> T:
-    return msgspec.convert(raw, kind)
-
-
 def _configuration(raw: Any) -> Configuration:
     return Configuration(
-        tuple(Member(*life) for life in _convert(list[tuple[int, int]], raw["members"])),
-        _convert(tuple[int, ...], raw["voters"]),
-        _convert(tuple[int, ...], raw["outgoing"]),
-        _convert(tuple[int, ...], raw["leaving"]),
+        tuple(Member(*member) for member in convert(raw["members"], list[tuple[int, int]])),
+        convert(raw["voters"], tuple[int, ...]),
+        convert(raw["outgoing"], tuple[int, ...]),
+        convert(raw["leaving"], tuple[int, ...]),
     )
 
 
@@ -171,12 +174,12 @@ def _entries(raw: Any) -> tuple[Entry, ...]:
         Entry(index, term, value.encode() if value else NO_OP)
         if isinstance(value, str)
         else Entry(index, term, encode_configuration(_configuration(value)), CONFIGURATION)
-        for index, term, value in _convert(list[tuple[int, int, str | dict[str, Any]]], raw)
+        for index, term, value in convert(raw, list[tuple[int, int, str | dict[str, Any]]])
     )
 
 
 def _base(raw: Any) -> Base:
-    return Base(*_convert(tuple[int, int], raw))
+    return Base(*convert(raw, tuple[int, int]))
 
 
 def _message(raw: Any) -> Message:
@@ -189,7 +192,7 @@ def _message(raw: Any) -> Message:
     elif name == "InstallSnapshot":
         fields["base"] = msgspec.to_builtins(_base(raw["base"]))
         fields["data"] = ""
-    return _convert(Message, [TAGS[name], *(fields[field] for field in FIELDS[name])])  # type: ignore[arg-type]
+    return convert([TAGS[name], *(fields[field] for field in FIELDS[name])], Message)  # type: ignore[arg-type]
 
 
 # --- events and effects --------------------------------------------------------------------------------------------
@@ -203,22 +206,20 @@ def _event(raw: Any) -> Event:
         case "Receive":
             return events.Receive(_message(raw["message"]))
         case "Propose":
-            proposals = _convert(list[tuple[int, str]], raw["proposals"])
+            proposals = convert(raw["proposals"], list[tuple[int, str]])
             return events.Propose(tuple((token, text.encode()) for token, text in proposals))
         case "Reconfigure":
-            members = tuple(Member(*life) for life in _convert(list[tuple[int, int]], raw["members"]))
-            voters = _convert(tuple[int, ...], raw["voters"])
-            return events.Reconfigure(
-                _convert(int, raw["token"]), _convert(int, raw["expected_index"]), members, voters
-            )
+            members = tuple(Member(*member) for member in convert(raw["members"], list[tuple[int, int]]))
+            voters = convert(raw["voters"], tuple[int, ...])
+            return events.Reconfigure(convert(raw["token"], int), convert(raw["expected_index"], int), members, voters)
         case "Compact":
-            return events.Compact(_base(raw["snapshot"]), _convert(int, raw["up_to"]))
+            return events.Compact(_base(raw["snapshot"]), convert(raw["up_to"], int))
         case "ChunkStored":
-            received_bytes = _convert(int, raw["received_bytes"])
-            return events.ChunkStored(_base(raw["base"]), received_bytes, _convert(bool, raw["complete"]))
+            received_bytes = convert(raw["received_bytes"], int)
+            return events.ChunkStored(_base(raw["base"]), received_bytes, convert(raw["complete"], bool))
     if name not in EVENTS:
         raise ValueError(f"unknown event {name!r}")
-    event: Event = _convert(EVENTS[name], {field: value for field, value in raw.items() if field != "type"})
+    event: Event = convert({field: value for field, value in raw.items() if field != "type"}, EVENTS[name])
     return event
 
 
@@ -226,43 +227,24 @@ def _effects(raw: dict[str, Any]) -> Effects:
     effects = Effects()
     if "persist" in raw:
         written = raw["persist"]
-        hard_state = HardState(*_convert(tuple[int, int], written["hard_state"])) if "hard_state" in written else None
+        hard_state = HardState(*convert(written["hard_state"], tuple[int, int])) if "hard_state" in written else None
         base = _base(written["base"]) if "base" in written else None
         entries = _entries(written.get("entries", ()))
-        effects.persist = events.Persist(_convert(int, written["sequence"]), hard_state, entries, base)
+        effects.persist = events.Persist(convert(written["sequence"], int), hard_state, entries, base)
     effects.send = [_message(one) for one in raw.get("send", ())]
     effects.apply = list(_entries(raw.get("apply", ())))
-    effects.accepted = [events.Accepted(*one) for one in _triples(raw.get("accepted", ()))]
-    effects.refused = [events.Refused(*one) for one in _convert(list[tuple[int, Any]], raw.get("refused", ()))]
-    effects.reads = [events.ReadReady(*one) for one in _convert(list[tuple[int, int]], raw.get("reads", ()))]
-    effects.completed = [events.Completed(*one) for one in _convert(list[tuple[int, int]], raw.get("completed", ()))]
+    effects.accepted = [events.Accepted(*one) for one in convert(raw.get("accepted", ()), list[tuple[int, int, int]])]
+    effects.refused = [events.Refused(*one) for one in convert(raw.get("refused", ()), list[tuple[int, Any]])]
+    effects.reads = [events.ReadReady(*one) for one in convert(raw.get("reads", ()), list[tuple[int, int]])]
+    effects.completed = [events.Completed(*one) for one in convert(raw.get("completed", ()), list[tuple[int, int]])]
     effects.restore = _base(raw["restore"]) if "restore" in raw else None
     effects.chunks = [
         events.SendChunk(
-            _convert(int, one["target"]),
-            _convert(int, one["term"]),
-            _base(one["base"]),
-            0,
-            0,
-            _convert(int, one["round"]),
+            convert(one["target"], int), convert(one["term"], int), _base(one["base"]), 0, 0, convert(one["round"], int)
         )
         for one in raw.get("chunks", ())
     ]
     return effects
-
-
-def _triples(raw: Any) -> Sequence[tuple[int, int, int]]:
-    return _convert(list[tuple[int, int, int]], raw)
-
-
-MAX_SERVERS = 64
-"""Highest supported node id; specification states have a slot for every id up to the highest."""
-
-
-REPLAY = "replay.txt"
-"""File in a harness run folder whose first line is the command that repeats the run."""
-
-NO_TRACES = "no *.jsonl files here or in traces/; record some with --trace"
 
 
 class NodeTrace:
@@ -323,10 +305,9 @@ def find_trace_files(paths: Sequence[Path]) -> list[Path]:
     files: list[Path] = []
     for path in paths:
         if path.is_dir():
-            is_run = (path / REPLAY).is_file()
-            found = _files_in(path / "traces") or (
-                [] if is_run else _files_in(path)
-            )  # a run's own *.jsonl is its history
+            is_run = (path / REPLAY_FILE).is_file()
+            # A run's own *.jsonl is its history, not a trace.
+            found = _files_in(path / "traces") or ([] if is_run else _files_in(path))
             if not found:
                 raise InvalidTraceFile(f"{path}: {_no_traces_advice(path) if is_run else NO_TRACES}")
             files += found
@@ -337,7 +318,7 @@ def find_trace_files(paths: Sequence[Path]) -> list[Path]:
 
 def _no_traces_advice(run: Path) -> str:
     """Return advice for a run folder that has no traces."""
-    command = next(iter((run / REPLAY).read_text().splitlines()), "")
+    command = next(iter((run / REPLAY_FILE).read_text().splitlines()), "")
     if "--trace" in command.split():
         return "the nodes of this run have written no traces; their logs are in nodes/"
     if command.startswith("telegraft harness day"):
@@ -413,8 +394,8 @@ def _members_in(body: StartRecord | StepRecord | EndRecord) -> list[NodeId]:
 
 
 def _members_in_entries(entries: Sequence[Entry]) -> list[NodeId]:
-    groups = [configuration_of(entry) for entry in entries if entry.kind == CONFIGURATION]
-    return [member.node_id for group in groups if group is not None for member in group.members]
+    configurations = [configuration_of(entry) for entry in entries if entry.kind == CONFIGURATION]
+    return [member.node_id for found in configurations if found is not None for member in found.members]
 
 
 def precondition_problem(scan: Scan) -> str:
@@ -425,9 +406,9 @@ def precondition_problem(scan: Scan) -> str:
         return "the trace has no start of an initial member, so the initial configuration is unknown"
     for trace in scan.nodes:
         assert trace.next is not None
-        begun = trace.next.body
-        assert isinstance(begun, StartRecord)
-        past = (begun.hard_state.term, begun.start.base[0] + len(begun.entries))
+        start = trace.next.body
+        assert isinstance(start, StartRecord)
+        past = (start.hard_state.term, start.start.base[0] + len(start.entries))
         if past != (0, 0):
             return (
                 f"node {trace.node} starts with unrecorded state (term {past[0]}, {past[1]} entries): "

@@ -61,7 +61,7 @@ def candidates(lockstep: Lockstep, node: NodeId, body: StepRecord) -> Iterator[A
     event, server = body.event, lockstep.server(node)
     match event:
         case events.Receive(message):
-            sent = lockstep.translated(message)
+            sent = lockstep.to_spec_message(message)
             if isinstance(message, ReadIndex):
                 yield Action("ReadRequest", node)
             elif sent is not None and not isinstance(message, InstallSnapshot):
@@ -128,14 +128,16 @@ def verdict_of(stops: list[Stop]) -> tuple[Verdict, str]:
     return "invalid", f"the nodes wait for each other's messages: {'; '.join(waiting)}"
 
 
-def diagnose_waits(stops: list[Stop], traces: list[NodeTrace], wanted: dict[NodeId, Message]) -> None:
+def diagnose_waits(stops: list[Stop], traces: list[NodeTrace], awaited_by_node: dict[NodeId, Message]) -> None:
     """Update the stop of each waiting node with whether its message is ever sent. Consumes the senders' traces."""
     by_node = {trace.node: trace for trace in traces}
-    later = _sent_later([trace for trace in traces if any(trace.node == sent.source for sent in wanted.values())])
+    later = _sent_later(
+        [trace for trace in traces if any(trace.node == sent.source for sent in awaited_by_node.values())]
+    )
     for stop in stops:
-        if stop.node not in wanted:
+        if stop.node not in awaited_by_node:
             continue
-        message = wanted[stop.node]
+        message = awaited_by_node[stop.node]
         source, sender = message.source, by_node.get(message.source)
         at = later.get((source, identity(message)))
         if at is not None:
@@ -190,8 +192,8 @@ def describe_record(line: Line) -> str:
     return f"end: {body.why}"
 
 
-THINNING = 0.2
-"""Steps between evaluations of global properties, per committed entry; see ``Lockstep.thinning``."""
+GLOBAL_CHECK_SPACING = 0.2
+"""Steps between evaluations of global properties, per committed entry; see ``Lockstep.global_check_spacing``."""
 
 REPORT_EVERY = 1000
 
@@ -240,8 +242,8 @@ class Search:
 
     def __init__(self, scan: Scan, on_progress: Callable[[int, int], None], seed: int) -> None:
         self.scan = scan
-        self.lockstep = Lockstep(scan.max_node_id, scan.initial_members, thinning=THINNING)
-        self.questions: set[Message] = set()  # sent, and not in the specification
+        self.lockstep = Lockstep(scan.max_node_id, scan.initial_members, global_check_spacing=GLOBAL_CHECK_SPACING)
+        self.read_index_messages: set[Message] = set()  # sent, and not in the specification
         self.incarnations: dict[NodeId, int] = {}
         self.records = sum(trace.records for trace in scan.nodes)
         self.explained = 0
@@ -251,11 +253,11 @@ class Search:
     def run(self) -> str:
         """Take records until none is ready. Return why the verdict is unknown, or ""."""
         traces = self.scan.nodes
-        moving = True
-        while moving:
-            moving = False
+        progressed = True
+        while progressed:
+            progressed = False
             for offset in range(len(traces)):
-                moving = self._follow(traces[(offset + self._turn) % len(traces)]) or moving
+                progressed = self._follow(traces[(offset + self._turn) % len(traces)]) or progressed
         if all(trace.next is None for trace in traces):
             return self._end()
         return ""
@@ -289,7 +291,7 @@ class Search:
             self.lockstep.restarted(node, body.hard_state, body.entries, body.after, body.hidden)
         elif isinstance(body, StepRecord):
             self.lockstep.step(node, body.event, body.effects, body.after, body.hidden)
-            self.questions.update(sent for sent in body.effects.send if isinstance(sent, UNSPECIFIED))
+            self.read_index_messages.update(sent for sent in body.effects.send if isinstance(sent, UNSPECIFIED))
 
     def awaited(self, body: StepRecord) -> Message | None:
         """Return the message that this step receives, if it has not been sent yet."""
@@ -297,8 +299,8 @@ class Search:
             return None
         message = body.event.message
         if isinstance(message, UNSPECIFIED):
-            return None if message in self.questions else message
-        sent = self.lockstep.translated(message)
+            return None if message in self.read_index_messages else message
+        sent = self.lockstep.to_spec_message(message)
         return None if sent is None or sent in self.lockstep.sent else message
 
     def _end(self) -> str:
@@ -352,7 +354,7 @@ class Search:
         if all(trace.next is None and trace.failure is None for trace in traces):
             return []
         stops = [Stop(trace.node, trace.explained, trace.records) for trace in traces]
-        wanted: dict[NodeId, Message] = {}
+        awaited_by_node: dict[NodeId, Message] = {}
         for stop, trace in zip(stops, traces, strict=True):
             line = trace.next
             if line is not None:
@@ -366,6 +368,6 @@ class Search:
             elif line is not None and isinstance(line.body, StepRecord):
                 message = self.awaited(line.body)
                 if message is not None:
-                    wanted[trace.node] = message
-        diagnose_waits(stops, traces, wanted)
+                    awaited_by_node[trace.node] = message
+        diagnose_waits(stops, traces, awaited_by_node)
         return stops

@@ -76,12 +76,12 @@ CASES: dict[str, tuple[State, State, str]] = {
     "committed is durable": (
         of(F),
         of(Server(2, log=(A,)), F, F, history=committed(A)),
-        "entry 1 (value 1, term 2) is committed and only on the disk of server 1, in the group {1 2 3}",
+        "entry 1 (value 1, term 2) is committed and only on the disk of server 1, in the configuration {1 2 3}",
     ),
     "terms ascend along a log": (
         of(F),
         of(Server(3, log=(C, A))),
-        "server 1 has entry 2 (value 1, term 2) behind an entry of term 3",
+        "server 1 has entry 2 (value 1, term 2) after an entry of term 3",
     ),
     "candidates voted for themselves": (
         of(F),
@@ -91,7 +91,7 @@ CASES: dict[str, tuple[State, State, str]] = {
     "committed within the log": (
         of(F),
         of(Server(2, log=(A,), commit_index=2)),
-        "server 1 takes entry 2 for committed, and its log ends with 1",
+        "server 1 considers entry 2 committed, but its log ends with 1",
     ),
     "base within the snapshot": (
         of(F),
@@ -127,12 +127,12 @@ CASES: dict[str, tuple[State, State, str]] = {
     "refines one log that only grows": (
         of(F, history=committed(A)),
         of(F, history=committed(B)),
-        "the one log had entry 1 (value 1, term 2) and has entry 1 (value 2, term 2)",
+        "the atomic log had entry 1 (value 1, term 2) and has entry 1 (value 2, term 2)",
     ),
     "linearizable reads": (
         of(F),
         of(F, history=History(served=Served(1, 2))),
-        "a read was answered as of entry 1, and 2 were committed when it was asked for",
+        "a read was answered as of entry 1, and 2 were committed when it was requested",
     ),
     "leases exclude other leaders": (
         of(F),
@@ -148,12 +148,12 @@ CASES: dict[str, tuple[State, State, str]] = {
     "exactly once": (
         of(F),
         of(Server(2, log=(Entry(2, ORDER),), commit_index=1, machine=Machine((ORDER, ORDER)))),
-        "server 1 has carried out 2 times: command 1 of client 1",
+        "server 1 has applied 2 times: command 1 of client 1",
     ),
     "a leader emerges": (
         of(F),
         of(F, Server(3, role=CANDIDATE)),
-        "nobody leads: server 1 is Follower in term 2, server 2 is Candidate in term 3",
+        "there is no leader: server 1 is Follower in term 2, server 2 is Candidate in term 3",
     ),
     "what is accepted commits": (
         of(F),
@@ -163,7 +163,7 @@ CASES: dict[str, tuple[State, State, str]] = {
     "a change of the group ends": (
         of(F),
         of(Server(2, log=(Entry(2, Configuration((1, 2), (1, 2, 3))),), role=LEADER)),
-        "server 1 leads term 2 and still goes by both groups, {1 2 & 1 2 3}",
+        "server 1 leads term 2 and is still in the joint configuration {1 2 & 1 2 3}",
     ),
 }
 

@@ -35,6 +35,7 @@ from spec.language import (
     Sometimes,
     SometimesStep,
 )
+from spec.raft_tla import definitions as tla
 
 RAFT_TLA = {
     # servers, values, max_term, max_log, max_messages: distinct, generated, with symmetry both, depth
@@ -133,7 +134,7 @@ def test_a_counterexample_is_shortest_and_real():
         assert result.violated == "NoLeader"
         assert result.path is not None
         assert replays(raft_tla, SMALL, result.path)
-        assert any(server.state == raft_tla.LEADER for server in result.path.states[-1].servers)  # type: ignore[attr-defined]
+        assert any(server.state == tla.LEADER for server in result.path.states[-1].servers)  # type: ignore[attr-defined]
     for result in found[:5]:
         assert result.path is not None
         assert len(result.path.states) == result.depth == 10

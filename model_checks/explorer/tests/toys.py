@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from model_checks.explorer.result import Result
 from spec import raft_tla
 from spec.language import Disabled, EachServer, Eventually, Group, Property
+from spec.raft_tla import definitions as tla
 
 
 class Edge(NamedTuple):
@@ -264,8 +265,8 @@ def shape(result: Result) -> tuple[int, int, int]:
     return result.distinct, result.generated, result.depth
 
 
-def no_leader(c: Any, i: int, s: raft_tla.Server) -> bool:
-    return s.state != raft_tla.LEADER
+def no_leader(c: Any, i: int, s: tla.Server) -> bool:
+    return s.state != tla.LEADER
 
 
 NO_LEADER = EachServer("NoLeader", "wrong on purpose", no_leader)

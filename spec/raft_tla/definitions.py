@@ -1,6 +1,7 @@
-"""The actions of raft.tla, each as a small function.
+"""The constants, variables, messages and actions of raft.tla.
 
-Each takes one server and the messages in flight and returns both updated, or raises ``Disabled`` naming the guard.
+Each action takes one server and the messages in flight and returns both updated, or raises ``Disabled`` naming the
+guard.
 
 Receiving is as fine-grained as in the original: adopting a newer term (``UpdateTerm``), stepping down as a candidate,
 removing a conflicting entry and appending an entry are separate steps. All of these leave the message in the bag; only
@@ -10,26 +11,108 @@ the step that answers or drops it removes it.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from spec.language import Disabled
-from spec.raft_tla.values import (
-    CANDIDATE,
-    FOLLOWER,
-    LEADER,
-    NIL,
-    Action,
-    AppendEntriesRequest,
-    AppendEntriesResponse,
-    Constants,
-    Entry,
-    Message,
-    Messages,
-    RequestVoteRequest,
-    RequestVoteResponse,
-    Server,
-    State,
-)
+
+FOLLOWER = "Follower"
+CANDIDATE = "Candidate"
+LEADER = "Leader"
+
+NIL = None
+"""The ``voted_for`` of a server that has not voted in its term."""
+
+
+class Constants(NamedTuple):
+    """The size of the cluster, and the bounds of the model."""
+
+    servers: int = 3
+    values: int = 1
+    max_term: int = 2  # no server beyond this term
+    max_log: int = 1  # no log longer than this
+    max_messages: int = 1  # no more different messages in the bag than this
+    monotonic_commit: bool = False  # off: as published
+
+
+# Variables
+
+
+class Entry(NamedTuple):
+    term: int
+    value: int  # 1 ... values
+
+
+class Server(NamedTuple):
+    """The variables of one server. ``next_index`` and ``match_index`` have one element per server, in order."""
+
+    current_term: int
+    state: str
+    voted_for: int | None
+    log: tuple[Entry, ...]  # its first entry has index 1
+    commit_index: int
+    votes_responded: frozenset[int]
+    votes_granted: frozenset[int]
+    next_index: tuple[int, ...]
+    match_index: tuple[int, ...]
+
+
+class RequestVoteRequest(NamedTuple):
+    mtype: str
+    mterm: int
+    mlast_log_term: int
+    mlast_log_index: int
+    msource: int
+    mdest: int
+
+
+class RequestVoteResponse(NamedTuple):
+    mtype: str
+    mterm: int
+    mvote_granted: bool
+    msource: int
+    mdest: int
+
+
+class AppendEntriesRequest(NamedTuple):
+    mtype: str
+    mterm: int
+    mprev_log_index: int
+    mprev_log_term: int
+    mentries: tuple[Entry, ...]  # one or none
+    mcommit_index: int
+    msource: int
+    mdest: int
+
+
+class AppendEntriesResponse(NamedTuple):
+    mtype: str
+    mterm: int
+    msuccess: bool
+    mmatch_index: int
+    msource: int
+    mdest: int
+
+
+Message: TypeAlias = RequestVoteRequest | RequestVoteResponse | AppendEntriesRequest | AppendEntriesResponse
+
+Messages: TypeAlias = tuple[tuple[Message, int], ...]
+"""A bag: each message with the number of its copies, sorted."""
+
+
+class State(NamedTuple):
+    servers: tuple[Server, ...]  # server 1 first
+    messages: Messages
+
+
+class Action(NamedTuple):
+    """A step of ``server`` with its nondeterministic choices. 0 means no server, peer or value."""
+
+    name: str
+    server: int = 0
+    peer: int = 0  # the receiver of a request
+    value: int = 0  # what a client wants in the log
+    message: Message | None = None  # what is received, duplicated or dropped
+
 
 # Operators
 
@@ -225,7 +308,7 @@ def handle_append_entries_request(c: Constants, a: Action, s: Server, messages: 
     index = m.mprev_log_index + 1
     has_entry_there = len(s.log) >= index
     if not m.mentries or (has_entry_there and s.log[index - 1].term == m.mentries[0].term):
-        return already_done(c, a, s, m, messages)
+        return acknowledge_entries(c, a, s, m, messages)
     if has_entry_there:
         return s._replace(log=s.log[:-1]), messages
     return s._replace(log=(*s.log, m.mentries[0])), messages
@@ -237,7 +320,7 @@ def rejection(a: Action, s: Server, m: AppendEntriesRequest) -> AppendEntriesRes
     )
 
 
-def already_done(c: Constants, a: Action, s: Server, m: AppendEntriesRequest, messages: Messages) -> After:
+def acknowledge_entries(c: Constants, a: Action, s: Server, m: AppendEntriesRequest, messages: Messages) -> After:
     """Acknowledge a request whose entries the log already holds, and adopt its commit index.
 
     As published, an old request can decrease the commit index, which the original notes is harmless: committed entries
@@ -262,15 +345,15 @@ def handle_append_entries_response(c: Constants, a: Action, s: Server, messages:
         raise Disabled("only a response of the server's own term is handled")
     if m.msuccess:
         s = s._replace(
-            next_index=put(s.next_index, m.msource, m.mmatch_index + 1),
-            match_index=put(s.match_index, m.msource, m.mmatch_index),
+            next_index=with_item(s.next_index, m.msource, m.mmatch_index + 1),
+            match_index=with_item(s.match_index, m.msource, m.mmatch_index),
         )
     else:
-        s = s._replace(next_index=put(s.next_index, m.msource, max(s.next_index[m.msource - 1] - 1, 1)))
+        s = s._replace(next_index=with_item(s.next_index, m.msource, max(s.next_index[m.msource - 1] - 1, 1)))
     return s, without_message(m, messages)
 
 
-def put(vector: tuple[int, ...], server: int, number: int) -> tuple[int, ...]:
+def with_item(vector: tuple[int, ...], server: int, number: int) -> tuple[int, ...]:
     return (*vector[: server - 1], number, *vector[server:])
 
 
@@ -281,20 +364,9 @@ def drop_stale_response(c: Constants, a: Action, s: Server, messages: Messages) 
     return s, without_message(m, messages)
 
 
-# The network
-
-
-def duplicate_message(m: Message, messages: Messages) -> Messages:
-    return with_message(m, messages)
-
-
-def drop_message(m: Message, messages: Messages) -> Messages:
-    return without_message(m, messages)
-
-
 # Actions by name
 
-OF_A_SERVER: dict[str, Callable[[Constants, Action, Server, Messages], After]] = {
+SERVER_ACTIONS: dict[str, Callable[[Constants, Action, Server, Messages], After]] = {
     "Restart": restart,
     "Timeout": timeout,
     "RequestVote": request_vote,
@@ -310,9 +382,9 @@ OF_A_SERVER: dict[str, Callable[[Constants, Action, Server, Messages], After]] =
     "DropStaleResponse": drop_stale_response,
 }
 
-OF_THE_NETWORK: dict[str, Callable[[Message, Messages], Messages]] = {
-    "DuplicateMessage": duplicate_message,
-    "DropMessage": drop_message,
+NETWORK_ACTIONS: dict[str, Callable[[Message, Messages], Messages]] = {
+    "DuplicateMessage": with_message,
+    "DropMessage": without_message,
 }
 
 RECEIVE: dict[str, tuple[str, ...]] = {
@@ -323,20 +395,20 @@ RECEIVE: dict[str, tuple[str, ...]] = {
 }
 """The actions that may handle a message, by its kind."""
 
-ACTION_NAMES = (*OF_A_SERVER, *OF_THE_NETWORK)
+ACTION_NAMES = (*SERVER_ACTIONS, *NETWORK_ACTIONS)
 
 
 # Candidate actions
 
 
-def possible(c: Constants, state: State) -> Iterator[Action]:
+def candidate_actions(c: Constants, state: State) -> Iterator[Action]:
     for i in range(1, c.servers + 1):
-        yield from possible_alone(c, i)
-        yield from possible_with_network(c, i, state.messages)
-    yield from possible_of_network(state.messages)
+        yield from local_candidates(c, i)
+        yield from messaging_candidates(c, i, state.messages)
+    yield from network_candidates(state.messages)
 
 
-def possible_alone(c: Constants, i: int) -> Iterator[Action]:
+def local_candidates(c: Constants, i: int) -> Iterator[Action]:
     yield Action("Restart", i)
     yield Action("Timeout", i)
     yield Action("BecomeLeader", i)
@@ -345,7 +417,7 @@ def possible_alone(c: Constants, i: int) -> Iterator[Action]:
     yield Action("AdvanceCommitIndex", i)
 
 
-def possible_with_network(c: Constants, i: int, messages: Messages) -> Iterator[Action]:
+def messaging_candidates(c: Constants, i: int, messages: Messages) -> Iterator[Action]:
     for j in range(1, c.servers + 1):
         yield Action("RequestVote", i, peer=j)
         yield Action("AppendEntries", i, peer=j)
@@ -355,7 +427,7 @@ def possible_with_network(c: Constants, i: int, messages: Messages) -> Iterator[
                 yield Action(name, i, message=message)
 
 
-def possible_of_network(messages: Messages) -> Iterator[Action]:
+def network_candidates(messages: Messages) -> Iterator[Action]:
     for message, _ in messages:
         yield Action("DuplicateMessage", message=message)
         yield Action("DropMessage", message=message)
