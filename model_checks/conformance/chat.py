@@ -29,12 +29,15 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS, storable
 from impl.raft.messages import Entry
 from spec import chat as spec
-from spec.chat import accounts, user_views
+from spec.chat import account_types, accounts, erasure, user_views
+from spec.chat import sessions as spec_sessions
 
 NO_OP = None
 """A step that stands for the empty entry with which a leader begins its term."""
 
-LogCommand: TypeAlias = spec.Write | accounts.AccountWrite | user_views.PersonalWrite | accounts.InSession | None
+LogCommand: TypeAlias = (
+    spec.Write | account_types.AccountWrite | user_views.PersonalWrite | account_types.InSession | None
+)
 
 SPECIFIED_ELSEWHERE = {
     impl.CatchUp: "spec.chat.subscriptions",
@@ -57,7 +60,7 @@ def pair_with_spec(kind: Any) -> None:
         return
     name, fields = kind.__name__, kind.__struct_fields__
     # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
-    found = next((vars(module)[name] for module in (user_views, accounts, spec) if name in vars(module)), None)
+    found = next((vars(module)[name] for module in (user_views, account_types, spec) if name in vars(module)), None)
     assert found is not None, f"{name} is declared in impl.chat.commands but not in spec.chat: specify it"
     assert found._fields == fields, (
         f"{name} has the fields {found._fields} in spec.chat and {fields} in impl.chat.commands: "
@@ -68,28 +71,28 @@ def pair_with_spec(kind: Any) -> None:
         pair_with_spec(field.type)
 
 
-def _assert_same_vocabulary() -> None:
+def _assert_same_declarations() -> None:
     for command, declared in impl.DECLARATIONS.items():
         if command not in SPECIFIED_ELSEWHERE:
             for kind in (command, impl.Rejected, *declared.replies):
                 pair_with_spec(kind)
-    missing = set(get_args(accounts.Command)) - {accounts.InSession, *SPEC_TYPES.values()}
+    missing = set(get_args(account_types.Command)) - {account_types.InSession, *SPEC_TYPES.values()}
     assert not missing, f"{missing} are in spec.chat but not in impl.chat.commands: declare them"
     assert spec.REASONS == impl.REASONS
     assert spec.ABOUT == impl.ABOUT
     assert (spec.ROLES, spec.MANAGE, spec.DESCRIBE) == (impl.ROLES, impl.MANAGE, impl.DESCRIBE)
-    assert accounts.REASONS == impl.ACCOUNT_REASONS
+    assert account_types.REASONS == impl.ACCOUNT_REASONS
     for limit in ("IDLE_MS", "LIFETIME_MS", "USE_STEP_MS", "MAX_SESSIONS", "MAX_TOKENS"):
-        assert getattr(accounts, limit) == getattr(impl_accounts, limit)
+        assert getattr(spec_sessions, limit) == getattr(impl_accounts, limit)
     for limit in ("DELETED_AT_ONCE", "LOOKED_THROUGH"):
-        assert getattr(accounts, limit) == getattr(impl_erasure, limit)
+        assert getattr(erasure, limit) == getattr(impl_erasure, limit)
     for limit in ("COUNTED", "LOOKED_AT"):
         assert getattr(user_views, limit) == getattr(impl_user_views, limit)
     assert spec.RETENTION_MS == RETENTION_MS
     assert spec.LOG_TIME_STEP_MS == LOG_TIME_STEP_MS
 
 
-_assert_same_vocabulary()
+_assert_same_declarations()
 
 IMPL_TYPES: dict[type, Any] = {theirs: ours for ours, theirs in SPEC_TYPES.items()}
 
@@ -106,9 +109,9 @@ def same(ours: object, theirs: object) -> bool:
 # --- translation -----------------------------------------------------------------------------------------------
 
 
-def to_impl(command: accounts.Command) -> impl.Command:
+def to_impl(command: account_types.Command) -> impl.Command:
     """Translate a command of the specification into the implementation's struct."""
-    if isinstance(command, accounts.InSession):
+    if isinstance(command, account_types.InSession):
         inner: Any = to_impl(command.command)
         return (impl.WriteInSession if impl.is_write(inner) else impl.QueryInSession)(command.session_id, inner)
     fields = [to_impl(field) if type(field) in IMPL_TYPES else field for field in cast("Any", command)]
@@ -125,11 +128,11 @@ def to_spec(value: object) -> Any:
 # --- logical states --------------------------------------------------------------------------------------------
 
 
-class LogicalAnswer(NamedTuple):
+class LogicalResponse(NamedTuple):
     scope: bytes
     body: bytes
     reply_kind: str  # because NamedTuples of different types may be equal
-    reply: accounts.Reply
+    reply: account_types.Reply
     time_ms: int
 
 
@@ -138,12 +141,12 @@ class LogicalState(NamedTuple):
 
     users: tuple[spec.User, ...]
     chats: tuple[spec.Chat, ...]
-    answers: tuple[LogicalAnswer, ...]
+    responses: tuple[LogicalResponse, ...]
     last_id: int
     time_ms: int
     stamp_ms: int
-    passwords: tuple[accounts.Password, ...]
-    sessions: tuple[accounts.Session, ...]
+    passwords: tuple[account_types.Password, ...]
+    sessions: tuple[account_types.Session, ...]
     administrators: tuple[int, ...]
     claim: str
     markers: tuple[user_views.Marker, ...]
@@ -151,19 +154,19 @@ class LogicalState(NamedTuple):
     profiles: tuple[user_views.Profile, ...]
 
 
-def specified_state(service: accounts.State) -> LogicalState:
+def specified_state(service: account_types.State) -> LogicalState:
     """Return the logical state according to the specification."""
     state = service.chat
-    answers = []
-    for answer in state.answers:
-        command = to_impl(answer.command)
+    responses = []
+    for stored in state.responses:
+        command = to_impl(stored.command)
         assert isinstance(command, impl.ChatWrite)
-        kind = type(answer.reply).__name__
-        answers.append(LogicalAnswer(scope_of(command), body_of(command), kind, answer.reply, answer.time_ms))
+        kind = type(stored.reply).__name__
+        responses.append(LogicalResponse(scope_of(command), body_of(command), kind, stored.reply, stored.time_ms))
     return LogicalState(
         state.users,
         tuple(map(_with_storable_guests, state.chats)),
-        tuple(answers),
+        tuple(responses),
         state.last_id,
         state.time_ms,
         state.stamp_ms,
@@ -205,13 +208,13 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         topics = connection.execute("SELECT topic FROM topics WHERE chat_id = ?", (chat_id,)).fetchone() or ("",)
         chats.append(spec.Chat(chat_id, name, log, members, guests, owner, moderators, *topics))
     ((last_id, time_ms, stamp_ms),) = connection.execute("SELECT last_id, time_ms, stamp_ms FROM progress").fetchall()
-    answers = []
-    for scope, body, encoded, answered_ms in connection.execute(
+    responses = []
+    for scope, body, encoded, stored_ms in connection.execute(
         "SELECT scope, body, reply, time_ms FROM answers WHERE time_ms >= ? ORDER BY log_index",
         (time_ms - RETENTION_MS,),
     ):
         reply = to_spec(impl.decode_reply(encoded))
-        answers.append(LogicalAnswer(scope, body, type(reply).__name__, reply, answered_ms))
+        responses.append(LogicalResponse(scope, body, type(reply).__name__, reply, stored_ms))
     passwords = connection.execute("SELECT user_id, password FROM passwords ORDER BY user_id")
     sessions = connection.execute(f"{SELECT_SESSION} ORDER BY session_id")
     administrators = connection.execute("SELECT user_id FROM administrators ORDER BY user_id")
@@ -221,12 +224,12 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
     return LogicalState(
         users,
         tuple(chats),
-        tuple(answers),
+        tuple(responses),
         last_id,
         time_ms,
         stamp_ms,
-        tuple(accounts.Password(*row) for row in passwords),
-        tuple(accounts.Session(*row) for row in sessions),
+        tuple(account_types.Password(*row) for row in passwords),
+        tuple(account_types.Session(*row) for row in sessions),
         tuple(user_id for (user_id,) in administrators),
         claims[0][0] if claims else "",
         tuple(user_views.Marker(*row) for row in markers),
@@ -260,20 +263,20 @@ class Lockstep:
         """Whether the last comparison succeeded; after a divergence neither side can be used any more."""
         assert self.last_index == 0, "lockstep begins with an empty database"
 
-    def apply(self, steps: Sequence[LogCommand]) -> list[accounts.Reply | None]:
+    def apply(self, steps: Sequence[LogCommand]) -> list[account_types.Reply | None]:
         """Apply one batch of entries to both sides. A no-op begins a new term. Raises ``Divergence``."""
         self.agrees = False
         entries = [self._entry(step) for step in steps]
         replies = self.machine.apply(entries)
         if len(replies) != len(entries):
             raise Divergence(f"{len(entries)} entries were applied, {len(replies)} replies came back")
-        expected: list[accounts.Reply | None] = []
+        expected: list[account_types.Reply | None] = []
         for step, entry, reply in zip(steps, entries, replies, strict=True):
             assert not isinstance(reply, tuple)  # each step has an entry of its own
-            wanted: accounts.Reply | None = None
+            wanted: account_types.Reply | None = None
             if step is not None:
                 self.state, decided = accounts.apply(self.state, step)
-                wanted = accounts.told(self.state, step, decided)
+                wanted = accounts.visible_reply(self.state, step, decided)
             self._compare(f"entry {entry.index}, {step}", wanted, None if reply is None else to_spec(reply))
             expected.append(wanted)
         self._compare("the applied index", self.last_index, self.machine.applied_index)
@@ -281,12 +284,12 @@ class Lockstep:
         return expected
 
     def ask(
-        self, query: spec.Query | accounts.AccountQuery | user_views.PersonalQuery | accounts.InSession
-    ) -> accounts.Reply:
+        self, query: spec.Query | account_types.AccountQuery | user_views.PersonalQuery | account_types.InSession
+    ) -> account_types.Reply:
         """Run one query on both sides. Raises ``Divergence``."""
         command = to_impl(query)
         assert isinstance(command, impl.Query)
-        wanted = accounts.told(self.state, query, accounts.apply(self.state, query)[1])
+        wanted = accounts.visible_reply(self.state, query, accounts.apply(self.state, query)[1])
         self._compare(str(query), wanted, to_spec(self.machine.query(command)))
         return wanted
 

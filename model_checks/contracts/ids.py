@@ -129,10 +129,10 @@ def stamps(last_id: int, time_ms: int, stamp_ms: int, proposed: int, answered_ms
     dispatch.advance_time(progress, proposed)
     with injected(WITHOUT_DATABASE):
         dispatch.execute(machine, progress, commands.CreateUser("txn", "name", proposed), b"scope", proposed)
-    earlier = chat.Answer(("earlier",), chat.CreateUser("", ""), chat.UserCreated(1, 1), answered_ms)
-    state = chat.State(answers=(earlier,), last_id=last_id, time_ms=time_ms, stamp_ms=stamp_ms)
+    earlier = chat.StoredResponse(("earlier",), chat.CreateUser("", ""), chat.UserCreated(1, 1), answered_ms)
+    state = chat.State(responses=(earlier,), last_id=last_id, time_ms=time_ms, stamp_ms=stamp_ms)
     after, _ = chat.apply(state, chat.CreateUser("txn", "name", proposed))
-    remembered = len(after.answers) == 2
+    remembered = len(after.responses) == 2
     return (machine.given, progress.time_ms, progress.stamp_ms, answered_ms >= machine.horizon_ms) == (
         after.last_id,
         after.time_ms,

@@ -1,5 +1,58 @@
-"""Injected bugs (mutants): historical Raft bugs and those of the demos, used to show that the checks can fail."""
+"""Injected bugs (mutants): historical Raft bugs and those of the demos, used to show that the checks can fail.
 
-from model_checks.mutants.injection import Bug, Replacement, injected
+``injected`` temporarily replaces attributes of classes or modules, so the product has no switches for bugs. A bug
+should wrap the original function and change its input or output rather than copy its code, so that it survives
+refactoring. Bugs that need a copy are left to mutation testing.
+"""
 
-__all__ = ["Bug", "Replacement", "injected"]
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from inspect import getattr_static
+from typing import Any
+
+
+@dataclass(frozen=True, slots=True)
+class Replacement:
+    """An attribute of a class or module, and a function that derives the faulty version from the original.
+
+    A function that another module imported by name must be replaced in that module.
+    """
+
+    owner: object
+    attribute: str
+    wrong: Callable[[Any], Any]
+    """Receives the attribute as it is stored: a property, a static method or a function."""
+
+
+@dataclass(frozen=True, slots=True)
+class Bug:
+    name: str
+    effect: str
+    """What the product does wrong, in one sentence."""
+    replaces: tuple[Replacement, ...]
+    source: str = ""
+    """Its entry in the catalog of historical bugs, or the section of the paper that it violates."""
+
+
+@contextmanager
+def injected(bug: Bug) -> Iterator[None]:
+    """Inject a bug for the duration of a ``with`` block. Raises ``AttributeError`` if its target no longer exists."""
+    undo: list[tuple[Any, str, bool, Any]] = []
+    try:
+        for replacement in bug.replaces:
+            owner, attribute = replacement.owner, replacement.attribute
+            original = getattr_static(owner, attribute, None)
+            if original is None:
+                raise AttributeError(f"cannot inject bug {bug.name}: {owner} has no attribute {attribute!r}")
+            undo.append((owner, attribute, attribute in vars(owner), original))
+            setattr(owner, attribute, replacement.wrong(original))
+        yield
+    finally:
+        for owner, attribute, own, original in reversed(undo):
+            if own:
+                setattr(owner, attribute, original)
+            else:
+                delattr(owner, attribute)

@@ -12,7 +12,7 @@ Advance: TypeAlias = Callable[[spec.State, int], spec.State]
 
 
 def _without_stored_responses(original: Advance) -> Advance:
-    return lambda state, stamp_ms: original(state, stamp_ms)._replace(answers=())
+    return lambda state, stamp_ms: original(state, stamp_ms)._replace(responses=())
 
 
 def _without_removals(original: Callable[..., Any]) -> Callable[..., Any]:
@@ -31,7 +31,7 @@ RESPONSES_LOST = Bug(
     "answers-lost",
     "Stored responses are lost, as after a restore without them, so a retry is executed again.",
     source="C8",
-    replaces=(Replacement(spec, "advance", _without_stored_responses),),
+    replaces=(Replacement(spec, "advance_time", _without_stored_responses),),
 )
 
 CLOCK_EXPIRES_RESPONSES = Bug(
@@ -55,7 +55,7 @@ MUTINY = Bug(
 KEPT_TEXT = Bug(
     "kept-text",
     "The text of a deleted message stays.",
-    replaces=(Replacement(spec, "empty", lambda _: lambda state, chat_id, seq: state),),
+    replaces=(Replacement(spec, "erase_text", lambda _: lambda state, chat_id, seq: state),),
 )
 
 CHAT_BUGS = (RESPONSES_LOST, CLOCK_EXPIRES_RESPONSES, KEPT_SEAT, MUTINY, KEPT_TEXT)

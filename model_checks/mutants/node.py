@@ -27,13 +27,13 @@ from impl.raft import Core
 from impl.raft.events import Accepted
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.wal import Recovered, Wal
+from model_checks.mutants import Bug, Replacement
 from model_checks.mutants.demo_bugs import DEMONSTRATED
-from model_checks.mutants.injection import Bug, Replacement
 
 Read = Callable[..., Any]
 
 
-def _from_one_later(catch_up: Read) -> Read:
+def _skipping_one_message(catch_up: Read) -> Read:
     """Skip the first message after a reconnecting subscriber's position."""
 
     async def wrong(self: Listener, limit: int) -> Sequence[Live] | Gap:
@@ -58,7 +58,7 @@ def _recording_snapshots(
     return wrong
 
 
-def _from_one_earlier(listen: Callable[..., Listener]) -> Callable[..., Listener]:
+def _repeating_one_message(listen: Callable[..., Listener]) -> Callable[..., Listener]:
     def wrong(self: Feed, user_id: int, *, position: int, **options: Any) -> Listener:
         return listen(self, user_id, position=max(position - (self._machine in _snapshotted), 0), **options)
 
@@ -80,22 +80,25 @@ def _without_logouts(dispatch_change: Callable[..., None]) -> Callable[..., None
     return wrong
 
 
-SUBSCRIPTION_BUGS: dict[str, Bug] = {
-    name: Bug(name, DEMONSTRATED[name], replaces=replaces)
-    for name, replaces in (
-        ("lost-at-reconnect", (Replacement(Listener, "_catch_up", _from_one_later),)),
-        (
-            "doubled-after-snapshot",
-            (
-                Replacement(ChatStateMachine, "open_snapshot", _recording_snapshots),
-                Replacement(Feed, "listen", _from_one_earlier),
-            ),
-        ),
-        ("shown-after-removal", (Replacement(Feed, "_leave", lambda _: lambda self, listener, chat_id: None),)),
-        ("heard-after-log-out", (Replacement(Feed, "_tell", _without_logouts),)),
-        ("credits-ignored", (Replacement(Listener, "read", _ignoring_limit),)),
-    )
-}
+def _demo_bug(name: str, *replaces: Replacement, source: str = "") -> Bug:
+    return Bug(name, DEMONSTRATED[name], replaces, source)
+
+
+def _by_name(*bugs: Bug) -> dict[str, Bug]:
+    return {bug.name: bug for bug in bugs}
+
+
+SUBSCRIPTION_BUGS = _by_name(
+    _demo_bug("lost-at-reconnect", Replacement(Listener, "_catch_up", _skipping_one_message)),
+    _demo_bug(
+        "doubled-after-snapshot",
+        Replacement(ChatStateMachine, "open_snapshot", _recording_snapshots),
+        Replacement(Feed, "listen", _repeating_one_message),
+    ),
+    _demo_bug("shown-after-removal", Replacement(Feed, "_leave", lambda _: lambda self, listener, chat_id: None)),
+    _demo_bug("heard-after-log-out", Replacement(Feed, "_tell", _without_logouts)),
+    _demo_bug("credits-ignored", Replacement(Listener, "read", _ignoring_limit)),
+)
 
 
 def _without_confirmation(execute: Callable[..., Any]) -> Callable[..., Any]:
@@ -128,15 +131,15 @@ class _SpeculativeStateMachine:
         return entries, machine.apply(entries)
 
 
-def _answered_when_accepted(accepted: Callable[..., None]) -> Callable[..., None]:
+def _acknowledged_before_commit(accepted: Callable[..., None]) -> Callable[..., None]:
     """Acknowledge a write once it is in the leader's log, so that it is lost if it never commits."""
-    ahead: WeakKeyDictionary[Writes, _SpeculativeStateMachine] = WeakKeyDictionary()
+    speculative: WeakKeyDictionary[Writes, _SpeculativeStateMachine] = WeakKeyDictionary()
 
     def wrong(self: Writes, write: Accepted) -> None:
         accepted(self, write)
-        if self not in ahead:
-            ahead[self] = _SpeculativeStateMachine(self._driver.core)
-        self.applied(*ahead[self].catch_up())
+        if self not in speculative:
+            speculative[self] = _SpeculativeStateMachine(self._driver.core)
+        self.applied(*speculative[self].catch_up())
 
     return wrong
 
@@ -165,78 +168,42 @@ def _without_recovered_vote(open_log: Any) -> Any:
 def _session_optional(check_caller: Callable[..., Rejected | None]) -> Callable[..., Rejected | None]:
     """Accept commands without a session, which a cluster that requires login would reject."""
 
-    def wrong(state: ChatStateMachine, now_ms: int, session_id: int, *asked: Any) -> Rejected | None:
-        return check_caller(state, now_ms, session_id, *asked) if session_id else None
+    def wrong(state: ChatStateMachine, now_ms: int, session_id: int, *arguments: Any) -> Rejected | None:
+        return check_caller(state, now_ms, session_id, *arguments) if session_id else None
 
     return wrong
 
 
 def _timeout_as_failure(late: Callable[..., Reply | Exception]) -> Callable[..., Reply | Exception]:
     def wrong(self: Writes, *arguments: Any) -> Reply | Exception:
-        answer = late(self, *arguments)
-        return NotDone("overloaded", answer.detail) if isinstance(answer, OutcomeUnknown) else answer
+        outcome = late(self, *arguments)
+        return NotDone("overloaded", outcome.detail) if isinstance(outcome, OutcomeUnknown) else outcome
 
     return wrong
 
 
-BUGS: dict[str, Bug] = SUBSCRIPTION_BUGS | {
-    bug.name: bug
-    for bug in (
-        Bug(
-            "stale-read",
-            DEMONSTRATED["stale-read"],
-            source="C1",
-            replaces=(Replacement(ChatNode, "execute", _without_confirmation),),
-        ),
-        Bug(
-            "early-ack",
-            DEMONSTRATED["early-ack"],
-            source="D1",
-            replaces=(Replacement(Writes, "accepted", _answered_when_accepted),),
-        ),
-        Bug(
-            "no-dedupe",
-            DEMONSTRATED["no-dedupe"],
-            source="C8",
-            replaces=(Replacement(idempotency, "stored_response", lambda _: lambda state, scope, horizon_ms: None),),
-        ),
-        Bug(
-            "lost-vote",
-            DEMONSTRATED["lost-vote"],
-            source="V1",
-            replaces=(
-                Replacement(Wal, "append", _without_hard_state),
-                Replacement(Wal, "open", _without_recovered_vote),
-            ),
-        ),
-        Bug(
-            "open-door",
-            DEMONSTRATED["open-door"],
-            replaces=(Replacement(chats, "may_join", lambda _: lambda state, chat_id, user_id: True),),
-        ),
-        Bug(
-            "kept-key",
-            DEMONSTRATED["kept-key"],
-            replaces=(Replacement(TableCache, "forget_member", lambda _: lambda self, chat_id, user_id: None),),
-        ),
-        Bug(
-            "late-log-out",
-            DEMONSTRATED["late-log-out"],
-            replaces=(
-                Replacement(SessionService, "_wrap", lambda _: lambda self, command: command),
-                Replacement(accounts, "check_caller", _session_optional),
-            ),
-        ),
-        Bug(
-            "kept-chat",
-            DEMONSTRATED["kept-chat"],
-            replaces=(Replacement(dispatch, "HANDLERS", lambda table: table | {DeleteChat: lambda *_: Done()}),),
-        ),
-        Bug(
-            "definite-failure-of-a-write-in-the-log",
-            "a write reported as definitely failed is committed later",
-            source="C6",
-            replaces=(Replacement(Writes, "_late", _timeout_as_failure),),
-        ),
-    )
-}
+BUGS = SUBSCRIPTION_BUGS | _by_name(
+    _demo_bug("stale-read", Replacement(ChatNode, "execute", _without_confirmation), source="C1"),
+    _demo_bug("early-ack", Replacement(Writes, "accepted", _acknowledged_before_commit), source="D1"),
+    _demo_bug("no-dedupe", Replacement(idempotency, "stored_response", lambda _: lambda *_: None), source="C8"),
+    _demo_bug(
+        "lost-vote",
+        Replacement(Wal, "append", _without_hard_state),
+        Replacement(Wal, "open", _without_recovered_vote),
+        source="V1",
+    ),
+    _demo_bug("open-door", Replacement(chats, "may_join", lambda _: lambda state, chat_id, user_id: True)),
+    _demo_bug("kept-key", Replacement(TableCache, "forget_member", lambda _: lambda self, chat_id, user_id: None)),
+    _demo_bug(
+        "late-log-out",
+        Replacement(SessionService, "_wrap", lambda _: lambda self, command: command),
+        Replacement(accounts, "check_caller", _session_optional),
+    ),
+    _demo_bug("kept-chat", Replacement(dispatch, "HANDLERS", lambda table: table | {DeleteChat: lambda *_: Done()})),
+    Bug(
+        "definite-failure-of-a-write-in-the-log",
+        "a write reported as definitely failed is committed later",
+        (Replacement(Writes, "_late", _timeout_as_failure),),
+        source="C6",
+    ),
+)

@@ -23,8 +23,8 @@ A deleted message cannot be edited.
 can join or leave it, and it has no owner, so its settings cannot change.
 
 *Only members learn the length.* A response is computed and stored with the chat's length, which a caller without read
-access must not learn. ``told(state, command, reply)`` returns the response that the caller sees. It depends only on the
-log up to ``as_of``, so a retry gets the same response whatever has happened since.
+access must not learn. ``visible_reply(state, command, reply)`` returns the response that the caller sees. It depends
+only on the log up to ``as_of``, so a retry gets the same response whatever has happened since.
 
 *Transactions.* Each write carries a transaction id chosen by the client. Its first response is stored, and a retry with
 the same id and body returns that response with no further effect. The same id with another body is rejected
@@ -41,104 +41,12 @@ with ``proposed_id``, a Snowflake id whose upper bits are milliseconds. The assi
 proposed_id)``, so ids increase in log order regardless of clocks.
 """
 
+# ruff: noqa: F405 (mypy checks the names that ``types`` defines)
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from spec.chat.types import (
-    ABOUT,
-    DESCRIBE,
-    MANAGE,
-    REASONS,
-    ROLES,
-    Answer,
-    Chat,
-    ChatCreated,
-    ChatFound,
-    Chats,
-    ChatSummary,
-    Command,
-    CreateChat,
-    CreateUser,
-    Describe,
-    FindUser,
-    Invite,
-    Join,
-    Leave,
-    ListChats,
-    ListMembers,
-    LookUpUsers,
-    MakePrivate,
-    Manage,
-    Members,
-    Message,
-    Messages,
-    OnChat,
-    OpenDirect,
-    Page,
-    Posted,
-    Query,
-    ReadMessages,
-    Rejected,
-    Reply,
-    Send,
-    SendAbout,
-    State,
-    Unchanged,
-    User,
-    UserCreated,
-    Users,
-    Write,
-    WriteOnChat,
-)
-
-__all__ = [
-    "LOG_TIME_STEP_MS",
-    "ABOUT",
-    "Answer",
-    "Chat",
-    "ChatCreated",
-    "ChatFound",
-    "ChatSummary",
-    "Chats",
-    "Command",
-    "CreateChat",
-    "CreateUser",
-    "DESCRIBE",
-    "Describe",
-    "FindUser",
-    "Invite",
-    "Join",
-    "Leave",
-    "ListChats",
-    "ListMembers",
-    "LookUpUsers",
-    "MANAGE",
-    "MakePrivate",
-    "Manage",
-    "Members",
-    "Message",
-    "Messages",
-    "OnChat",
-    "OpenDirect",
-    "Page",
-    "Posted",
-    "Query",
-    "REASONS",
-    "ROLES",
-    "ReadMessages",
-    "Rejected",
-    "Reply",
-    "Send",
-    "SendAbout",
-    "State",
-    "Unchanged",
-    "User",
-    "UserCreated",
-    "Users",
-    "Write",
-    "WriteOnChat",
-]
+from spec.chat.types import *  # noqa: F403
 
 ID_MAX = 2**63 - 1
 """No user, chat or message has a greater id."""
@@ -170,17 +78,17 @@ def apply(state: State, command: Command) -> tuple[State, Reply]:
         return state, query(state, command)
 
     scope = scope_of(command)
-    state = advance(state, command.proposed_id >> TIME_SHIFT)
-    first = next((a for a in state.answers if a.scope == scope), None)
-    if first is not None:
+    state = advance_time(state, command.proposed_id >> TIME_SHIFT)
+    stored = next((a for a in state.responses if a.scope == scope), None)
+    if stored is not None:
         # Tuples of different types may be equal: a join and a leave with the same fields are.
-        if type(first.command) is not type(command) or first.command != body_of(command):
+        if type(stored.command) is not type(command) or stored.command != body_of(command):
             return state, Rejected("transaction-reused", as_of_subject(state, command))
-        return state, first.reply
+        return state, stored.reply
 
     state, reply = write(state, command, max(state.last_id + 1, command.proposed_id))
-    answer = Answer(scope, body_of(command), reply, state.time_ms)
-    return state._replace(answers=(*state.answers, answer)), reply
+    response = StoredResponse(scope, body_of(command), reply, state.time_ms)
+    return state._replace(responses=(*state.responses, response)), reply
 
 
 def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
@@ -199,21 +107,21 @@ def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
         return state._replace(chats=(*state.chats, chat), last_id=new_id), ChatCreated(new_id, 1)
 
     if isinstance(command, OpenDirect):
-        people = frozenset({command.actor, command.user_id})
+        pair = frozenset({command.actor, command.user_id})
         if not user_exists(state, command.actor):
             return state, Rejected("unknown-user", len(state.users))
         if not user_exists(state, command.user_id):
             return state, Rejected("no-such-user", len(state.users))
         for chat in state.chats:
-            if chat.owner == 0 and chat.members == people:
+            if chat.owner == 0 and chat.members == pair:
                 return state, ChatFound(chat.chat_id, len(state.users))
         creation = Message(1, new_id, "direct", command.actor, command.txn_id, command.text)
-        chat = Chat(new_id, "", (creation,), people, guests=frozenset())
+        chat = Chat(new_id, "", (creation,), pair, guests=frozenset())
         return state._replace(chats=(*state.chats, chat), last_id=new_id), ChatCreated(new_id, 1)
 
-    refusal = refuse(state, command.actor, command.chat_id)
-    if refusal is not None:
-        return state, refusal
+    rejection = reject_unknown(state, command.actor, command.chat_id)
+    if rejection is not None:
+        return state, rejection
     chat = chat_of(state, command.chat_id)
     is_member = command.actor in chat.members
     if is_member and chat.owner == 0 and isinstance(command, Invite | Leave):
@@ -236,7 +144,7 @@ def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
         if command.kind == "delete" and about[0].author != command.actor and rank_of(chat, command.actor) == 0:
             return state, Rejected("not-allowed", chat.as_of)
         after, reply = post(state, chat, new_id, command.kind, command, command.text, chat.members)
-        return empty(after, chat.chat_id, command.seq) if command.kind == "delete" else after, reply
+        return erase_text(after, chat.chat_id, command.seq) if command.kind == "delete" else after, reply
     if isinstance(command, Join):
         if is_member:
             return state, Unchanged(chat.as_of)
@@ -278,14 +186,14 @@ def manage(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[Stat
         return state, Rejected("not-allowed", chat.as_of)
     if kind in ROLES and not is_member:
         return state, Rejected("no-such-member", chat.as_of)
-    is_to_change = {
+    changes_something = {
         "remove": is_member,
         "uninvite": not is_member and chat.guests is not None and user in chat.guests,
         "moderator": user not in chat.moderators,
         "member": user in chat.moderators,
         "owner": True,
     }
-    if not is_to_change[kind]:
+    if not changes_something[kind]:
         return state, Unchanged(chat.as_of)
     if kind == "owner":
         chat = chat._replace(owner=user)
@@ -312,7 +220,7 @@ def post(
     return state._replace(chats=chats, last_id=new_id), Posted(message.seq, new_id, message.seq)
 
 
-def empty(state: State, chat_id: int, seq: int) -> State:
+def erase_text(state: State, chat_id: int, seq: int) -> State:
     """Erase the text of a message and its edits. The messages keep their positions."""
     chat = chat_of(state, chat_id)
     messages = tuple(
@@ -335,7 +243,7 @@ def without_text(kind: str, text: str) -> str:
     return text[: text.index(" ") + 1] if kind in ABOUT else ""
 
 
-def told(state: State, command: Command, reply: Reply) -> Reply:
+def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
     """Return the response as the caller sees it, with ``as_of`` limited to the messages the caller may know of."""
     if not isinstance(command, OnChat):
         return reply
@@ -348,7 +256,7 @@ def known_length(chat: Chat, user_id: int, length: int) -> int:
     """Return how much of a chat's ``length`` a user may know: all for a member, up to the leave or removal for a former
     member, and 0 for anyone else."""
     for message in reversed(chat.messages[:length]):
-        if leaver(message) == user_id:
+        if departing_user(message) == user_id:
             return message.seq
         is_own = message.author == user_id and message.kind != "text"
         if is_own or (message.kind == "direct" and message.text == str(user_id)):
@@ -356,12 +264,12 @@ def known_length(chat: Chat, user_id: int, length: int) -> int:
     return 0
 
 
-def leaver(message: Message) -> int | None:
+def departing_user(message: Message) -> int | None:
     """Return the user whose membership this message ends, or None."""
-    return moved_by(message)[0] if message.kind in ("leave", "remove") else None
+    return affected_members(message)[0] if message.kind in ("leave", "remove") else None
 
 
-def moved_by(message: Message) -> tuple[int, ...]:
+def affected_members(message: Message) -> tuple[int, ...]:
     """Return the users whose membership this message begins or ends."""
     if message.kind in ("create", "direct", "join", "leave"):
         return (message.author, int(message.text)) if message.kind == "direct" else (message.author,)
@@ -380,9 +288,9 @@ def query(state: State, command: Query) -> Reply:
         mine = {c.chat_id: summary_for(command.actor, c) for c in state.chats if command.actor in c.members}
         return Chats(tuple(mine[chat_id] for chat_id in page_of(mine, command.page)), len(state.users))
 
-    refusal = refuse(state, command.actor, command.chat_id)
-    if refusal is not None:
-        return refusal
+    rejection = reject_unknown(state, command.actor, command.chat_id)
+    if rejection is not None:
+        return rejection
     chat = chat_of(state, command.chat_id)
     if command.actor not in chat.members:
         return Rejected("not-a-member", chat.as_of)
@@ -392,7 +300,7 @@ def query(state: State, command: Query) -> Reply:
     return Messages(chat.messages[start : start + max(command.limit, 0)], chat.as_of)
 
 
-# --- functions that these use ----------------------------------------------------------------------------------
+# --- helpers ---------------------------------------------------------------------------------------------------
 
 
 def user_exists(state: State, user_id: int) -> bool:
@@ -428,7 +336,7 @@ def page_of(ids: Iterable[int], page: Page | None) -> tuple[int, ...]:
     return ordered if page is None else tuple(i for i in ordered if i > page.after)[: max(page.limit, 0)]
 
 
-def refuse(state: State, actor: int, chat_id: int) -> Rejected | None:
+def reject_unknown(state: State, actor: int, chat_id: int) -> Rejected | None:
     """Return a rejection if the actor or the chat does not exist, otherwise None."""
     chat = chat_of(state, chat_id)
     if not user_exists(state, actor):
@@ -459,9 +367,9 @@ def as_of_subject(state: State, command: Write) -> int:
     return chat_of(state, command.chat_id).as_of
 
 
-def advance(state: State, stamp_ms: int) -> State:
+def advance_time(state: State, stamp_ms: int) -> State:
     """Advance log time by at most one step, never backward, and drop expired stored responses."""
     passed_ms = max(stamp_ms - state.stamp_ms, 0)
     now_ms = state.time_ms + min(passed_ms, LOG_TIME_STEP_MS)
-    kept = tuple(a for a in state.answers if a.time_ms >= now_ms - RETENTION_MS)
-    return state._replace(time_ms=now_ms, stamp_ms=state.stamp_ms + passed_ms, answers=kept)
+    kept = tuple(a for a in state.responses if a.time_ms >= now_ms - RETENTION_MS)
+    return state._replace(time_ms=now_ms, stamp_ms=state.stamp_ms + passed_ms, responses=kept)

@@ -1,5 +1,4 @@
-"""State, commands, queries and responses for accounts. ``spec.chat.accounts`` defines their meaning and re-exports
-them."""
+"""State, commands, queries and responses for accounts. ``spec.chat.accounts`` defines their meaning."""
 
 from __future__ import annotations
 

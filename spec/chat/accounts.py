@@ -46,7 +46,6 @@ from spec.chat import Rejected, UserCreated
 from spec.chat import user_views as personal
 from spec.chat.account_types import (
     OPEN_TO_ALL,
-    REASONS,
     Account,
     AccountQuery,
     AccountWrite,
@@ -66,112 +65,33 @@ from spec.chat.account_types import (
     ListSessions,
     LogIn,
     MakeToken,
-    MayOperate,
-    Password,
     Register,
     Reply,
     ResetPassword,
-    Session,
     SessionOpened,
     Sessions,
     SetAdministrator,
-    SetPassword,
     SetRegistration,
     State,
     UseSession,
 )
 from spec.chat.erasure import (
-    DELETED_AT_ONCE,
-    LOOKED_THROUGH,
     close_account,
     delete_chat,
     forget_texts,
-    way_out,
 )
 from spec.chat.sessions import (
-    IDLE_MS,
-    LIFETIME_MS,
-    MAX_SESSIONS,
-    MAX_TOKENS,
-    USE_STEP_MS,
-    covers,
-    lives,
+    is_open,
     log_in,
     make_token,
-    opened,
     password_of,
-    used,
+    record_use,
+    remove_other_sessions,
+    remove_session,
+    scope_allows,
     with_password,
-    without,
-    without_expired,
-    without_others,
 )
 from spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
-
-__all__ = [
-    "initial",
-    "apply",
-    "told",
-    "write",
-    "query",
-    "set_administrator",
-    "Password",
-    "Session",
-    "State",
-    "Register",
-    "LogIn",
-    "MakeToken",
-    "UseSession",
-    "SetPassword",
-    "ResetPassword",
-    "CloseAccount",
-    "DeleteChat",
-    "ForgetTexts",
-    "EndSession",
-    "EndOtherSessions",
-    "SetAdministrator",
-    "SetRegistration",
-    "AskForSessions",
-    "ClaimAdministration",
-    "FindAccount",
-    "FindSession",
-    "ListSessions",
-    "MayOperate",
-    "AccountWrite",
-    "AccountQuery",
-    "InSession",
-    "Command",
-    "OPEN_TO_ALL",
-    "SessionOpened",
-    "Done",
-    "DoneInPart",
-    "Account",
-    "Sessions",
-    "REASONS",
-    "Reply",
-    "IDLE_MS",
-    "LIFETIME_MS",
-    "USE_STEP_MS",
-    "MAX_SESSIONS",
-    "MAX_TOKENS",
-    "lives",
-    "covers",
-    "used",
-    "log_in",
-    "make_token",
-    "opened",
-    "without_expired",
-    "without",
-    "without_others",
-    "password_of",
-    "with_password",
-    "DELETED_AT_ONCE",
-    "LOOKED_THROUGH",
-    "close_account",
-    "way_out",
-    "delete_chat",
-    "forget_texts",
-]
 
 
 def initial() -> State:
@@ -181,48 +101,52 @@ def initial() -> State:
 
 def apply(state: State, command: Command) -> tuple[State, Reply]:
     """Apply one command. Total and pure; a query returns the state unchanged."""
-    asked = command.command if isinstance(command, InSession) else command
-    if isinstance(asked, chat.Write | AccountWrite | PersonalWrite):
-        state = state._replace(chat=chat.advance(state.chat, asked.proposed_id >> chat.TIME_SHIFT))
+    request = command.command if isinstance(command, InSession) else command
+    if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
+        state = state._replace(chat=chat.advance_time(state.chat, request.proposed_id >> chat.TIME_SHIFT))
 
     session_id = user_id = 0
     if isinstance(command, InSession):
         session = next((s for s in state.sessions if s.session_id == command.session_id), None)
-        if session is None or not lives(state, session) or getattr(asked, "actor", session.user_id) != session.user_id:
+        if (
+            session is None
+            or not is_open(state, session)
+            or getattr(request, "actor", session.user_id) != session.user_id
+        ):
             return state, Rejected("session-ended", 0)
-        if not covers(session, asked):
+        if not scope_allows(session, request):
             return state, Rejected("out-of-scope", 0)
         session_id, user_id = session.session_id, session.user_id
-        if isinstance(asked, chat.Write | AccountWrite | PersonalWrite):
-            state = used(state, session)
-    elif state.needs_sessions and not isinstance(asked, OPEN_TO_ALL):
+        if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
+            state = record_use(state, session)
+    elif state.needs_sessions and not isinstance(request, OPEN_TO_ALL):
         return state, Rejected("session-needed", 0)
 
-    if isinstance(asked, Register | chat.CreateUser) and not may_register(state, asked, user_id):
+    if isinstance(request, Register | chat.CreateUser) and not may_register(state, request, user_id):
         return state, Rejected("registration-closed", 0)
-    if isinstance(asked, AccountQuery):
-        return state, query(state, asked)
-    if isinstance(asked, AccountWrite):
-        return write(state, asked, session_id)
-    if isinstance(asked, PersonalQuery):
-        return state, personal.query(state.personal, state.chat, asked)
-    if isinstance(asked, PersonalWrite):
-        own, answer = personal.write(state.personal, state.chat, asked)
+    if isinstance(request, AccountQuery):
+        return state, query(state, request)
+    if isinstance(request, AccountWrite):
+        return write(state, request, session_id)
+    if isinstance(request, PersonalQuery):
+        return state, personal.query(state.personal, state.chat, request)
+    if isinstance(request, PersonalWrite):
+        own, answer = personal.write(state.personal, state.chat, request)
         return state._replace(personal=own), answer
-    changed, reply = chat.apply(state.chat, asked)
+    changed, reply = chat.apply(state.chat, request)
     if isinstance(reply, chat.Users):
         return state, personal.with_profiles(state.personal, reply)
     return state._replace(chat=changed), reply
 
 
-def told(state: State, command: Command, reply: Reply) -> Reply:
-    """Return the response as the caller sees it; see ``chat.told``."""
-    asked = command.command if isinstance(command, InSession) else command
-    if isinstance(asked, AccountWrite | AccountQuery | PersonalWrite | PersonalQuery):
+def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
+    """Return the response as the caller sees it; see ``chat.visible_reply``."""
+    request = command.command if isinstance(command, InSession) else command
+    if isinstance(request, AccountWrite | AccountQuery | PersonalWrite | PersonalQuery):
         return reply
     if isinstance(reply, PersonalReply | SessionOpened | Done | DoneInPart | Account | Sessions):
         return reply
-    return chat.told(state.chat, asked, reply)
+    return chat.visible_reply(state.chat, request, reply)
 
 
 def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, Reply]:
@@ -242,7 +166,7 @@ def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, 
 
     if isinstance(command, UseSession):
         session = next((s for s in state.sessions if s.session_id == command.session_id), None)
-        return (state if session is None or not lives(state, session) else used(state, session)), Done()
+        return (state if session is None or not is_open(state, session) else record_use(state, session)), Done()
 
     if isinstance(command, SetAdministrator):
         return set_administrator(state, command)
@@ -257,7 +181,9 @@ def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, 
             return state, Rejected("not-an-administrator", 0)
         if not chat.user_exists(state.chat, command.user_id):
             return state, Rejected("unknown-user", 0)
-        return without_others(with_password(state, command.user_id, command.password), command.user_id, 0), Done()
+        return remove_other_sessions(
+            with_password(state, command.user_id, command.password), command.user_id, 0
+        ), Done()
 
     if isinstance(command, AskForSessions):  # only in a cluster where nothing has happened yet
         if not state.chat.last_id and not state.needs_sessions:
@@ -275,9 +201,9 @@ def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, 
     if isinstance(command, ForgetTexts):
         return forget_texts(state, command)
     if isinstance(command, EndSession):
-        return without(state, command.actor, command.session_id), Done()
+        return remove_session(state, command.actor, command.session_id), Done()
     if isinstance(command, EndOtherSessions):
-        return without_others(state, command.actor, session_id), Done()
+        return remove_other_sessions(state, command.actor, session_id), Done()
     if isinstance(command, ClaimAdministration):
         if not command.claim or command.claim != state.claim:
             return state, Rejected("wrong-claim", 0)
@@ -287,7 +213,9 @@ def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, 
         return state, Done()
     if now != command.before:
         return state, Rejected("password-changed", 0)
-    return without_others(with_password(state, command.actor, command.password), command.actor, session_id), Done()
+    return remove_other_sessions(
+        with_password(state, command.actor, command.password), command.actor, session_id
+    ), Done()
 
 
 def query(state: State, command: AccountQuery) -> Reply:
@@ -296,10 +224,10 @@ def query(state: State, command: AccountQuery) -> Reply:
         user_id = next((u.user_id for u in state.chat.users if u.username == command.username), 0)
         return Account(user_id, password_of(state, user_id)) if user_id else Rejected("unknown-user", 0)
     if isinstance(command, FindSession):
-        sessions = tuple(s for s in state.sessions if s.session_id == command.session_id and lives(state, s))
+        sessions = tuple(s for s in state.sessions if s.session_id == command.session_id and is_open(state, s))
         return Sessions(sessions, state.chat.time_ms)
     if isinstance(command, ListSessions):
-        sessions = tuple(s for s in state.sessions if s.user_id == command.actor and lives(state, s))
+        sessions = tuple(s for s in state.sessions if s.user_id == command.actor and is_open(state, s))
         return Sessions(sessions, state.chat.time_ms)
     allowed = not state.needs_sessions or command.actor in state.administrators
     return Done() if allowed else Rejected("not-an-administrator", 0)
@@ -308,8 +236,8 @@ def query(state: State, command: AccountQuery) -> Reply:
 def may_register(state: State, command: Register | chat.CreateUser, user_id: int) -> bool:
     """Return whether a user may be created now. ``user_id`` is the session's user, or 0 without a session."""
     scope = chat.scope_of(chat.CreateUser(command.txn_id, command.username))
-    was_answered = any(answer.scope == scope for answer in state.chat.answers)
-    return not state.is_registration_closed or user_id in state.administrators or was_answered
+    has_stored_response = any(answer.scope == scope for answer in state.chat.responses)
+    return not state.is_registration_closed or user_id in state.administrators or has_stored_response
 
 
 def set_administrator(state: State, command: SetAdministrator) -> tuple[State, Reply]:

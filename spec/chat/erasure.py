@@ -5,7 +5,7 @@ from __future__ import annotations
 from spec import chat
 from spec.chat import Rejected, user_views
 from spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, ForgetTexts, Reply, State
-from spec.chat.sessions import password_of, without_others
+from spec.chat.sessions import password_of, remove_other_sessions
 
 DELETED_AT_ONCE = 1000
 """Maximum number of messages that one ``DeleteChat`` deletes."""
@@ -28,24 +28,24 @@ def close_account(state: State, command: CloseAccount) -> tuple[State, Reply]:
 
     now = state.chat
     for each in state.chat.chats:
-        for step in way_out(each, user_id):
+        for step in leave_commands(each, user_id):
             now, _ = chat.write(now, step, max(now.last_id + 1, command.proposed_id))
     (name,) = (user.username for user in now.users if user.user_id == user_id)
     now = now._replace(
         users=tuple(user for user in now.users if user.user_id != user_id),
-        answers=tuple(answer for answer in now.answers if answer.scope[:2] != ("user", name)),
+        responses=tuple(answer for answer in now.responses if answer.scope[:2] != ("user", name)),
         closed_names=now.closed_names | {name},
     )
     state = state._replace(
         chat=now,
         passwords=tuple(password for password in state.passwords if password.user_id != user_id),
         administrators=state.administrators - {user_id},
-        personal=user_views.without(state.personal, user_id),
+        personal=user_views.remove_user(state.personal, user_id),
     )
-    return without_others(state, user_id, 0), Done()
+    return remove_other_sessions(state, user_id, 0), Done()
 
 
-def way_out(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
+def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
     """Return the commands by which a closing account leaves a chat. An owner first transfers the chat to the oldest
     account among the moderators or, if there are none, the members. Nobody leaves a direct chat: the other user keeps
     it."""
@@ -88,11 +88,11 @@ def forget_texts(state: State, command: ForgetTexts) -> tuple[State, Reply]:
         for message in each.messages
         if message.message_id > command.after
     )
-    looked_through = frozenset(following[:LOOKED_THROUGH])
+    scanned = frozenset(following[:LOOKED_THROUGH])
 
     def without_own(message: chat.Message) -> chat.Message:
         is_own = message.author == command.user_id and message.kind in ("text", "reply", "edit")
-        if not is_own or message.message_id not in looked_through:
+        if not is_own or message.message_id not in scanned:
             return message
         return message._replace(text=chat.without_text(message.kind, message.text))
 

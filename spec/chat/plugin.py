@@ -35,7 +35,7 @@ Rows: TypeAlias = dict[str, str]
 Program: TypeAlias = Callable[[Rows, str], Reply | Error]
 
 
-class Answer(NamedTuple):
+class StoredResponse(NamedTuple):
     """The stored response of a transaction."""
 
     command: Command
@@ -44,20 +44,20 @@ class Answer(NamedTuple):
 
 class State(NamedTuple):
     rows: tuple[tuple[str, str], ...] = ()  # in the order of their keys
-    answers: tuple[Answer, ...] = ()
+    responses: tuple[StoredResponse, ...] = ()
 
 
 def apply(state: State, command: Command, program: Program) -> tuple[State, Reply | Error | Rejected]:
     """Apply a command and return the new state and the response."""
-    for first, reply in state.answers:
-        if first[:2] == command[:2]:
-            return state, reply if first == command else Rejected("transaction-reused", 0)
+    for stored, reply in state.responses:
+        if stored[:2] == command[:2]:
+            return state, reply if stored == command else Rejected("transaction-reused", 0)
     rows = dict(state.rows)
     reply = program(rows, command.command)
     after = state.rows if isinstance(reply, Error) else tuple(sorted(rows.items()))
-    return State(after, (*state.answers, Answer(command, reply))), reply
+    return State(after, (*state.responses, StoredResponse(command, reply))), reply
 
 
-def query(state: State, asked: str, program: Program) -> Reply | Error:
+def query(state: State, request: str, program: Program) -> Reply | Error:
     """Answer a query."""
-    return program(dict(state.rows), asked)
+    return program(dict(state.rows), request)

@@ -48,9 +48,9 @@ def is_part_of_a_word(character: str) -> bool:
     return character.isalnum() or unicodedata.category(character)[0] == "M"
 
 
-def search(service: chat.State, actor: int, question: str) -> tuple[Hit, ...]:
+def search(service: chat.State, actor: int, query: str) -> tuple[Hit, ...]:
     """Return all matching messages, newest first."""
-    wanted = words_in(question)
+    wanted = words_in(query)
     hits = (hit for c in service.chats if actor in c.members for hit in texts_of(c) if wanted <= words_in(hit.text))
     return tuple(sorted(hits, key=lambda hit: -hit.message_id)) if wanted else ()
 

@@ -30,7 +30,7 @@ MAX_TOKENS = 50
 """Maximum API tokens per account. A further one is rejected, since the others may still be in use."""
 
 
-def lives(state: State, session: Session) -> bool:
+def is_open(state: State, session: Session) -> bool:
     """Return whether the session has not expired."""
     now_ms = state.chat.time_ms
     if session.scope:
@@ -38,20 +38,22 @@ def lives(state: State, session: Session) -> bool:
     return now_ms - session.used_ms <= IDLE_MS and now_ms - session.opened_ms <= LIFETIME_MS
 
 
-def covers(session: Session, asked: chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery) -> bool:
+def scope_allows(
+    session: Session, request: chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery
+) -> bool:
     """Return whether the session's scope allows the request. Only API tokens are restricted."""
     if not session.scope:
         return True
-    if isinstance(asked, AccountWrite | AccountQuery | chat.CreateUser | user_views.SetProfile):
+    if isinstance(request, AccountWrite | AccountQuery | chat.CreateUser | user_views.SetProfile):
         return False
-    if isinstance(asked, chat.Write | PersonalWrite) and session.scope != "write":
+    if isinstance(request, chat.Write | PersonalWrite) and session.scope != "write":
         return False
-    if isinstance(asked, chat.LookUpUsers | chat.FindUser):  # needed to identify the authors in a chat
+    if isinstance(request, chat.LookUpUsers | chat.FindUser):  # needed to identify the authors in a chat
         return True
-    return session.only_chat in (0, getattr(asked, "chat_id", 0))
+    return session.only_chat in (0, getattr(request, "chat_id", 0))
 
 
-def used(state: State, session: Session) -> State:
+def record_use(state: State, session: Session) -> State:
     """Record a use if the last recorded one is older than ``USE_STEP_MS``."""
     if state.chat.time_ms - session.used_ms <= USE_STEP_MS:
         return state
@@ -61,15 +63,15 @@ def used(state: State, session: Session) -> State:
 
 def log_in(state: State, command: LogIn) -> tuple[State, Reply]:
     """Open a session, ending the least recently used ones if the user would have too many."""
-    state = without_expired(state, command.user_id)
+    state = remove_expired_sessions(state, command.user_id)
     mine = sorted(
         (s for s in state.sessions if s.user_id == command.user_id and not s.scope),
         key=lambda s: (s.used_ms, s.session_id),
     )
     for session in mine[: -(MAX_SESSIONS - 1)]:
-        state = without(state, command.user_id, session.session_id)
+        state = remove_session(state, command.user_id, session.session_id)
     now_ms = state.chat.time_ms
-    return opened(state, Session(0, command.user_id, command.secret, command.label, now_ms, now_ms), command)
+    return add_session(state, Session(0, command.user_id, command.secret, command.label, now_ms, now_ms), command)
 
 
 def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
@@ -77,35 +79,35 @@ def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
     known = next((s for s in state.sessions if s.secret == command.secret), None)
     if known is not None:
         return state, SessionOpened(known.session_id)
-    state = without_expired(state, command.actor)
+    state = remove_expired_sessions(state, command.actor)
     if sum(1 for s in state.sessions if s.user_id == command.actor and s.scope) >= MAX_TOKENS:
         return state, Rejected("too-many-tokens", 0)
     now_ms = state.chat.time_ms
     scope = "write" if command.may_write else "read"
     ends_ms = now_ms + command.lasts_ms if command.lasts_ms else 0
     new = Session(0, command.actor, command.secret, command.label, now_ms, now_ms, scope, command.only_chat, ends_ms)
-    return opened(state, new, command)
+    return add_session(state, new, command)
 
 
-def opened(state: State, session: Session, command: LogIn | MakeToken) -> tuple[State, Reply]:
+def add_session(state: State, session: Session, command: LogIn | MakeToken) -> tuple[State, Reply]:
     """Add the session under a new id."""
     new_id = max(state.chat.last_id + 1, command.proposed_id)
     sessions = (*state.sessions, session._replace(session_id=new_id))
     return state._replace(chat=state.chat._replace(last_id=new_id), sessions=sessions), SessionOpened(new_id)
 
 
-def without_expired(state: State, user_id: int) -> State:
+def remove_expired_sessions(state: State, user_id: int) -> State:
     """Drop the user's sessions that have expired."""
-    return state._replace(sessions=tuple(s for s in state.sessions if s.user_id != user_id or lives(state, s)))
+    return state._replace(sessions=tuple(s for s in state.sessions if s.user_id != user_id or is_open(state, s)))
 
 
-def without(state: State, user_id: int, session_id: int) -> State:
+def remove_session(state: State, user_id: int, session_id: int) -> State:
     """Remove a session if it belongs to the user."""
     kept = tuple(s for s in state.sessions if s.session_id != session_id or s.user_id != user_id)
     return state._replace(sessions=kept)
 
 
-def without_others(state: State, user_id: int, session_id: int) -> State:
+def remove_other_sessions(state: State, user_id: int, session_id: int) -> State:
     """Remove all of the user's sessions except ``session_id``."""
     kept = tuple(s for s in state.sessions if s.user_id != user_id or s.session_id == session_id)
     return state._replace(sessions=kept)

@@ -1,8 +1,9 @@
 """Specification of the messages that a subscriber receives, in the same order on every transport and node.
 
 Message ids increase in log order (``spec.chat``, *Stamps*), so the id of the last message received is a subscriber's
-*position*. ``news(state, user, position)`` returns all later messages and is the whole specification. A subscriber that
-resumes from its position misses nothing and receives nothing twice, however often and at whichever node it reconnects.
+*position*. ``events_after(state, user, position)`` returns all later messages and is the whole specification. A
+subscriber that resumes from its position misses nothing and receives nothing twice, however often and at whichever node
+it reconnects.
 
 A subscriber receives a chat without gaps from the message that made it a member, and can read earlier messages like any
 other member. A former member receives only the message that ended its membership, not even earlier ones that it missed.
@@ -13,20 +14,20 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from spec.chat import Chat, Message, State, moved_by
+from spec.chat import Chat, Message, State, affected_members
 
 
-class News(NamedTuple):
+class Event(NamedTuple):
     """A message, and the chat that it belongs to."""
 
     chat_id: int
     message: Message
 
 
-def news(state: State, user_id: int, position: int, only_chat: int | None = None) -> tuple[News, ...]:
+def events_after(state: State, user_id: int, position: int, only_chat: int | None = None) -> tuple[Event, ...]:
     """Return the messages after ``position`` that the user may see, in one chat or all, in log order."""
     seen = (
-        News(chat.chat_id, message)
+        Event(chat.chat_id, message)
         for chat in state.chats
         if only_chat in (None, chat.chat_id)
         for message in visible(chat, user_id)
@@ -37,7 +38,7 @@ def news(state: State, user_id: int, position: int, only_chat: int | None = None
 
 def visible(chat: Chat, user_id: int) -> tuple[Message, ...]:
     """Return the messages since the user became a member, or the one that ended its membership."""
-    moves = [message for message in chat.messages if user_id in moved_by(message)]
+    membership_changes = [message for message in chat.messages if user_id in affected_members(message)]
     if user_id in chat.members:
-        return chat.messages[moves[-1].seq - 1 :]
-    return tuple(moves[-1:])
+        return chat.messages[membership_changes[-1].seq - 1 :]
+    return tuple(membership_changes[-1:])

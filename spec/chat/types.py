@@ -39,7 +39,7 @@ class Chat(NamedTuple):
         return len(self.messages)
 
 
-class Answer(NamedTuple):
+class StoredResponse(NamedTuple):
     """The stored response of a transaction, with its command."""
 
     scope: tuple[int | str, ...]
@@ -51,7 +51,7 @@ class Answer(NamedTuple):
 class State(NamedTuple):
     users: tuple[User, ...] = ()
     chats: tuple[Chat, ...] = ()
-    answers: tuple[Answer, ...] = ()  # in the order of time_ms
+    responses: tuple[StoredResponse, ...] = ()  # in the order of time_ms
     last_id: int = 0  # the greatest id assigned
     time_ms: int = 0  # log time
     stamp_ms: int = 0  # the latest time in any stamp

@@ -206,9 +206,9 @@ def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[St
         mine = Profile(command.actor, command.name, command.about)
         return state._replace(profiles=(*profiles, mine)), Granted(len(service.users))
     subject = chat.chat_of(service, command.chat_id)
-    refusal = refuse(service, command.actor, subject, command.chat_id)
-    if refusal is not None:
-        return state, refusal
+    rejection = reject_non_member(service, command.actor, subject, command.chat_id)
+    if rejection is not None:
+        return state, rejection
     if command.seq > subject.as_of:
         return state, Rejected("no-such-message", subject.as_of)
     before = marker_of(state, command.actor, command.chat_id)
@@ -219,23 +219,23 @@ def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[St
     return state._replace(markers=(*others, moved)), MarkerMoved(command.seq, subject.as_of)
 
 
-def refuse(service: chat.State, actor: int, subject: chat.Chat, chat_id: int) -> Rejected | None:
+def reject_non_member(service: chat.State, actor: int, subject: chat.Chat, chat_id: int) -> Rejected | None:
     """Return the rejection, as the caller sees it, of a members-only request about a chat, or None."""
-    refusal = chat.refuse(service, actor, chat_id)
-    if refusal is None and actor not in subject.members:
-        refusal = Rejected("not-a-member", subject.as_of)
-    return refusal and refusal._replace(as_of=chat.known_length(subject, actor, refusal.as_of))
+    rejection = chat.reject_unknown(service, actor, chat_id)
+    if rejection is None and actor not in subject.members:
+        rejection = Rejected("not-a-member", subject.as_of)
+    return rejection and rejection._replace(as_of=chat.known_length(subject, actor, rejection.as_of))
 
 
 def query(state: State, service: chat.State, command: PersonalQuery) -> PersonalReply | chat.Messages | Rejected:
     """Answer a query that passed the session checks."""
     if isinstance(command, ReadAround):
         subject = chat.chat_of(service, command.chat_id)
-        return refuse(service, command.actor, subject, command.chat_id) or messages_around(subject, command)
+        return reject_non_member(service, command.actor, subject, command.chat_id) or messages_around(subject, command)
     if isinstance(command, ListRoles):
         subject = chat.chat_of(service, command.chat_id)
         roles = Roles(subject.owner, chat.page_of(subject.moderators, command.page), subject.as_of)
-        return refuse(service, command.actor, subject, command.chat_id) or roles
+        return reject_non_member(service, command.actor, subject, command.chat_id) or roles
     if not chat.user_exists(service, command.actor):
         return Rejected("unknown-user", len(service.users))
     if isinstance(command, MaySearch):
@@ -262,8 +262,8 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
     unread = sum(m.author != user_id and m.kind in ("text", "reply") and not chat.is_deleted(m) for m in new)
     mentions = sum(is_mentioned(user_id, username, m) for m in subject.messages[read:])
     other = chat.other_in(subject, user_id)
-    said = (subject.chat_id, subject.name, subject.as_of, read, unread, min(mentions, COUNTED))
-    return OwnChat(*said, subject.topic, other)
+    summary = (subject.chat_id, subject.name, subject.as_of, read, unread, min(mentions, COUNTED))
+    return OwnChat(*summary, subject.topic, other)
 
 
 def messages_around(subject: chat.Chat, command: ReadAround) -> chat.Messages:
@@ -289,18 +289,18 @@ def as_edited(subject: chat.Chat, message: Message) -> Message:
 def mentions_of(service: chat.State, command: ListMentions) -> FoundMessages:
     """Return one page of mentions. It may be short or empty even though more pages follow."""
     name = username_of(service, command.actor)
-    all_of_them = (
+    mentions = (
         Found(c.chat_id, m)
         for c in service.chats
         for m in c.messages
         if is_mentioned(command.actor, name, m) and m.message_id < command.before
     )
-    looked_at = sorted(all_of_them, key=lambda found: -found.message.message_id)[:LOOKED_AT]
+    scanned = sorted(mentions, key=lambda found: -found.message.message_id)[:LOOKED_AT]
     limit = max(command.limit, 0)
-    items = tuple(f for f in looked_at if command.actor in chat.chat_of(service, f.chat_id).members)[:limit]
+    items = tuple(f for f in scanned if command.actor in chat.chat_of(service, f.chat_id).members)[:limit]
     if len(items) == limit:
         return FoundMessages(items, items[-1].message.message_id if items else 0, len(service.users))
-    following = looked_at[-1].message.message_id if len(looked_at) == LOOKED_AT else 0
+    following = scanned[-1].message.message_id if len(scanned) == LOOKED_AT else 0
     return FoundMessages(items, following, len(service.users))
 
 
@@ -316,7 +316,7 @@ def names_in(text: str) -> Iterable[str]:
     return tuple(dict.fromkeys(match[1].rstrip("._-").lower() for match in NAME.finditer(text)))[:MAX_MENTIONS]
 
 
-def without(state: State, user_id: int) -> State:
+def remove_user(state: State, user_id: int) -> State:
     """Remove a user's markers and profile."""
     return State(
         tuple(marker for marker in state.markers if marker.user_id != user_id),

@@ -374,7 +374,7 @@ def machine_follows_atomic_log(constants: Constants, state: State) -> Problems:
 
 @no_violations
 def refines_atomic_log(constants: Constants, before: State, action: Action, after: State) -> Problems:
-    """Every step appends to the atomic log or leaves it unchanged, and every server's state machine is a prefix of it."""
+    """Every step leaves the atomic log unchanged or appends, and every server's state machine is a prefix of it."""
     if refined_by(before, after):
         return
     old, new = atomic_log(before), atomic_log(after)

@@ -151,7 +151,7 @@ def is_repeated(step: Transition) -> bool:
     if not isinstance(step.command, Write):
         return False
     scope = spec.scope_of(step.command)
-    kept = [a for a in step.before.answers if a.scope == scope and a in step.after.answers]
+    kept = [a for a in step.before.responses if a.scope == scope and a in step.after.responses]
     reused = isinstance(step.reply, spec.Rejected) and step.reply.reason == "transaction-reused"
     return bool(kept) and not reused
 
@@ -291,10 +291,10 @@ def a_query_changes_nothing(step: Transition) -> None:
 
 def log_time_never_goes_back(step: Transition) -> None:
     assert step.after.time_ms >= step.before.time_ms
-    times = [a.time_ms for a in step.after.answers]
+    times = [a.time_ms for a in step.after.responses]
     assert times == sorted(times)
     assert all(step.after.time_ms - RETENTION_MS <= time_ms <= step.after.time_ms for time_ms in times)
-    scopes = [a.scope for a in step.after.answers]
+    scopes = [a.scope for a in step.after.responses]
     assert len(set(scopes)) == len(scopes)
 
 
@@ -308,15 +308,15 @@ def log_time_counts_what_passes(step: Transition) -> None:
 
 def no_clock_takes_more_than_a_step_from_the_retention(step: Transition) -> None:
     """Whatever a command's stamp shows, it leaves every answer that is younger than the retention less one step."""
-    young = [a for a in step.before.answers if step.before.time_ms - a.time_ms <= RETENTION_MS - LOG_TIME_STEP_MS]
+    young = [a for a in step.before.responses if step.before.time_ms - a.time_ms <= RETENTION_MS - LOG_TIME_STEP_MS]
     for stamp_ms in (step.before.stamp_ms + RETENTION_MS, step.before.stamp_ms + 100 * 365 * RETENTION_MS):
         state, _ = spec.apply(step.before, spec.CreateUser("t9", "eve", stamp_ms << TIME_SHIFT))
-        assert set(young) <= set(state.answers)
+        assert set(young) <= set(state.responses)
 
 
 def a_retry_gets_the_first_answer(step: Transition) -> None:
     """Every answer in the table, rejections included, is given again at any stamp that does not expire it."""
-    for answer in step.after.answers:
+    for answer in step.after.responses:
         left_ms = answer.time_ms + RETENTION_MS - step.after.time_ms
         latest_ms = step.after.stamp_ms + (left_ms if left_ms < LOG_TIME_STEP_MS else RETENTION_MS)
         for stamp_ms in (0, step.after.stamp_ms, latest_ms):
@@ -324,7 +324,7 @@ def a_retry_gets_the_first_answer(step: Transition) -> None:
             state, reply = spec.apply(step.after, retry)
             assert (type(reply), reply) == (type(answer.reply), answer.reply)
             assert effects(state) == effects(step.after)
-            assert answer in state.answers
+            assert answer in state.responses
 
 
 def what_was_answered_is_remembered(step: Transition) -> None:
@@ -332,11 +332,11 @@ def what_was_answered_is_remembered(step: Transition) -> None:
     if not isinstance(step.command, Write):
         return
     if isinstance(step.reply, spec.Rejected) and step.reply.reason == "transaction-reused":
-        first = [a for a in step.before.answers if a.scope == spec.scope_of(step.command)]
+        first = [a for a in step.before.responses if a.scope == spec.scope_of(step.command)]
         assert first
         assert not same(first[0].command, step.command._replace(proposed_id=0))
         return
-    given = [a for a in step.after.answers if a.scope == spec.scope_of(step.command)]
+    given = [a for a in step.after.responses if a.scope == spec.scope_of(step.command)]
     assert [a.reply for a in given] == [step.reply]
     assert same(given[0].command, step.command._replace(proposed_id=0))
 

@@ -156,10 +156,10 @@ def test_a_user_who_may_not_read_a_chat_does_not_learn_its_length() -> None:
             state, reply = spec.apply(state, command)
             assert isinstance(reply, Rejected | Unchanged)
             assert reply.as_of == 5
-            assert spec.told(state, command, reply).as_of == known
+            assert spec.visible_reply(state, command, reply).as_of == known
     again = Join(ANN, TEA, "again")
     state, reply = spec.apply(state, again)
-    assert spec.told(state, again, reply) == reply == Unchanged(5)
+    assert spec.visible_reply(state, again, reply) == reply == Unchanged(5)
 
 
 def test_the_first_answer_stands_although_things_have_changed() -> None:

@@ -80,7 +80,7 @@ class Claimed(NamedTuple):
 def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
     """Return the memberships that a message implies for the lengths before and after it."""
     before, after = MEMBERSHIP.get(message.kind, (True, None))
-    users = spec.moved_by(message)
+    users = spec.affected_members(message)
     facts = [(user, message.seq + n, member) for user in users for n, member in ((-1, before), (0, after))]
     if message.author not in users:
         facts.append((message.author, message.seq - 1, True))
@@ -193,7 +193,7 @@ def _page_flaw(command: spec.ReadMessages, reply: spec.Messages) -> Flaw | None:
             return Flaw("impossible-reply", f"message {message.seq} cannot be of kind {message.kind!r}")
         if message.kind in MEMBERSHIP:
             try:
-                spec.moved_by(message)
+                spec.affected_members(message)
             except ValueError:
                 return Flaw("impossible-reply", f"the text of message {message.seq} is not a user id")
     return None

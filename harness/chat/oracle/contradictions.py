@@ -101,7 +101,7 @@ def statements_of(call: Call, log: int, claim: Claim, wanted: StatementIndex) ->
             stated: tuple[Statement, ...] = (Shows(log, entry), *memberships_of(entry))
             made |= {s for s in stated if s in wanted.statements}
             if entry.kind in CREATIONS:
-                made |= {f for f in wanted.facts.get(1, ()) if f.member == (f.user in spec.moved_by(entry))}
+                made |= {f for f in wanted.facts.get(1, ()) if f.member == (f.user in spec.affected_members(entry))}
     memberships, all_members = memberships_in(call, claim)
     made |= set(memberships) & wanted.statements
     if all_members is not None:
@@ -313,7 +313,7 @@ def _memberships(observed: ObservedLog) -> Iterator[Nogood]:
         for fact in memberships_of(entry):
             facts[fact.user].add(fact)
         if entry.kind in CREATIONS and entry.seq == 1:
-            creators = spec.moved_by(entry)
+            creators = spec.affected_members(entry)
     for user, about in facts.items():
         for length, members in lists.items():
             about |= {Membership(user, length, user in listed) for listed in members}
@@ -328,7 +328,7 @@ def _unexplained_changes(observed: ObservedLog, user: int, facts: Sequence[Membe
         if before.member == after.member:
             continue
         between = [observed.known.get(p) for p in range(before.length + 1, after.length + 1)]
-        if any(e is None or (e.kind in MEMBERSHIP and user in spec.moved_by(e)) for e in between):
+        if any(e is None or (e.kind in MEMBERSHIP and user in spec.affected_members(e)) for e in between):
             continue
         shown = {Shows(observed.key, e) for e in between if e is not None}
         was, is_ = ("a member", "not a member") if before.member else ("not a member", "a member")

@@ -248,7 +248,7 @@ def _message(fields: tuple[Any, ...]) -> spec.Message:
         raise TypeError
     message = spec.Message(seq, parse_id(message_id), kind, parse_id(author), txn_id, text)
     if kind in MEMBERSHIP:
-        spec.moved_by(message)  # raises if the text should be a user id and is not
+        spec.affected_members(message)  # raises if the text should be a user id and is not
     return message
 
 
@@ -483,13 +483,13 @@ def _add_omitted_chats(evidence: Evidence) -> None:
         changes: dict[int, list[tuple[int, bool | None]]] = defaultdict(list)
         for position, entry in log.known.items():
             if entry.kind in MEMBERSHIP:
-                for user in spec.moved_by(entry):
+                for user in spec.affected_members(entry):
                     changes[user].append((position, MEMBERSHIP[entry.kind][1]))
         users = {user for user, moves in changes.items() if any(is_member for _, is_member in moves)}
         if not log.holes:
             since |= {(key, user): changes[user][0][0] for user in users if len(changes[user]) == 1}
         for call in log.fillers:
-            for user in spec.moved_by(entry_of(call.command)):
+            for user in spec.affected_members(entry_of(call.command)):
                 if changes_member(call.command, True):
                     users.add(user)
                 else:

@@ -65,7 +65,7 @@ class GlobalLog:
             ranks[log].append(rank)
             if kind in MEMBERSHIP:
                 entry = logs[log].entry(position) or self._guessed[log, position]
-                self.moves += [(rank, log, user, kind) for user in spec.moved_by(entry)]
+                self.moves += [(rank, log, user, kind) for user in spec.affected_members(entry)]
         for of_log in ranks.values():
             of_log.append(self.end)
         self.users = {entry.message_id: ranks[DIRECTORY][p] for p, entry in logs[DIRECTORY].known.items()}
@@ -181,7 +181,9 @@ class GlobalLog:
                     guesses.append(_Guess(key, position, instant))
                     entry = self._guessed[key, position] = entry_of(filler.command, position, 0)
                 if entry.kind in MEMBERSHIP:
-                    (members.update if MEMBERSHIP[entry.kind][1] else members.difference_update)(spec.moved_by(entry))
+                    (members.update if MEMBERSHIP[entry.kind][1] else members.difference_update)(
+                        spec.affected_members(entry)
+                    )
         return guesses
 
     def _insert(self, shown: Sequence[EntryHeader], guesses: Sequence[_Guess], timing: _Timing) -> list[EntryHeader]:

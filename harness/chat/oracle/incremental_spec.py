@@ -60,7 +60,7 @@ class IncrementalSpec:
         self._by_name: dict[str, spec.User] = {}
         self._chats: dict[int, spec.Chat] = {}  # each with a ``_LogView`` and a mutable member set
         self._chats_of: dict[int, dict[int, spec.Chat]] = {}  # user -> the chats of which it is a member
-        self._responses: dict[Scope, spec.Answer] = {}
+        self._responses: dict[Scope, spec.StoredResponse] = {}
         self._last_id = 0
         self._time = (0, 0)  # log time, and the highest timestamp seen
 
@@ -76,9 +76,9 @@ class IncrementalSpec:
         else:
             first = self._responses.get(spec.scope_of(command))
             if first is not None:
-                state = state._replace(answers=(first,))
+                state = state._replace(responses=(first,))
             after, reply = spec.apply(state, command._replace(proposed_id=proposed_id))
-            self._responses.update({answer.scope: answer for answer in after.answers})
+            self._responses.update({answer.scope: answer for answer in after.responses})
             self._time = after.time_ms, after.stamp_ms
         if after.users is not state.users:
             self._add_user(after.users[-1])
@@ -90,7 +90,7 @@ class IncrementalSpec:
     def _advance(self, proposed_id: int) -> None:
         """Advance log time to the timestamp in an id."""
         if proposed_id >> spec.TIME_SHIFT > self._time[1]:
-            after = spec.advance(spec.State((), (), (), 0, *self._time), proposed_id >> spec.TIME_SHIFT)
+            after = spec.advance_time(spec.State((), (), (), 0, *self._time), proposed_id >> spec.TIME_SHIFT)
             self._time = after.time_ms, after.stamp_ms
 
     # --- the part of the state that a command sees -------------------------------------------------------------

@@ -224,7 +224,9 @@ def _single_use(evidence: Evidence, call: Call, log: int) -> Request | None:
         if not observed.unplaced and not observed.holes:
             return None
     else:
-        leave_until_ns = max((observed.leavers.get(user, -1) for user in spec.moved_by(entry_of(command))), default=-1)
+        leave_until_ns = max(
+            (observed.leavers.get(user, -1) for user in spec.affected_members(entry_of(command))), default=-1
+        )
         is_leaver = changes_member(command, False) and call.operation.call <= leave_until_ns
         if not is_leaver and not _may_fill(call, observed):
             return None

@@ -39,7 +39,7 @@ class LogState:
         self.spec = state
         self.length = length
         members = len(state.chats[0].members) if state.chats else 0
-        self._hash = hash((length, state.last_id, members, len(state.answers)))
+        self._hash = hash((length, state.last_id, members, len(state.responses)))
 
     def __hash__(self) -> int:
         return self._hash
@@ -168,12 +168,12 @@ def _starting_points(request: Request, before: spec.State) -> Iterator[tuple[spe
         if not request.observed.responses_expire or request.call.is_query:
             continue
         scope = spec.scope_of(command)  # type: ignore[arg-type]
-        first = next((answer for answer in before.answers if answer.scope == scope), None)
+        first = next((answer for answer in before.responses if answer.scope == scope), None)
         if first is None:
             continue
         given = getattr(first.reply, NEW_ID.get(type(first.reply), ""), 0)  # the id in the stored response, if any
         if proposed_id == 0 or proposed_id - given > RETENTION:
-            yield before._replace(answers=tuple(a for a in before.answers if a is not first)), proposed_id
+            yield before._replace(responses=tuple(a for a in before.responses if a is not first)), proposed_id
 
 
 def _length(state: spec.State, directory: bool) -> int:
@@ -195,12 +195,12 @@ def _chat_state(observed: ObservedLog, before: LogState, after: spec.State, leng
 
 def _drop_unused_response(request: Request, before: spec.State, after: spec.State) -> spec.State:
     """Return the state without the part of the new stored response that no later operation needs."""
-    if len(after.answers) <= len(before.answers) or request.retain is Retain.RESPONSE:
+    if len(after.responses) <= len(before.responses) or request.retain is Retain.RESPONSE:
         return after
     if request.retain is Retain.NOTHING:
-        return after._replace(answers=after.answers[:-1])
-    used = after.answers[-1]._replace(reply=UNOBSERVED_REPLY)
-    return after._replace(answers=(*after.answers[:-1], used))
+        return after._replace(responses=after.responses[:-1])
+    used = after.responses[-1]._replace(reply=UNOBSERVED_REPLY)
+    return after._replace(responses=(*after.responses[:-1], used))
 
 
 def _stamped(command: spec.Command, proposed_id: int) -> spec.Command:
@@ -226,13 +226,15 @@ def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
         return True
     if observed.key == DIRECTORY:
         return entry.message_id in observed.unplaced
-    return changes_member(request.command, False) and not observed.leavers.keys().isdisjoint(spec.moved_by(entry))
+    return changes_member(request.command, False) and not observed.leavers.keys().isdisjoint(
+        spec.affected_members(entry)
+    )
 
 
 def _may_grow(observed: ObservedLog, after: spec.State, length: int) -> bool:
     """Return whether the log may grow past ``length``: all rejections decided at that length have been stored."""
     decided = observed.decided_at.get(length)
-    return decided is None or decided <= {answer.scope for answer in after.answers}
+    return decided is None or decided <= {answer.scope for answer in after.responses}
 
 
 @dataclass(eq=False, slots=True)

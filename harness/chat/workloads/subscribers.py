@@ -30,7 +30,7 @@ from impl.http.limits import PAGE_MAX_ITEMS
 from impl.http.server import parse_bind
 from impl.runtime.supervisor import TimeLimit
 from spec.chat import Message as SpecMessage
-from spec.chat import moved_by, without_text
+from spec.chat import affected_members, without_text
 
 TRANSPORTS: Final = ("events", "sync", "socket")
 """The subscription transports, named after their paths under /v1."""
@@ -236,7 +236,7 @@ def memberships_of(user_id: int, log: Sequence[Message]) -> list[Membership]:
     """Return a user's membership intervals in a chat."""
     intervals: list[Membership] = []
     for message in log:
-        if user_id in moved_by(SpecMessage(*msgspec.structs.astuple(message))):
+        if user_id in affected_members(SpecMessage(*msgspec.structs.astuple(message))):
             if intervals and not intervals[-1].is_over:
                 intervals[-1] = Membership(intervals[-1].first, message.seq, is_over=True)
             else:

@@ -21,8 +21,9 @@ from impl.chat.state_machine import ChatStateMachine
 from model_checks.conformance.chat import Divergence
 from model_checks.conformance.tests.program import BothSides
 from spec import chat as spec
-from spec.chat import accounts, user_views
-from spec.chat import erasure as spec_forgetting
+from spec.chat import account_types, user_views
+from spec.chat import erasure as spec_erasure
+from spec.chat import sessions as spec_sessions
 
 HOUR_MS = 60 * 60 * 1000
 NAMES = ("ann", "bob", "cid")
@@ -75,7 +76,7 @@ SMALL = 4
 @pytest.fixture(autouse=True)
 def _small_parts(monkeypatch):
     """Of what is forgotten at once: nothing here is longer than the real ones."""
-    for module in (spec_forgetting, erasure):
+    for module in (spec_erasure, erasure):
         for limit in ("DELETED_AT_ONCE", "LOOKED_THROUGH"):
             monkeypatch.setattr(module, limit, SMALL)
 
@@ -88,7 +89,7 @@ class Program(BothSides):
         self.now_ms = 1_000_000
         self.opened: list[int] = []
         for name in names:
-            self.write(accounts.Register("t", name, "one" if name != "cid" else "", self.stamp))
+            self.write(account_types.Register("t", name, "one" if name != "cid" else "", self.stamp))
         if names:
             self.write(spec.CreateChat(self.user(0), "t", "chat", self.stamp))
 
@@ -101,13 +102,13 @@ class Program(BothSides):
         return self.opened[-1 - which] if which < len(self.opened) else 99
 
     def write(self, command, session: int | None = None) -> None:
-        (reply,) = self.lockstep.apply([command if session is None else accounts.InSession(session, command)])
+        (reply,) = self.lockstep.apply([command if session is None else account_types.InSession(session, command)])
         self.note(command, reply)
-        if isinstance(reply, accounts.SessionOpened) and reply.session_id not in self.opened:
+        if isinstance(reply, account_types.SessionOpened) and reply.session_id not in self.opened:
             self.opened.append(reply.session_id)
 
     def ask(self, query, session: int | None = None) -> None:
-        self.note(query, self.lockstep.ask(query if session is None else accounts.InSession(session, query)))
+        self.note(query, self.lockstep.ask(query if session is None else account_types.InSession(session, query)))
 
     def step(self, what: str, one: int, two: int, three: int, in_session: bool) -> None:
         actor, other = self.user(one), self.user(two)
@@ -118,45 +119,45 @@ class Program(BothSides):
         password = PASSWORDS[two % 3]
         match what:
             case "register":
-                self.write(accounts.Register(f"t{two}", f"name {one}", password, self.stamp))
+                self.write(account_types.Register(f"t{two}", f"name {one}", password, self.stamp))
             case "create user":
                 self.write(spec.CreateUser("t", f"name {one}", self.stamp), session)
             case "log in":
-                now = accounts.password_of(self.lockstep.state, actor) if three else password
-                self.write(accounts.LogIn(actor, now, f"secret {two}{len(self.opened) * three}", "", self.stamp))
+                now = spec_sessions.password_of(self.lockstep.state, actor) if three else password
+                self.write(account_types.LogIn(actor, now, f"secret {two}{len(self.opened) * three}", "", self.stamp))
             case "token":
                 only_chat = self.chat() + one if one else 0
                 lasts_ms = two * HOUR_MS
                 secret = f"secret {two}{len(self.opened) * three}"
                 self.write(
-                    accounts.MakeToken(actor, secret, "bot", three > 1, only_chat, lasts_ms, self.stamp), session
+                    account_types.MakeToken(actor, secret, "bot", three > 1, only_chat, lasts_ms, self.stamp), session
                 )
             case "use":
-                self.write(accounts.UseSession(self.session(three), self.stamp))
+                self.write(account_types.UseSession(self.session(three), self.stamp))
             case "password":
-                before = accounts.password_of(self.lockstep.state, actor) if three else password
-                self.write(accounts.SetPassword(actor, before, PASSWORDS[1 + one % 2], self.stamp), session)
+                before = spec_sessions.password_of(self.lockstep.state, actor) if three else password
+                self.write(account_types.SetPassword(actor, before, PASSWORDS[1 + one % 2], self.stamp), session)
             case "end":
-                self.write(accounts.EndSession(actor, self.session(one), self.stamp), session)
+                self.write(account_types.EndSession(actor, self.session(one), self.stamp), session)
             case "end others":
-                self.write(accounts.EndOtherSessions(actor, self.stamp), session)
+                self.write(account_types.EndOtherSessions(actor, self.stamp), session)
             case "close":
-                now = accounts.password_of(self.lockstep.state, actor) if three else password
-                self.write(accounts.CloseAccount(actor, other if one else actor, now, self.stamp), session)
+                now = spec_sessions.password_of(self.lockstep.state, actor) if three else password
+                self.write(account_types.CloseAccount(actor, other if one else actor, now, self.stamp), session)
             case "say":
                 kind, *rest = (spec.Send,) if three else (spec.SendAbout, "reply", 1 + one)
                 self.write(kind(actor, self.chat(), f"t{one}{two}", *rest, f"text {two}", self.stamp), session)
             case "delete chat":
-                self.write(accounts.DeleteChat(actor, self.chat(), self.stamp), session)
+                self.write(account_types.DeleteChat(actor, self.chat(), self.stamp), session)
                 if not three:
                     self.write(spec.CreateChat(actor, f"t{one}", "chat", self.stamp), session)
             case "forget":
                 after = (0, self.chat() + 1, 2**64 - 1, -1)[one]
-                self.write(accounts.ForgetTexts(actor, actor if three else other, after, self.stamp), session)
+                self.write(account_types.ForgetTexts(actor, actor if three else other, after, self.stamp), session)
             case "administrator":
-                self.write(accounts.SetAdministrator(actor, other, three != 1, self.stamp), session)
+                self.write(account_types.SetAdministrator(actor, other, three != 1, self.stamp), session)
             case "registration":
-                self.write(accounts.SetRegistration(actor, three == 1, self.stamp), session)
+                self.write(account_types.SetRegistration(actor, three == 1, self.stamp), session)
             case "send":
                 chat = self.chat()
                 command = spec.Join if one == 1 else spec.Leave
@@ -166,10 +167,10 @@ class Program(BothSides):
                 self.ask(spec.ReadMessages(actor, chat, 0, 9), session)
                 self.ask(spec.FindUser("ann"), session)
             case "ask":
-                self.ask(accounts.FindAccount(NAMES[one] if one < len(NAMES) else "nobody"))
-                self.ask(accounts.FindSession(self.session(three)))
-                self.ask(accounts.ListSessions(actor), session)
-                self.ask(accounts.MayOperate(actor), session)
+                self.ask(account_types.FindAccount(NAMES[one] if one < len(NAMES) else "nobody"))
+                self.ask(account_types.FindSession(self.session(three)))
+                self.ask(account_types.ListSessions(actor), session)
+                self.ask(account_types.MayOperate(actor), session)
             case "time":
                 self.pass_hours(1 + one, self.session(two))
             case _:
@@ -180,7 +181,7 @@ class Program(BothSides):
         uses = []
         for _ in range(hours):
             self.now_ms += HOUR_MS
-            uses.append(accounts.UseSession(session, self.stamp))
+            uses.append(account_types.UseSession(session, self.stamp))
         self.lockstep.apply(uses)
 
 
@@ -256,7 +257,7 @@ def the_rare_cases(both: Program) -> None:
     ann, bob, cid = (both.user(which) for which in range(3))
     chat = both.lockstep.state.chat.chats[0].chat_id
     for user, secret in ((ann, "a1"), (ann, "a2"), (bob, "b1"), (ann, "a3")):
-        both.write(accounts.LogIn(user, "one", secret, "", both.stamp))
+        both.write(account_types.LogIn(user, "one", secret, "", both.stamp))
     first, second, of_bob, third = both.opened
 
     def say(user: int, session: int | None) -> None:
@@ -264,38 +265,38 @@ def the_rare_cases(both: Program) -> None:
 
     for session in (first, of_bob, third):
         say(ann, session)
-    both.write(accounts.EndSession(ann, third, both.stamp), first)
+    both.write(account_types.EndSession(ann, third, both.stamp), first)
     say(ann, third)
     both.write(spec.Join(ann, chat, "t", both.stamp), third)
     both.pass_hours(31 * 24, first)  # the second is not used
     say(ann, second)
     say(ann, first)
-    both.write(accounts.SetPassword(ann, "one", "two", both.stamp), first)
-    both.write(accounts.SetPassword(ann, "one", "three", both.stamp), first)
-    both.write(accounts.SetPassword(8, "", "two", both.stamp))
-    both.write(accounts.CloseAccount(8, 8, "", both.stamp))
-    both.write(accounts.MakeToken(8, "t1", "bot", True, 0, 0, both.stamp))
-    both.write(accounts.Register("again", "ann", "one", both.stamp))
+    both.write(account_types.SetPassword(ann, "one", "two", both.stamp), first)
+    both.write(account_types.SetPassword(ann, "one", "three", both.stamp), first)
+    both.write(account_types.SetPassword(8, "", "two", both.stamp))
+    both.write(account_types.CloseAccount(8, 8, "", both.stamp))
+    both.write(account_types.MakeToken(8, "t1", "bot", True, 0, 0, both.stamp))
+    both.write(account_types.Register("again", "ann", "one", both.stamp))
     say(bob, of_bob)
-    both.write(accounts.LogIn(ann, "two", "a4", "", both.stamp))
-    both.write(accounts.SetPassword(ann, "two", "one", both.stamp), first)
+    both.write(account_types.LogIn(ann, "two", "a4", "", both.stamp))
+    both.write(account_types.SetPassword(ann, "two", "one", both.stamp), first)
     say(ann, both.opened[-1])
-    both.write(accounts.SetAdministrator(bob, cid, True, both.stamp))
-    both.write(accounts.SetAdministrator(bob, ann, True, both.stamp))
-    both.write(accounts.SetAdministrator(ann, ann, False, both.stamp), first)
-    both.write(accounts.LogIn(bob, "one", "b2", "", both.stamp))
-    both.write(accounts.SetAdministrator(bob, bob, True, both.stamp), both.opened[-1])
-    both.ask(accounts.MayOperate(bob), both.opened[-1])
-    both.write(accounts.ResetPassword(bob, ann, "three", both.stamp), both.opened[-1])
-    both.write(accounts.CloseAccount(bob, ann, "", both.stamp), both.opened[-1])
-    both.write(accounts.ResetPassword(ann, 8, "three", both.stamp), first)
-    both.write(accounts.ResetPassword(ann, bob, "three", both.stamp), first)
-    both.ask(accounts.ListSessions(bob), both.opened[-1])
-    both.ask(accounts.MayOperate(ann), first)
-    both.write(accounts.EndSession(ann, first, both.stamp))
+    both.write(account_types.SetAdministrator(bob, cid, True, both.stamp))
+    both.write(account_types.SetAdministrator(bob, ann, True, both.stamp))
+    both.write(account_types.SetAdministrator(ann, ann, False, both.stamp), first)
+    both.write(account_types.LogIn(bob, "one", "b2", "", both.stamp))
+    both.write(account_types.SetAdministrator(bob, bob, True, both.stamp), both.opened[-1])
+    both.ask(account_types.MayOperate(bob), both.opened[-1])
+    both.write(account_types.ResetPassword(bob, ann, "three", both.stamp), both.opened[-1])
+    both.write(account_types.CloseAccount(bob, ann, "", both.stamp), both.opened[-1])
+    both.write(account_types.ResetPassword(ann, 8, "three", both.stamp), first)
+    both.write(account_types.ResetPassword(ann, bob, "three", both.stamp), first)
+    both.ask(account_types.ListSessions(bob), both.opened[-1])
+    both.ask(account_types.MayOperate(ann), first)
+    both.write(account_types.EndSession(ann, first, both.stamp))
     both.write(spec.CreateUser("t", "dan", both.stamp))
     both.write(spec.Join(ann, chat, "t", both.stamp))
-    both.write(accounts.MakeToken(ann, "t1", "bot", True, 0, 0, both.stamp))
+    both.write(account_types.MakeToken(ann, "t1", "bot", True, 0, 0, both.stamp))
     both.ask(spec.FindUser("ann"))
     both.ask(spec.ReadMessages(ann, chat, 0, 9))
     both.ask(spec.ReadMessages(ann, chat, 0, 9), first)
@@ -313,12 +314,12 @@ def tokens_of_programs(both: Program) -> None:
     for number, (may_write, only_chat, lasts_ms) in enumerate(
         ((False, 0, 0), (True, 0, 0), (True, one, 0), (False, two, 31 * 24 * HOUR_MS), (True, 0, HOUR_MS))
     ):
-        both.write(accounts.MakeToken(ann, f"s{number}", "bot", may_write, only_chat, lasts_ms, both.stamp))
-    both.write(accounts.MakeToken(ann, "s1", "bot", False, 0, 0, both.stamp))  # a repetition
+        both.write(account_types.MakeToken(ann, f"s{number}", "bot", may_write, only_chat, lasts_ms, both.stamp))
+    both.write(account_types.MakeToken(ann, "s1", "bot", False, 0, 0, both.stamp))  # a repetition
     for hours in (0, 1, 31 * 24):
         for _ in range(hours):
             both.now_ms += HOUR_MS
-            both.write(accounts.UseSession(7, both.stamp))
+            both.write(account_types.UseSession(7, both.stamp))
         for session in both.opened:
             for number, chat in enumerate((one, two)):
                 both.ask(spec.ReadMessages(ann, chat, 0, 9), session)
@@ -330,14 +331,14 @@ def tokens_of_programs(both: Program) -> None:
             both.ask(spec.ListChats(ann), session)
             both.ask(user_views.ListOwnChats(ann, spec.Page(0, 9)), session)
             both.ask(spec.LookUpUsers(ann, (bob,)), session)
-            both.ask(accounts.ListSessions(ann), session)
-            both.ask(accounts.MayOperate(ann), session)
-            both.write(accounts.SetPassword(ann, "one", "two", both.stamp), session)
-            both.write(accounts.EndOtherSessions(ann, both.stamp), session)
-            both.write(accounts.MakeToken(ann, "more", "bot", True, 0, 0, both.stamp), session)
-    both.write(accounts.LogIn(ann, "one", "a", "", both.stamp))
-    both.write(accounts.EndOtherSessions(ann, both.stamp), both.opened[-1])
-    both.ask(accounts.ListSessions(ann))
+            both.ask(account_types.ListSessions(ann), session)
+            both.ask(account_types.MayOperate(ann), session)
+            both.write(account_types.SetPassword(ann, "one", "two", both.stamp), session)
+            both.write(account_types.EndOtherSessions(ann, both.stamp), session)
+            both.write(account_types.MakeToken(ann, "more", "bot", True, 0, 0, both.stamp), session)
+    both.write(account_types.LogIn(ann, "one", "a", "", both.stamp))
+    both.write(account_types.EndOtherSessions(ann, both.stamp), both.opened[-1])
+    both.ask(account_types.ListSessions(ann))
 
 
 def closed_accounts(both: Program) -> None:
@@ -353,14 +354,14 @@ def closed_accounts(both: Program) -> None:
     direct = both.lockstep.state.chat.chats[2].chat_id
     both.write(spec.Send(ann, direct, "t", "to bob", both.stamp))
     for user, secret in ((ann, "a"), (bob, "b")):
-        both.write(accounts.LogIn(user, "one", secret, "", both.stamp))
-        both.write(accounts.MakeToken(user, f"{secret}2", "bot", True, 0, 0, both.stamp))
-    both.write(accounts.CloseAccount(ann, ann, "two", both.stamp), both.opened[0])
+        both.write(account_types.LogIn(user, "one", secret, "", both.stamp))
+        both.write(account_types.MakeToken(user, f"{secret}2", "bot", True, 0, 0, both.stamp))
+    both.write(account_types.CloseAccount(ann, ann, "two", both.stamp), both.opened[0])
     both.write(user_views.SetProfile(ann, "Ann", "", both.stamp), both.opened[1])
-    both.write(accounts.CloseAccount(ann, ann, "one", both.stamp), both.opened[1])
+    both.write(account_types.CloseAccount(ann, ann, "one", both.stamp), both.opened[1])
     # In one batch with a repetition of what had made the user.
-    again = accounts.Register("t", "ann", "one", both.stamp)
-    both.lockstep.apply([again, accounts.CloseAccount(ann, ann, "one", both.stamp), again, again])
+    again = account_types.Register("t", "ann", "one", both.stamp)
+    both.lockstep.apply([again, account_types.CloseAccount(ann, ann, "one", both.stamp), again, again])
     both.move_to_another_replica()
     for session in both.opened[:2]:
         both.write(spec.Send(ann, one, "late", "text", both.stamp), session)
@@ -370,17 +371,17 @@ def closed_accounts(both: Program) -> None:
     both.ask(spec.ReadMessages(bob, one, 0, 9))
     both.ask(spec.LookUpUsers(bob, (ann, bob)))
     both.write(spec.CreateUser("t2", "ann", both.stamp))
-    both.write(accounts.SetAdministrator(bob, bob, True, both.stamp))
-    both.write(accounts.CloseAccount(bob, bob, "one", both.stamp), both.opened[2])
-    both.write(accounts.CloseAccount(bob, cid, "", both.stamp), both.opened[2])
-    both.write(accounts.CloseAccount(bob, cid, "", both.stamp), both.opened[2])
+    both.write(account_types.SetAdministrator(bob, bob, True, both.stamp))
+    both.write(account_types.CloseAccount(bob, bob, "one", both.stamp), both.opened[2])
+    both.write(account_types.CloseAccount(bob, cid, "", both.stamp), both.opened[2])
+    both.write(account_types.CloseAccount(bob, cid, "", both.stamp), both.opened[2])
     assert [user.username for user in both.lockstep.state.chat.users] == ["bob"]
 
 
 def what_is_to_be_forgotten(both: Program) -> None:
     """Long chats, and a user who wrote in several."""
     ann, bob, cid = (both.user(which) for which in range(3))
-    both.write(accounts.LogIn(bob, "one", "b", "", both.stamp))
+    both.write(account_types.LogIn(bob, "one", "b", "", both.stamp))
     both.write(spec.OpenDirect(ann, "direct", bob, both.stamp))
     both.write(spec.CreateChat(bob, "t", "another", both.stamp))
     both.write(spec.Join(bob, both.chat(), "t", both.stamp))
@@ -391,10 +392,10 @@ def what_is_to_be_forgotten(both: Program) -> None:
     both.write(spec.SendAbout(bob, both.chat(2), "edit", "edit", 2, "another text", both.stamp))
     both.write(spec.SendAbout(bob, both.chat(2), "react", "react", 2, "!", both.stamp))
     both.write(user_views.MoveMarker(bob, both.chat(0), 3, both.stamp))
-    both.write(accounts.ForgetTexts(cid, bob, 0, both.stamp))
+    both.write(account_types.ForgetTexts(cid, bob, 0, both.stamp))
     after = 0
     while after is not None:
-        (reply,) = both.lockstep.apply([accounts.ForgetTexts(bob, bob, after, both.stamp)])
+        (reply,) = both.lockstep.apply([account_types.ForgetTexts(bob, bob, after, both.stamp)])
         after = getattr(reply, "next", None)
         both.ask(spec.ReadMessages(bob, both.chat(2), 0, 99))
     texts = {
@@ -403,61 +404,61 @@ def what_is_to_be_forgotten(both: Program) -> None:
     assert texts == {"", "another", "2 ", "2 !"}
 
     first, direct, _ = (both.chat(which) for which in range(3))
-    both.write(accounts.DeleteChat(bob, first, both.stamp))
-    both.write(accounts.DeleteChat(bob, direct, both.stamp))
-    both.write(accounts.DeleteChat(ann, first, both.stamp))
+    both.write(account_types.DeleteChat(bob, first, both.stamp))
+    both.write(account_types.DeleteChat(bob, direct, both.stamp))
+    both.write(account_types.DeleteChat(ann, first, both.stamp))
     for user in (ann, bob):  # everybody is out, though a part of it is still there
         both.ask(spec.ReadMessages(user, first, 0, 9))
         both.write(spec.Join(user, first, "t9", both.stamp))
         both.ask(user_views.ListOwnChats(user, spec.Page(0, 9)))
     both.move_to_another_replica()
     while both.chat() == first:
-        both.write(accounts.DeleteChat(ann, first, both.stamp))
-    both.write(accounts.DeleteChat(ann, first, both.stamp))
+        both.write(account_types.DeleteChat(ann, first, both.stamp))
+    both.write(account_types.DeleteChat(ann, first, both.stamp))
     both.write(spec.Send(ann, first, "t0", "text, @bob 0", both.stamp))
     both.write(spec.Send(ann, first, "late", "text", both.stamp))
-    both.write(accounts.SetAdministrator(bob, bob, True, both.stamp))
+    both.write(account_types.SetAdministrator(bob, bob, True, both.stamp))
     while both.chat() == direct:
-        both.write(accounts.DeleteChat(bob, direct, both.stamp), both.opened[0])
-    both.write(accounts.ForgetTexts(bob, ann, 0, both.stamp), both.opened[0])
+        both.write(account_types.DeleteChat(bob, direct, both.stamp), both.opened[0])
+    both.write(account_types.ForgetTexts(bob, ann, 0, both.stamp), both.opened[0])
     both.write(spec.OpenDirect(bob, "t5", ann, both.stamp), both.opened[0])
     assert len(both.lockstep.state.chat.chats) == 2
 
 
 def a_new_group(both: Program) -> None:
     """One that others can reach: it needs sessions from the beginning."""
-    both.write(accounts.AskForSessions("claim", both.stamp))
-    both.write(accounts.AskForSessions("another", both.stamp))
+    both.write(account_types.AskForSessions("claim", both.stamp))
+    both.write(account_types.AskForSessions("another", both.stamp))
     both.write(spec.CreateUser("t", "eve", both.stamp))
     for name in NAMES[:2]:
-        both.write(accounts.Register("t", name, "one", both.stamp))
-        both.write(accounts.LogIn(both.user(len(both.opened)), "one", name, "", both.stamp))
-    both.write(accounts.ClaimAdministration(both.user(0), "claim", both.stamp))
+        both.write(account_types.Register("t", name, "one", both.stamp))
+        both.write(account_types.LogIn(both.user(len(both.opened)), "one", name, "", both.stamp))
+    both.write(account_types.ClaimAdministration(both.user(0), "claim", both.stamp))
     for claim in ("", "another", "claim", "claim"):
-        both.ask(accounts.MayOperate(both.user(0)), both.opened[0])
-        both.write(accounts.ClaimAdministration(both.user(0), claim, both.stamp), both.opened[0])
+        both.ask(account_types.MayOperate(both.user(0)), both.opened[0])
+        both.write(account_types.ClaimAdministration(both.user(0), claim, both.stamp), both.opened[0])
         both.move_to_another_replica()
-    both.write(accounts.SetAdministrator(both.user(1), both.user(1), True, both.stamp), both.opened[1])
-    both.write(accounts.SetAdministrator(both.user(0), both.user(1), True, both.stamp), both.opened[0])
+    both.write(account_types.SetAdministrator(both.user(1), both.user(1), True, both.stamp), both.opened[1])
+    both.write(account_types.SetAdministrator(both.user(0), both.user(1), True, both.stamp), both.opened[0])
 
 
 def closed_registration(both: Program) -> None:
     """Only administrators register others; a repetition gets its first answer."""
     ann, bob, _ = (both.user(which) for which in range(3))
-    both.write(accounts.SetRegistration(ann, False, both.stamp))
-    both.write(accounts.SetAdministrator(ann, ann, True, both.stamp))
+    both.write(account_types.SetRegistration(ann, False, both.stamp))
+    both.write(account_types.SetAdministrator(ann, ann, True, both.stamp))
     for user in (ann, bob):
-        both.write(accounts.LogIn(user, "one", f"s{user}", "", both.stamp))
+        both.write(account_types.LogIn(user, "one", f"s{user}", "", both.stamp))
     anns, bobs = both.opened
-    both.write(accounts.SetRegistration(bob, False, both.stamp), bobs)
+    both.write(account_types.SetRegistration(bob, False, both.stamp), bobs)
     for is_open in (False, False, True, True, False):
-        both.write(accounts.SetRegistration(ann, is_open, both.stamp), anns)
+        both.write(account_types.SetRegistration(ann, is_open, both.stamp), anns)
         both.move_to_another_replica()
         for session in (None, bobs, anns):
-            both.write(accounts.Register("t", f"new-{is_open}-{session}", "one", both.stamp), session)
+            both.write(account_types.Register("t", f"new-{is_open}-{session}", "one", both.stamp), session)
             both.write(spec.CreateUser("t", f"plain-{is_open}-{session}", both.stamp), session)
-        both.write(accounts.Register("t", "ann", "one", both.stamp))
-        both.write(accounts.Register("t2", "ann", "one", both.stamp))
+        both.write(account_types.Register("t", "ann", "one", both.stamp))
+        both.write(account_types.Register("t2", "ann", "one", both.stamp))
     names = {user.username for user in both.lockstep.state.chat.users}
     assert {f"new-False-{anns}", "new-True-None"} < names
     assert "new-False-None" not in names
@@ -489,12 +490,12 @@ def test_the_state_machine_does_what_the_specification_says():
 
 def test_beyond_the_greatest_number_of_sessions_the_least_recently_used_ends():
     both = Program()
-    for number in range(accounts.MAX_SESSIONS + 1):
-        both.write(accounts.LogIn(both.user(0), "one", f"secret {number}", "", both.stamp))
+    for number in range(spec_sessions.MAX_SESSIONS + 1):
+        both.write(account_types.LogIn(both.user(0), "one", f"secret {number}", "", both.stamp))
         if number == 1:
             both.pass_hours(2, both.opened[0])
     living = {session.session_id for session in both.lockstep.state.sessions}
-    assert len(living) == accounts.MAX_SESSIONS
+    assert len(living) == spec_sessions.MAX_SESSIONS
     assert both.opened[0] in living
     assert both.opened[1] not in living
     both.end()
@@ -502,12 +503,14 @@ def test_beyond_the_greatest_number_of_sessions_the_least_recently_used_ends():
 
 def test_one_token_too_many_is_refused_and_ends_no_other():
     both = Program()
-    for number in range(accounts.MAX_TOKENS + 1):
-        both.write(accounts.MakeToken(both.user(0), f"secret {number}", "", True, 0, HOUR_MS, both.stamp))
-    both.write(accounts.LogIn(both.user(0), "one", "secret", "", both.stamp))
-    assert len(both.lockstep.state.sessions) == accounts.MAX_TOKENS + 1
+    for number in range(spec_sessions.MAX_TOKENS + 1):
+        both.write(account_types.MakeToken(both.user(0), f"secret {number}", "", True, 0, HOUR_MS, both.stamp))
+    both.write(account_types.LogIn(both.user(0), "one", "secret", "", both.stamp))
+    assert len(both.lockstep.state.sessions) == spec_sessions.MAX_TOKENS + 1
     both.pass_hours(1, 7)
-    both.write(accounts.MakeToken(both.user(0), "another", "", True, 0, 0, both.stamp))  # those before have expired
+    both.write(
+        account_types.MakeToken(both.user(0), "another", "", True, 0, 0, both.stamp)
+    )  # those before have expired
     assert len(both.lockstep.state.sessions) == 2
     both.end()
 

@@ -267,14 +267,14 @@ class ChatLockstep(RuleBasedStateMachine):
 
     def apply(self, length: int) -> None:
         batch, self.queue = self.queue[:length], self.queue[length:]
-        answers_before = self.lockstep.state.chat.answers
+        answers_before = self.lockstep.state.chat.responses
         repeated_before = self.lockstep.machine.statistics().repeated_answers
         for step, reply in zip(batch, self.lockstep.apply(batch), strict=True):
             outcome = reply.reason if isinstance(reply, spec.Rejected) else type(reply).__name__
             self.reached.add(f"{type(step).__name__}: {outcome}")
         if self.lockstep.machine.statistics().repeated_answers > repeated_before:
             self.reached.add("a first answer given again")
-        answers = self.lockstep.state.chat.answers
+        answers = self.lockstep.state.chat.responses
         if answers[:1] != answers_before[:1] and answers_before:
             self.reached.add("an answer expired")
         (rows,) = self.lockstep.machine.database.conn.execute("SELECT count(*) FROM answers").fetchone()

@@ -19,8 +19,8 @@ from impl.http.wire import ID_MAX
 from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat import Lockstep, to_spec
 from spec import chat
-from spec.chat import accounts
-from spec.chat.subscriptions import News, news
+from spec.chat import account_types
+from spec.chat.subscriptions import Event, events_after
 
 USERS, CHATS = 3, 2
 
@@ -55,14 +55,14 @@ class World:
         ]
         self.sessions = {}
         for user in self.users:
-            self.write(accounts.SetPassword(user, "", "hash"))
+            self.write(account_types.SetPassword(user, "", "hash"))
             self.sessions[user] = self.log_in(user)
         self.listeners = []
         self.count = 0
 
     def log_in(self, user):
         self.count = getattr(self, "count", 0) + 1
-        return self.write(accounts.LogIn(user, "hash", f"secret{self.count}", "")).session_id
+        return self.write(account_types.LogIn(user, "hash", f"secret{self.count}", "")).session_id
 
     async def ask(self, query, session_id, _as_of_now):
         return self.lockstep.machine.query(QueryInSession(session_id, query) if session_id else query)
@@ -94,7 +94,7 @@ class World:
             self.feed.tell()
         elif what == "log out":
             user = self.users[number]
-            self.write(accounts.EndSession(user, self.sessions[user]))
+            self.write(account_types.EndSession(user, self.sessions[user]))
             self.sessions[user] = self.log_in(user)
         elif self.listeners:
             listener = self.listeners[number % len(self.listeners)]
@@ -116,7 +116,7 @@ class World:
         self.feed.tell()
         state = self.lockstep.state.chat
         position = min(listener.position, state.last_id)
-        wanted = news(state, listener.user_id, position, listener.only_chat or None)
+        wanted = events_after(state, listener.user_id, position, listener.only_chat or None)
         session_lives = listener.session_id in (0, self.sessions[listener.user_id])
         is_member = listener.only_chat == 0 or listener.user_id in chat.chat_of(state, listener.only_chat).members
         reason = "" if session_lives and (is_member or wanted) else "not-a-member" if session_lives else "session-ended"
@@ -132,7 +132,7 @@ class World:
         if isinstance(found, Gap):
             assert found == (position, state.last_id)
             return
-        told = tuple(News(event.chat_id, to_spec(event.message)) for event in found)
+        told = tuple(Event(event.chat_id, to_spec(event.message)) for event in found)
         assert told == wanted[: len(told)]
         assert told or not wanted
         assert listener.position >= max((one.message.message_id for one in told), default=0)
@@ -147,7 +147,9 @@ async def run(program):
         while listener in world.listeners and listener.has_news:
             await world.read(listener)
     for listener in world.listeners:
-        assert not news(world.lockstep.state.chat, listener.user_id, listener.position, listener.only_chat or None)
+        assert not events_after(
+            world.lockstep.state.chat, listener.user_id, listener.position, listener.only_chat or None
+        )
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.snapshots import prepare_state
 from model_checks.conformance.chat import Lockstep
 from spec import chat as spec
-from spec.chat import accounts
+from spec.chat import account_types
 from spec.chat import search as searching
 
 NAMES = ("ann", "bob")
@@ -75,9 +75,9 @@ class Program:
             case "join" | "leave":
                 self.write(spec.Join if what == "join" else spec.Leave, actor=actor, chat=chat)
             case "forget":
-                self.lockstep.apply([accounts.ForgetTexts(actor, actor, 0)])
+                self.lockstep.apply([account_types.ForgetTexts(actor, actor, 0)])
             case "gone":
-                self.lockstep.apply([accounts.DeleteChat(actor, chat)])
+                self.lockstep.apply([account_types.DeleteChat(actor, chat)])
                 self.write(spec.CreateChat, "chat", actor=actor)
             case "search":
                 self.search(actor, WORDS[one], limit=1 + two)

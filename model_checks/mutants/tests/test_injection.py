@@ -64,7 +64,7 @@ def test_a_failure_inside_the_block_takes_the_bug_out():
 
 def test_a_bug_that_no_longer_fits_the_product_fails():
     gone = Bug("gone", "", (*BUG.replaces, Replacement(Base, "renamed", lambda original: original)))
-    with pytest.raises(AttributeError, match="bug gone does not fit"), injected(gone):
+    with pytest.raises(AttributeError, match="cannot inject bug gone"), injected(gone):
         pytest.fail("planted")
     assert seen() == ("hello", "hello", 3, 8)
 

@@ -196,7 +196,7 @@ class Simulator:
             stamp = (max(1, 1000 + now // NS_PER_MS + jitter_ms)) << spec.TIME_SHIFT
             command = command._replace(proposed_id=stamp)
         self.state, reply = spec.apply(self.state, command)
-        return spec.told(self.state, command, reply) if self.mix.hides_lengths else reply
+        return spec.visible_reply(self.state, command, reply) if self.mix.hides_lengths else reply
 
     def _record(
         self, process: int, call: int, ret: int | None, command: spec.Command, reply: spec.Reply | None

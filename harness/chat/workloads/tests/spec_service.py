@@ -44,7 +44,7 @@ class SpecifiedService:
             self._stamp += 1
             fields["proposed_id"] = self._stamp
         if self._forgets_answers:
-            self.state = self.state._replace(answers=())
+            self.state = self.state._replace(responses=())
         self.state, reply = spec.apply(self.state, getattr(spec, type(command).__name__)(**fields))
         made: commands.Reply = from_spec(reply)
         return made
