@@ -141,11 +141,11 @@ class Subscriber:
             await socket.open(self.user_id, f"/v1/socket?since={self.position}", token=self.reader.token)
             while True:
                 credits_left = self.rng.randint(1, CREDITS)
-                await socket.say({"credits": credits_left})
+                await socket.send_json({"credits": credits_left})
                 while credits_left > 0:
-                    credits_left -= self._record(await socket.hear(), credits_left)
+                    credits_left -= self._record(await socket.receive_text(), credits_left)
                 with trio.move_on_after(self.rng.uniform(0, WITHOUT_CREDITS_S)):
-                    self._record(await socket.hear(), 0)
+                    self._record(await socket.receive_text(), 0)
 
     def _record(self, frame: bytes, credits_left: int) -> int:
         """Record the messages in a WebSocket frame and return their number."""

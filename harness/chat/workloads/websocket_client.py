@@ -52,7 +52,7 @@ class Socket:
             status = response.status_code if isinstance(response, RejectConnection) else "no response"
             raise SocketClosed(f"no WebSocket was opened: {status}")
 
-    async def say(self, frame: Any) -> None:
+    async def send_json(self, frame: Any) -> None:
         """Send a value as JSON."""
         await self.send(TextMessage(msgspec.json.encode(frame).decode("utf-8")))
 
@@ -60,7 +60,7 @@ class Socket:
         """Send a raw WebSocket event."""
         await self._stream.send_all(self._frames.send(event))
 
-    async def hear(self) -> bytes:
+    async def receive_text(self) -> bytes:
         """Return the next JSON text. Safe to cancel. Raises ``SocketClosed``."""
         while True:
             event = await self.next()

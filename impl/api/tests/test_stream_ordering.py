@@ -75,7 +75,7 @@ def run(function, *arguments):
 async def hear(socket, answers, items):
     """All that the node says, until it ends the WebSocket."""
     while True:
-        frame = await socket.hear()
+        frame = await socket.receive_text()
         if b'"items"' in frame:
             items.extend(missed_of(frame).events)
         else:
@@ -92,13 +92,13 @@ async def chat_over_websocket(steps, cuts):
         for kind, what in steps:
             if kind == "says":
                 texts = [message(service.chat, text) | {"txn_id": f"s{next(numbers)}"} for text in what]
-                await socket.say({"messages": texts})
+                await socket.send_json({"messages": texts})
                 wanted.append(len(what))
             elif kind == "hears":
                 for text in what:
                     await service.say(text, txn_id=f"h{next(numbers)}")
             elif kind == "credits":
-                await socket.say({"credits": what})
+                await socket.send_json({"credits": what})
                 credits_given += what
             elif kind == "refused":
                 half = len(what) // 2
@@ -150,9 +150,9 @@ async def garbage(data, cuts):
         assert service.feed.statistics().listeners == 0
         other = Socket(connect())
         await other.open(service.bob)
-        await other.say({"credits": 1})
+        await other.send_json({"credits": 1})
         await service.say("still here")
-        return json.loads(await other.hear())["items"][0]["text"]
+        return json.loads(await other.receive_text())["items"][0]["text"]
 
 
 @settings(max_examples=40)
@@ -213,7 +213,7 @@ def test_a_client_that_says_goodbye_or_sends_bytes_gets_a_response_and_nothing_e
         async with subscription_server() as (service, connect):
             socket = Socket(connect(lockstep_stream_pair))
             await socket.open(service.ann)
-            await socket.say({"credits": 100})
+            await socket.send_json({"credits": 100})
             for text in "abc":
                 await service.say(text)
                 await trio.sleep(1)

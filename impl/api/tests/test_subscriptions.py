@@ -213,16 +213,16 @@ async def test_members_are_told_who_is_there_and_who_is_typing(autojump_clock):
 
 
 async def heard(socket):
-    return json.loads(await socket.hear())
+    return json.loads(await socket.receive_text())
 
 
 async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_for(autojump_clock):
     async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann)
-        await socket.say({"messages": [message(service.chat, text) for text in "abcd"]})
+        await socket.send_json({"messages": [message(service.chat, text) for text in "abcd"]})
         assert [one["seq"] for one in (await heard(socket))["outcomes"]] == [3, 4, 5, 6]
-        await socket.say({"credits": 3})
+        await socket.send_json({"credits": 3})
         told = [await heard(socket)]
         while sum(len(news["items"]) for news in told) < 3:
             told.append(await heard(socket))
@@ -231,9 +231,9 @@ async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_f
             await socket.next()
         assert scope.cancelled_caught
         assert isinstance(await socket.next(), Ping)
-        await socket.say({"messages": [message(service.chat, "e")]})
+        await socket.send_json({"messages": [message(service.chat, "e")]})
         assert (await heard(socket))["outcomes"][0]["status"] == 201
-        await socket.say({"credits": 9})
+        await socket.send_json({"credits": 9})
         news = await heard(socket)
         assert [item["text"] for item in news["items"]] == ["d", "e"]
         service.feed.close("stopping")
@@ -245,7 +245,7 @@ async def test_a_web_socket_tells_who_is_there_if_it_was_asked_to(autojump_clock
         socket = Socket(connect())
         await socket.open(service.ann, "/v1/socket?people=true")
         people = {"chat_id": str(service.chat), "here": [str(service.ann)], "typing": []}
-        assert json.loads(await socket.hear()) == {"people": [people]}
+        assert json.loads(await socket.receive_text()) == {"people": [people]}
 
 
 @pytest.mark.parametrize(
@@ -260,7 +260,7 @@ async def test_a_frame_that_is_refused_is_told_what_is_wrong_with_it(frame, deta
     async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann)
-        await socket.say(frame)
+        await socket.send_json(frame)
         assert (await heard(socket))["detail"] == detail
 
 
@@ -277,11 +277,11 @@ async def test_a_frame_that_is_refused_leaves_the_web_socket_open(frame, status,
     async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann)
-        await socket.say(frame)
+        await socket.send_json(frame)
         answer = await heard(socket)
         assert answer.get("status") == status
         assert status or answer["outcomes"][0]["status"] == 404
-        await socket.say({"credits": 1})
+        await socket.send_json({"credits": 1})
         await service.say("still here")
         assert (await heard(socket))["items"][0]["text"] == "still here"
 

@@ -39,8 +39,8 @@ async def test_a_web_socket_is_encrypted_where_requests_are(tmp_path):
         async with encrypted(await trio.open_tcp_stream(*address)) as stream:
             socket = Socket(stream)
             await socket.open(service.ann)
-            await socket.say({"messages": [message(service.chat, "a")]})
-            assert json.loads(await socket.hear())["outcomes"][0]["status"] == 201
+            await socket.send_json({"messages": [message(service.chat, "a")]})
+            assert json.loads(await socket.receive_text())["outcomes"][0]["status"] == 201
         nursery.cancel_scope.cancel()
 
 
@@ -76,4 +76,4 @@ async def test_a_web_socket_needs_a_session_and_ends_with_it(autojump_clock):
         await socket.open(cid, token=token_of(session, secret))
         await service.do(commands.WriteInSession(session, commands.EndSession(cid, session)))
         with pytest.raises(SocketClosed, match="session-ended"), trio.fail_after(60):
-            await socket.hear()
+            await socket.receive_text()

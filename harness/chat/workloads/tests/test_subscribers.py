@@ -266,7 +266,7 @@ async def on_a_socket(seconds):
         client = Client(["http://node"], user_id=service.bob)
         listening = Subscriber(client, Random(1), ["http://node"], connect=connect_to)
         with trio.move_on_after(seconds):
-            await listening.listen("socket")
+            await listening.subscribe("socket")
         return [event.message.text for event in listening.received], listening.violation
 
 
